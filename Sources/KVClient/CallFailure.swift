@@ -60,7 +60,7 @@ package struct CallFailure: Error, Hashable, Sendable, CustomStringConvertible {
     private mutating func endForBudget() {
         isOutOfBudget = true
         if !isIndeterminate { code = .resourceExhausted }
-        message += "; not tried again: too many calls fail (the budget for retries is used up)"
+        message += "; not retried: too many calls fail (the retry budget is exhausted)"
     }
 
     private static func list(_ replicas: [Replica], namesCodes: Bool) -> String {

@@ -60,10 +60,10 @@ package struct ReadPlan<Request: RequestMessage>: CallPlan {
         if let outcome { return .end(outcome) }
         if context.now >= deadline { return .end(.failure(failure(.noAnswer))) }
         follow(context.route)
-        let isWaiting = candidates.contains { $0.isUnderWay }
+        let isWaiting = candidates.contains { $0.isInFlight }
         if isWaiting, context.now < moreAt { return .wait(until: moreAt) }
         guard let index = due(at: context.now) else {
-            if let soonest = candidates.filter({ !$0.isUnderWay }).compactMap({ $0.askAt }).min(), soonest < deadline {
+            if let soonest = candidates.filter({ !$0.isInFlight }).compactMap({ $0.askAt }).min(), soonest < deadline {
                 return .wait(until: soonest)
             }
             if isWaiting { return .wait(until: nil) }
@@ -99,7 +99,7 @@ package struct ReadPlan<Request: RequestMessage>: CallPlan {
         isRetry = !error.isRedirect && !error.isUnsent
         moreAt = context.now
         guard let index = candidates.firstIndex(where: { $0.node == node }) else { return }
-        candidates[index].isUnderWay = false
+        candidates[index].isInFlight = false
         let isWorthwhile = error.isTransient || error.code == .deadlineExceeded || error.mayHaveExecuted
         let wait = RetryWait.milliseconds(after: error, attempt: candidates[index].failures, context.random)
         candidates[index].askAt = isWorthwhile ? context.now + wait : nil
@@ -107,7 +107,7 @@ package struct ReadPlan<Request: RequestMessage>: CallPlan {
     }
 
     package func failure(_ error: RPCError) -> CallFailure {
-        let silent = candidates.filter { $0.isUnderWay }.map { CallFailure.Replica(node: $0.node, error: error) }
+        let silent = candidates.filter { $0.isInFlight }.map { CallFailure.Replica(node: $0.node, error: error) }
         var failure = CallFailure.unanswered(failures + silent)
         if error.code == .cancelled { failure.code = .cancelled }
         return failure
@@ -121,10 +121,10 @@ package struct ReadPlan<Request: RequestMessage>: CallPlan {
     }
 
     private mutating func ask(_ index: Int, now: UInt64) -> CallStep<Request, Request.Response> {
-        let left = candidates.count { !$0.isUnderWay && $0.askAt == 0 }
+        let left = candidates.count { !$0.isInFlight && $0.askAt == 0 }
         let lateAfter = Self.lateAfter(left: deadline - now, nodes: left, attemptMilliseconds: attemptMilliseconds)
         moreAt = max(now, hold?.end ?? 0) + (asked.isEmpty ? min(lateAfter, hedgeMilliseconds ?? lateAfter) : lateAfter)
-        candidates[index].isUnderWay = true
+        candidates[index].isInFlight = true
         asked.append(candidates[index].node)
         return .ask(node: candidates[index].node, hold?.shorten(request, now: now) ?? request)
     }
@@ -132,7 +132,7 @@ package struct ReadPlan<Request: RequestMessage>: CallPlan {
     /// Returns the index of the candidate to ask now, if any. Nodes that have not been asked yet come first.
     private func due(at now: UInt64) -> Int? {
         candidates.indices
-            .filter { !candidates[$0].isUnderWay && candidates[$0].askAt ?? .max <= now }
+            .filter { !candidates[$0].isInFlight && candidates[$0].askAt ?? .max <= now }
             .min { candidates[$0].askAt! < candidates[$1].askAt! }
     }
 
@@ -142,7 +142,7 @@ package struct ReadPlan<Request: RequestMessage>: CallPlan {
         self.route = route
         hasOthers = false
         let members = order(route)
-        candidates.removeAll { !$0.isUnderWay && !members.contains($0.node) }
+        candidates.removeAll { !$0.isInFlight && !members.contains($0.node) }
         add(members)
     }
 
@@ -167,7 +167,7 @@ package struct ReadPlan<Request: RequestMessage>: CallPlan {
 /// A node that a read may ask. It is outside the generic type, so that code for its arrays is specialized.
 private struct ReadCandidate {
     let node: String
-    var isUnderWay = false
+    var isInFlight = false
     var failures = 0
     /// The earliest time at which to ask the node, or nil if it must not be asked again.
     var askAt: UInt64? = 0

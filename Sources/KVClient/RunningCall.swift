@@ -63,7 +63,7 @@ final class RunningCall<Plan: CallPlan, Sender: ClusterSender, Time: ClientTime>
             // Even in a cancelled call the plan must learn of a request that was sent: a write may have taken effect.
             return !state.isCancelled || state.opening != nil
         }
-        if goes { goOn() }
+        if goes { advance() }
         if state.withLock({ $0.isCancelled }) { cancel() }
     }
 
@@ -77,7 +77,7 @@ final class RunningCall<Plan: CallPlan, Sender: ClusterSender, Time: ClientTime>
     }
 
     /// Executes the plan's steps until the plan waits or ends.
-    private func goOn() {
+    private func advance() {
         while true {
             do throws(CallFailure) {
                 let newest = try newestRoute()
@@ -88,12 +88,12 @@ final class RunningCall<Plan: CallPlan, Sender: ClusterSender, Time: ClientTime>
             }
             let now = client.time.monotonicMicroseconds
             // This uses a closure because a key path into a generic type is instantiated on every call.
-            let underWay = state.withLock { $0.attempts.compactMap { $0.isUnderWay ? $0.request : nil } }
-            for request in underWay { client.checkSilence(request, now: now) }
+            let inFlight = state.withLock { $0.attempts.compactMap { $0.isInFlight ? $0.request : nil } }
+            for request in inFlight { client.checkSilence(request, now: now) }
             guard let (step, number) = next(now: now) else { return waitForMap(now: now / 1000) }
             switch step {
             case .ask(_, let request):
-                if !underWay.isEmpty, Plan.Request.method == .get { client.observer?.hedged() }
+                if !inFlight.isEmpty, Plan.Request.method == .get { client.observer?.hedged() }
                 let opening = state.withLock { $0.opening.take() }
                 send(request, number, following: opening?.follow, now: now / 1000) { answer in
                     self.ended(number, answer) { $0.ended(number, answer, $1) }
@@ -170,7 +170,7 @@ final class RunningCall<Plan: CallPlan, Sender: ClusterSender, Time: ClientTime>
             }
         }
         let isLeft = state.withLock { state in
-            guard state.attempts[number].isUnderWay else { return false }
+            guard state.attempts[number].isInFlight else { return false }
             if case .ended = state.phase { return true }
             state.attempts[number].cancel = cancel
             return false
@@ -184,7 +184,7 @@ final class RunningCall<Plan: CallPlan, Sender: ClusterSender, Time: ClientTime>
         tell: (inout Plan, CallContext) -> Void
     ) {
         let request = state.withLock { state in
-            state.attempts[number].isUnderWay = false
+            state.attempts[number].isInFlight = false
             state.attempts[number].cancel = nil
             return state.attempts[number].request
         }
@@ -200,10 +200,10 @@ final class RunningCall<Plan: CallPlan, Sender: ClusterSender, Time: ClientTime>
         let (isRunning, hasOvertaken) = state.withLock { state in
             guard case .running = state.phase, let route = route ?? state.route else { return (false, false) }
             tell(&state.plan, client.context(route, now: now))
-            return (true, state.attempts[..<number].contains { $0.isUnderWay })
+            return (true, state.attempts[..<number].contains { $0.isInFlight })
         }
         if hasOvertaken, request.method == .get, case .success = answer { client.observer?.hedgeWon() }
-        if isRunning { goOn() }
+        if isRunning { advance() }
     }
 
     // MARK: Waits
@@ -217,7 +217,7 @@ final class RunningCall<Plan: CallPlan, Sender: ClusterSender, Time: ClientTime>
         guard isNew else { return }
         let cancel = client.time.after(milliseconds: time - min(time, now)) {
             self.state.withLock { state in if state.timerAt == time { state.timerAt = .max } }
-            self.goOn()
+            self.advance()
         }
         atEnd(cancel)
     }
@@ -230,7 +230,7 @@ final class RunningCall<Plan: CallPlan, Sender: ClusterSender, Time: ClientTime>
         if now >= deadline { return end { .failure($0.failure(.noAnswer)) } }
         wake(at: deadline, now: now)
         let cancel = client.awaitMap { failure in
-            if let failure { self.end { _ in .failure(failure) } } else { self.goOn() }
+            if let failure { self.end { _ in .failure(failure) } } else { self.advance() }
         }
         atEnd(cancel)
     }
@@ -242,7 +242,7 @@ final class RunningCall<Plan: CallPlan, Sender: ClusterSender, Time: ClientTime>
             defer { state.isLookingForView = true }
             return (!state.isLookingForView, state.route?.shard ?? 0)
         }
-        if isNew { atEnd(client.lookForView(of: shard) { self.goOn() }) }
+        if isNew { atEnd(client.lookForView(of: shard) { self.advance() }) }
         return isNew
     }
 
@@ -275,6 +275,6 @@ final class RunningCall<Plan: CallPlan, Sender: ClusterSender, Time: ClientTime>
 /// One request of a call. It is outside the generic type, so that code for its arrays is specialized.
 private struct CallAttempt {
     let request: SentRequest
-    var isUnderWay = true
+    var isInFlight = true
     var cancel: (@Sendable () -> Void)?
 }

@@ -92,7 +92,7 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
         guard let last = attempts.last(where: { $0.node == node && $0.path == path }) else {
             return ask(node, path, context)
         }
-        if last.isUnderWay {
+        if last.isInFlight {
             let isSilent = context.route.nodes[0].isSilent
             let lateAt = isSilent ? last.sentAt + shortWait : max(last.sentAt, hold?.end ?? 0) + attemptMilliseconds
             if context.now < lateAt { return .wait(until: lateAt) }
@@ -111,7 +111,7 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
     }
 
     mutating func ended(_ number: Int, _ result: Result<MutationResponse, RPCError>, _ context: CallContext) {
-        attempts[number].isUnderWay = false
+        attempts[number].isInFlight = false
         switch result {
         case .success(let response): outcome = .success(response)
         case .failure(let error):
@@ -121,7 +121,7 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
     }
 
     mutating func offerEnded(_ number: Int, _ result: Result<ReplicateSetResponse, RPCError>) {
-        attempts[number].isUnderWay = false
+        attempts[number].isInFlight = false
         if case .failure(let error) = result, error.mayHaveExecuted { isInDoubt = true }
         guard case .success(let response) = result, response.isTaken else {
             offer?.until = 0
@@ -139,7 +139,7 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
     }
 
     func failure(_ error: RPCError) -> CallFailure {
-        let silent = attempts.filter { $0.isUnderWay }.map { CallFailure.Replica(node: $0.node, error: error) }
+        let silent = attempts.filter { $0.isInFlight }.map { CallFailure.Replica(node: $0.node, error: error) }
         var failure = CallFailure.write(failures + silent, isInDoubt: mayHaveHappened, isOutOfBudget: isOutOfBudget)
         if error.code == .cancelled { failure.code = .cancelled }
         return failure
@@ -150,7 +150,7 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
         request.call = .none
     }
 
-    private var mayHaveHappened: Bool { isInDoubt || attempts.contains { $0.isUnderWay } }
+    private var mayHaveHappened: Bool { isInDoubt || attempts.contains { $0.isInFlight } }
 
     /// A shorter timeout, for cases in which falling back to another path is cheap.
     private var shortWait: UInt64 { max(1, attemptMilliseconds / 10) }
@@ -192,7 +192,7 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
         guard takesDetour, context.route.hasView else { return .wait(until: until, looksForView: true) }
         let detours = attempts.filter { $0.path == .detour }
         let idle = context.route.members.dropFirst().filter { node in
-            !detours.contains { $0.node == node && $0.isUnderWay }
+            !detours.contains { $0.node == node && $0.isInFlight }
         }
         if idle.isEmpty { return .wait(until: until, looksForView: true) }
         if context.now < detourAt { return .wait(until: min(until, detourAt), looksForView: true) }
@@ -282,6 +282,6 @@ private struct WriteAttempt {
     var path: Path
     let view: UInt64
     let sentAt: UInt64
-    var isUnderWay = true
+    var isInFlight = true
     var error: RPCError?
 }

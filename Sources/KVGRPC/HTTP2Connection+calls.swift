@@ -62,14 +62,14 @@ extension HTTP2Connection {
     private func continueWatch(_ call: Call, after payload: UnsafeRawBufferPointer) {
         guard let message = call.onlyMessage, var request = try? WatchRequest(decoding: message),
             let answer = try? WatchResponse(decoding: payload)
-        else { return fail(call, RPCError(.internal, "the watch cannot go on: open it again with the last cursor")) }
+        else { return fail(call, RPCError(.internal, "the watch cannot continue: reopen it with the last cursor")) }
         request.cursor = answer.cursor
         let held = call.heldBytes
         request.encoded().withUnsafeBytes(call.replaceRequest)
         heldBytes += call.heldBytes - held
         respond(call, payload, isLast: answer.beginAgain)
         guard isDraining else { return }
-        let advice = "the server is shutting down: go on at another node, with the last cursor"
+        let advice = "the server is shutting down: resume at another node, with the last cursor"
         fail(call, RPCError(.unavailable, advice, reason: .draining))
     }
 

@@ -8,7 +8,9 @@ extension HTTP2Connection {
         let service = unpack(request, by: grpc__health__v1__health_check_request__unpack) {
             String(cString: $0.service)
         }
-        guard let service else { return fail(call, RPCError(.invalidArgument, "the request is no HealthCheckRequest")) }
+        guard let service else {
+            return fail(call, RPCError(.invalidArgument, "the request is not a HealthCheckRequest"))
+        }
         let isKnown = service.isEmpty || Endpoint.services.contains(service)
         let isCheck = call.endpoint == .healthCheck
         if isCheck && !isKnown { return fail(call, RPCError(.notFound, "this server has no such service")) }

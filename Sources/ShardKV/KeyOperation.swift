@@ -97,7 +97,10 @@ extension KeyOperation {
     /// Rejects a TTL that is not positive. On the wire, 0 would mean "never expires".
     package static func check(ttl: Duration?) throws(ShardKVError) {
         if let ttl, ttl <= .zero {
-            throw ShardKVError(.invalidArgument, "the TTL must be above 0, not \(ttl); without one a value stays")
+            throw ShardKVError(
+                .invalidArgument,
+                "the TTL must be above 0, not \(ttl); omit it for a value that never expires"
+            )
         }
     }
 }

@@ -7,7 +7,7 @@ extension ShardKVClient {
     public struct TLS: Sendable, Hashable {
         /// The CA certificates with which servers are verified, or nil for the system's trust store.
         public var authorities: String?
-        /// The client's certificate, for servers that want one.
+        /// The client's certificate, for servers that require one.
         public var certificate: String?
         /// The certificate's private key, or nil if it is in the certificate's file.
         public var key: String?

@@ -57,9 +57,9 @@ public final class ShardKVClient: Sendable {
         let nodes = NodeTable(observer: metrics)
         options.onLoad = { node, load in nodes.state(of: node).report(load: load) }
         let latestEpoch = Announcement()
-        let identity = ClusterIdentity(seeds: Set(seeds.keys))
+        let verifier = ServerVerifier(seeds: Set(seeds.keys))
         options.welcome = { [welcome = options.welcome] node, hello throws(RPCError) in
-            try identity.check(hello, of: node)
+            try verifier.check(hello, of: node)
             return try welcome(node, hello)
         }
         options.onHello = { _, hello in latestEpoch.tell(hello.mapEpoch) }

@@ -1,11 +1,11 @@
 import ArgumentParser
 import KVDiskLog
 
-/// `shardkv log`: what can be done to a node's data directory without the node.
+/// `shardkv log` inspects the write-ahead log and checkpoints of a stopped node.
 struct LogCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "log",
-        abstract: "Look into a node's data directory.",
+        abstract: "Inspect a node's write-ahead log and checkpoints.",
         discussion: """
             EXAMPLES
               $ shardkv log check /var/lib/shardkv/n1
@@ -17,8 +17,8 @@ struct LogCommand: ParsableCommand {
         static let configuration = CommandConfiguration(
             abstract: "Read a data directory or a backup, and report its contents and any damage.",
             discussion: """
-                Changes nothing. The node must not run. Exit code 0 if nothing is missing or damaged; otherwise 2, \
-                with one line for each fault on standard error.
+                The command is read-only, and the node must be stopped. The exit code is 0 if nothing is missing or \
+                damaged. Otherwise it is 2, with one line for each fault on standard error.
 
                 EXAMPLES
                   $ shardkv log check /var/lib/shardkv/n1

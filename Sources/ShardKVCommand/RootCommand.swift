@@ -1,8 +1,7 @@
 import ArgumentParser
 import Glibc
 
-/// `shardkv`: the top layer. Parses arguments, composes the layers below, and ends with the exit code that scripts rely
-/// on.
+/// The entry point of `shardkv`. It parses the arguments, runs a subcommand, and maps its errors to exit codes.
 @main
 struct RootCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
@@ -19,7 +18,7 @@ struct RootCommand: AsyncParsableCommand {
               shardkv status
 
             EXIT CODE
-              0 found or done · 1 not found · 2 and above an error, told on standard error
+              0 found or done · 1 not found · 2 and above an error, reported on standard error
             """,
         version: "shardkv \(Version.current)",
         subcommands: [
@@ -36,7 +35,7 @@ struct RootCommand: AsyncParsableCommand {
         ]
     )
 
-    /// As the package's releases are numbered.
+    /// The package's release number.
     enum Version {
         static let current = "0.1.0"
     }
@@ -68,7 +67,7 @@ struct RootCommand: AsyncParsableCommand {
         }
     }
 
-    /// Ends the process after an error, or after a request for help.
+    /// Exits after an error, or after a request for help.
     private static func end(with error: any Error, _ words: [String], _ variables: ServerVariables?) -> Never {
         switch exitCode(for: error) {
         case .failure:

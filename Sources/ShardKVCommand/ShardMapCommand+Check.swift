@@ -5,10 +5,10 @@ import KVSharding
 extension ShardMapCommand {
     struct Check: ParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Check a shard map and name every fault with its place.",
+            abstract: "Validate a shard map, and report each error with its location.",
             discussion: """
-                Exit code 0 for a valid map; 2, with one fault a line on standard error, for any other. A note \
-                names the shards that the failure of one host or zone takes away.
+                The exit code is 0 for a valid map. Otherwise it is 2, with one line for each fault on standard error. \
+                A note lists the shards that would be unavailable if one host or zone failed.
 
                 EXAMPLES
                   $ shardkv shardmap check map.json

@@ -41,7 +41,7 @@ extension ShardMapCommand {
         @Option(parsing: .unconditional, help: "The port of each host's first node; its next ones have the next ports.")
         var basePort = ShardMapGenerator.defaultBasePort
 
-        @Option(help: "The map's own number, which must rise with each change. Without it the file's time counts.")
+        @Option(help: "The map's version, which must grow with each change. (default: the file's modification time)")
         var epoch: UInt64?
 
         @Option(help: "Repeat the random choices of an earlier run with this number.")

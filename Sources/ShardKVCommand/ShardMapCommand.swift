@@ -2,7 +2,7 @@ import ArgumentParser
 @preconcurrency import Glibc
 import KVSharding
 
-/// `shardkv shardmap`: what can be done to a map without a cluster. The logic is KVSharding's; here it is printed.
+/// `shardkv shardmap` creates, inspects and changes shard maps. The logic is in KVSharding.
 struct ShardMapCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "shardmap",
@@ -31,7 +31,7 @@ struct ShardMapCommand: ParsableCommand {
         }
     }
 
-    /// The map, or every fault as a line on standard error and exit code 2.
+    /// Returns the map. If it is invalid, this prints each fault on standard error and makes the command exit with 2.
     static func orFaults(_ map: () throws(ShardMapError) -> ShardMap) throws -> ShardMap {
         do {
             return try map()

@@ -43,7 +43,7 @@ struct TokenCommand: ParsableCommand {
 
     @OptionGroup var json: JSONOption
 
-    @Option(help: "The servers' file of tokens, which is made if it is not there.", completion: .file())
+    @Option(help: "The servers' tokens file. It is created if it does not exist.", completion: .file())
     var file: String
 
     func validate() throws {

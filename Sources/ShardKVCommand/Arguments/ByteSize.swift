@@ -18,14 +18,14 @@ struct ByteSize: Hashable, Sendable, ExpressibleByArgument, CustomStringConverti
         self.bytes = Int(bytes)
     }
 
-    /// As a user would write it: in the largest unit that leaves a whole number.
+    /// The size as an argument, in the largest unit that gives a whole number.
     var defaultValueDescription: String {
         var (size, unit) = (bytes, 0)
         while size > 0, size % 1024 == 0, unit < Self.unitNames.count - 1 { (size, unit) = (size / 1024, unit + 1) }
         return unit == 0 ? "\(size)" : "\(size)\(Self.unitNames[unit])"
     }
 
-    /// For people: `17 B`, `1.2 MiB`; rounded to one decimal.
+    /// The human-readable size, rounded to one decimal, such as `17 B` or `1.2 MiB`.
     var description: String {
         var unit = 0
         var size = Double(bytes)

@@ -4,8 +4,8 @@ struct DecimalNumber {
     private var fraction: Int64 = 0
     private var fractionScale: Int64 = 1
 
-    /// Takes the number at the front of `text`; nil, with `text` somewhere inside it, if there is none or it is too
-    /// long.
+    /// Parses and removes the number at the front of `text`. Returns nil if there is no number or it has more than 18
+    /// digits; `text` may then be partly consumed.
     init?(consuming text: inout Substring) {
         var digitCount = 0
         var isFraction = false
@@ -29,7 +29,7 @@ struct DecimalNumber {
         guard digitCount > 0 else { return nil }
     }
 
-    /// Rounded down; nil past the range.
+    /// Returns the product, rounded down, or nil on overflow.
     func multiplied(by factor: Int64) -> Int64? {
         let (product, overflow) = whole.multipliedReportingOverflow(by: factor)
         let (high, low) = fraction.multipliedFullWidth(by: factor)

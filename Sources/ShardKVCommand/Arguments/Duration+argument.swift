@@ -1,15 +1,14 @@
 public import ArgumentParser
 
-/// Durations as users write them: decimal numbers, each with a unit, added up: `250ms`, `1.5s`, `1m30s`. Units: ns,
-/// us, ms, s, m, h, d. A bare number is refused, because half of its readers would take it for seconds; only `0`
-/// needs no unit.
+/// Durations as users write them: decimal numbers, each with a unit, added up: `250ms`, `1.5s`, `1m30s`. Units: ns, us,
+/// ms, s, m, h, d. A bare number is refused, because its unit would be ambiguous; only `0` needs no unit.
 extension Duration: @retroactive ExpressibleByArgument {
-    /// As `init(parsing:)`.
+    /// Parses a command-line argument such as `250ms`.
     public init?(argument: String) {
         self.init(parsing: argument)
     }
 
-    /// As a user would write it.
+    /// The form in which `--help` shows a default value.
     public var defaultValueDescription: String { shortDescription }
 
     init?(parsing text: String) {
@@ -37,9 +36,9 @@ extension Duration: @retroactive ExpressibleByArgument {
         self = .nanoseconds(isNegative ? -nanoseconds : nanoseconds)
     }
 
-    /// In the largest unit that leaves a whole number: `90s`, `1500ms`; what is below a nanosecond is left out.
+    /// The duration in the largest unit up to seconds that gives a whole number, such as `90s` or `1500ms`.
     var shortDescription: String {
-        // 128 bits: a TTL may be longer than 64 bits of nanoseconds.
+        // Use 128 bits, because a TTL in nanoseconds may overflow 64 bits.
         let nanoseconds = attoseconds / 1_000_000_000
         for (name, unit) in [("s", 1_000_000_000), ("ms", 1_000_000), ("us", 1000)] as [(String, Int128)]
         where nanoseconds % unit == 0 {
@@ -48,7 +47,7 @@ extension Duration: @retroactive ExpressibleByArgument {
         return "\(nanoseconds)ns"
     }
 
-    /// Saturates instead of overflowing.
+    /// The duration in nanoseconds, clamped to the range of `UInt64`.
     var saturatedNanoseconds: UInt64 {
         let (seconds, attoseconds) = components
         if seconds < 0 || attoseconds < 0 { return 0 }

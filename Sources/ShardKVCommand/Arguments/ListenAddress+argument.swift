@@ -3,7 +3,7 @@ import KVSharding
 package import ShardKVServer
 
 extension ListenAddress: ExpressibleByArgument {
-    /// `HOST:PORT`; an IPv6 address stands in brackets, `[::1]:9000`.
+    /// Parses `HOST:PORT`. An IPv6 address must be in brackets, as in `[::1]:9000`.
     package init?(argument: String) {
         guard let address = NodeAddress(parsing: argument) else { return nil }
         self.init(host: address.host, port: UInt16(address.port))

@@ -1,8 +1,8 @@
-/// Carries arguments of any bytes through the argument parser, which knows text only.
+/// Escapes arbitrary bytes in arguments so that they survive the argument parser, which handles only strings.
 ///
-/// A byte that is no part of well-formed UTF-8 becomes the scalar U+10FF00 + byte. The bytes of such a scalar, should
-/// an argument hold one, are carried the same way: different arguments stay different, and `bytes(of: text(bytes))` is
-/// `bytes` for all bytes. Well-formed text without those private-use scalars stays as it is.
+/// A byte that is not part of valid UTF-8 becomes the private-use scalar U+10FF00 + byte. If an argument already
+/// contains such a scalar, its bytes are escaped in the same way, so `bytes(of: text(bytes))` always equals `bytes`.
+/// All other text is unchanged.
 enum RawArgument {
     private static let carriers = Unicode.Scalar(0x10_ff00)!...Unicode.Scalar(0x10_ffff)!
 
@@ -33,7 +33,7 @@ enum RawArgument {
         }
     }
 
-    /// The bytes that the user wrote, of a text that `text` made.
+    /// Reverses `text(_:)`, and returns the bytes that the user passed.
     static func bytes(of text: String) -> [UInt8] {
         var bytes: [UInt8] = []
         bytes.reserveCapacity(text.utf8.count)

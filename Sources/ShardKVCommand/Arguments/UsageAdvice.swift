@@ -1,8 +1,8 @@
 import ArgumentParser
 
-/// Advice on wrong arguments that the argument parser does not give.
+/// Hints for usage errors, beyond those that the argument parser gives.
 enum UsageAdvice {
-    /// The subcommand that does not exist, and the one that may be meant; nil = all exist.
+    /// Returns an error message with a suggestion if `words` name an unknown subcommand, and nil otherwise.
     static func unknownCommand(in words: [String]) -> String? {
         var command: any ParsableCommand.Type = RootCommand.self
         var path = "shardkv"
@@ -25,7 +25,7 @@ enum UsageAdvice {
         return ValidationError("Unknown option '\(word)'" + (near.map { ". Did you mean '\($0)'?" } ?? ""))
     }
 
-    /// How to write a key or a value that begins with a dash, if one of `words` may be meant so.
+    /// Returns a hint about `--` if one of `words` looks like a key or value that begins with a dash.
     static func dash(in words: [String]) -> String? {
         let commands: [any ParsableCommand.Type] = [
             GetCommand.self, SetCommand.self, DeleteCommand.self, ExplainCommand.self, TouchCommand.self,
@@ -47,15 +47,15 @@ enum UsageAdvice {
         let limit = word.count < 5 ? 1 : 2
         if candidates.contains(String(word.dropLast())) { return String(word.dropLast()) }
         if word.count > 1, let whole = candidates.first(where: { $0.hasPrefix(word) }) { return whole }
-        // What differs more in length, such as a value that was taken for an option, need not be compared.
+        // Skip candidates whose length differs too much: `word` may be a huge value that was taken for an option.
         let near = candidates.filter { abs($0.count - word.count) <= limit }.map { ($0, editDistance(word, $0)) }
         return near.filter { $0.1 <= limit }.min { $0.1 < $1.1 }?.0
     }
 
-    /// How many characters must be added, taken away, replaced, or swapped with the next.
+    /// The number of insertions, deletions, substitutions and adjacent swaps that turn `word` into `other`.
     private static func editDistance(_ word: String, _ other: String) -> Int {
         let (word, other) = (Array(word), Array(other))
-        // distances[i][j]: of the first i characters of one from the first j of the other.
+        // distances[i][j] compares the first i characters of `word` with the first j characters of `other`.
         var distances = (0...word.count).map { i in (0...other.count).map { j in i == 0 ? j : i } }
         for i in word.indices {
             for j in other.indices {
@@ -70,7 +70,7 @@ enum UsageAdvice {
         return distances[word.count][other.count]
     }
 
-    /// `--timeout`, …
+    /// Returns the command's long options, such as `--timeout`, by parsing its help text.
     private static func options(of command: any ParsableCommand.Type) -> [String] {
         let words = RootCommand.helpMessage(for: command).split { !$0.isLetter && $0 != "-" }
         return words.filter { $0.hasPrefix("--") && $0.count > 2 }.map(String.init)

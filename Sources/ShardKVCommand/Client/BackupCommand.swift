@@ -12,12 +12,12 @@ struct BackupCommand: AsyncParsableCommand {
         commandName: "backup",
         abstract: "Copy all values of a running cluster into a directory.",
         discussion: """
-            Reads each shard from one of its members while the cluster runs. The backup has each shard as it was at one \
-            moment, so it holds whole transactions, and every write that returned before it began. The directory must \
-            be new or empty. shardkv log check verifies a backup.
+            Reads each shard from one of its in-sync replicas while the cluster runs. The backup is a point-in-time \
+            snapshot of each shard, so it holds whole transactions, and every write that returned before it began. The \
+            directory must be new or empty. shardkv log check verifies a backup.
 
-            It adapts to the link, and waits through pauses and failovers. After an interruption, run it again: it \
-            replaces an unfinished backup of the same cluster.
+            The command adapts to the network's speed, and retries through pauses and failovers. After an \
+            interruption, run it again: it replaces an unfinished backup of the same cluster.
 
             EXAMPLES
               shardkv backup /backups/monday
@@ -57,8 +57,8 @@ struct BackupCommand: AsyncParsableCommand {
         try json.print(["records": count], or: "\(count) records in \(directory)\n")
     }
 
-    /// Shards move, and nodes end. Then a new snapshot of the shard replaces what was read.
-    /// - Returns: the number of its records.
+    /// Copies one shard. If the shard moves or its node exits midway, the copy restarts from a new snapshot.
+    /// - Returns: the number of records copied.
     private func copy(
         _ shard: Int,
         _ client: ShardKVClient,
@@ -76,7 +76,7 @@ struct BackupCommand: AsyncParsableCommand {
                     hasBegun = true
                     try backup.append(records)
                     count += records.count
-                    // To read the same records again is no progress.
+                    // Records that an earlier attempt had already read do not count as progress.
                     guard count > mostRead || mostRead == 0 else { return }
                     let bytes = records.reduce(0) { $0 + $1.key.count + $1.value.count }
                     transfer.advance(records: count - exchange(&mostRead, with: count), bytes: bytes)
@@ -84,7 +84,7 @@ struct BackupCommand: AsyncParsableCommand {
                 return count
             } catch {
                 guard hasBegun, !backup.hasFailed else { throw error }
-                // The node has begun to answer, so it has lost the shard or its snapshot.
+                // The node failed midway, so it has lost the shard or its snapshot. Discard the part, and retry.
                 backup.erase(shard)
                 var failure = error
                 failure.isTransient = true
@@ -104,7 +104,7 @@ struct BackupCommand: AsyncParsableCommand {
     }
 }
 
-/// Writes records as a node's log does.
+/// Writes a backup in the format of a node's write-ahead log.
 private final class BackupWriter {
     private static let flushBytes = 4 << 20
 
@@ -130,7 +130,7 @@ private final class BackupWriter {
 
     /// Removes an unfinished backup of the same cluster. Throws if the directory has anything else.
     private static func clear(_ disk: FileDisk, for identity: LogIdentity) throws {
-        // A fresh volume has this folder.
+        // Ignore lost+found, which exists even on a freshly formatted volume.
         let names = try disk.names().filter { $0 != "lost+found" }
         if names.isEmpty { return }
         let report = try? Recovery(disk: disk, identity: nil).report
@@ -138,7 +138,7 @@ private final class BackupWriter {
         let segments = names.filter { $0.hasPrefix("log-") && Int($0.dropFirst(4)) != nil }
         guard report?.identity == identity, report?.wasClosed == false, manifests.count + segments.count == names.count
         else { throw CommandFailure("it is not empty") }
-        // The manifests go last, so that what another interruption leaves is still an unfinished backup.
+        // Delete the manifests last, so that an interruption still leaves a recognizable unfinished backup.
         for name in segments + manifests { try disk.remove(name) }
     }
 
@@ -148,7 +148,7 @@ private final class BackupWriter {
             record.key.withUnsafeBytes { key in
                 record.value.withUnsafeBytes { value in
                     let ttl = record.ttlMillisecondsRemaining
-                    let deadline = KVCore.TimeToLive.deadline(ttlMilliseconds: ttl, now: now)
+                    let deadline = TimeToLive.deadline(ttlMilliseconds: ttl, now: now)
                     appender.append(
                         LogRecord(key: key, value: value, version: record.version, deadline: deadline, kind: .live)
                     )
@@ -158,7 +158,7 @@ private final class BackupWriter {
         if log.backlog(now: 0).bytes >= Self.flushBytes { try flush() }
     }
 
-    /// The records of the shard so far do not count.
+    /// Logs that the shard's records written so far must be ignored.
     func erase(_ shard: Int) { appender.append(.isErased, of: shard) }
 
     private func flush() throws(CommandFailure) {

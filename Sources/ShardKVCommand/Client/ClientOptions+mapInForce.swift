@@ -6,12 +6,12 @@ import KVWire
 import ShardKV
 import ShardKVServer
 
-/// A command judges by the map in force, though its file may be older.
+/// Finds the shard map that the servers currently use (the map "in force"). A local map file may be stale.
 extension ClientOptions {
-    /// How long the other nodes have after the first answer.
+    /// How long to wait for the other nodes after the first one has answered.
     private static let stragglerTime = Duration.milliseconds(300)
 
-    /// The map in force, which the client follows from now on. If no node answers, it is the file's.
+    /// Returns the servers' current shard map, and makes the client use it. Falls back to the file if no node answers.
     func shardMap(of client: ShardKVClient) async throws(CommandFailure) -> ShardMap {
         let known = try await knownMap(of: client)
         guard !shardMapPath.isEmpty,
@@ -29,8 +29,9 @@ extension ClientOptions {
         }
     }
 
-    /// A file with the same placement stays, because this host may reach the nodes by other addresses.
-    /// - Returns: whether the client had another map.
+    /// Makes the client use the servers' map. A map file that places the shards identically is kept, because this host
+    /// may reach the nodes at other addresses.
+    /// - Returns: whether the client's map was replaced.
     @discardableResult
     func follow(_ inForce: (map: ShardMap, epoch: UInt64), _ client: ShardKVClient) -> Bool {
         let isSame = shardMapPath.isEmpty ? inForce.map.hasSameContent : inForce.map.hasSamePlacement
@@ -40,7 +41,7 @@ extension ClientOptions {
     }
 
     /// The newest map that the servers have.
-    /// - Parameter nodes: those to ask; nil = all.
+    /// - Parameter nodes: the nodes to ask, or nil for all nodes.
     func mapInForce(
         _ client: ShardKVClient,
         at nodes: [String]? = nil,
@@ -81,20 +82,20 @@ extension ClientOptions {
     }
 }
 
-/// Asks for the cluster's status again and again, each time by the map in force.
+/// Polls the cluster's status, and keeps up with changes of the shard map.
 struct StatusReader {
-    /// How long servers may take to put a changed file in force.
+    /// How long servers may take to activate a changed map file.
     private static let newFileMilliseconds: UInt64 = 10_000
 
     private let client: ShardKVClient
     private let options: ClientOptions
     private let awaitsFile: Bool
     private let first: ShardMap
-    /// The client's map, when it was last found to be the one in force.
+    /// The client's map when it was last compared with the servers' map, and the version of theirs.
     private var checked: (map: ShardMap, epoch: UInt64)?
 
-    /// - Parameter deadline: until then it waits for a cluster's first map, and for a file that has just changed to
-    ///   come into force; nil = it waits for neither.
+    /// - Parameter deadline: how long to wait for a new cluster's first map. With a deadline, the reader also gives
+    ///   servers time to activate a map file that has just changed. With nil, it waits for neither.
     init(
         _ client: ShardKVClient,
         _ options: ClientOptions,
@@ -111,7 +112,7 @@ struct StatusReader {
         awaitsFile = deadline != nil
     }
 
-    /// Asks all nodes, or the one of --node.
+    /// Fetches the status of all nodes, or only of the node given by --node.
     mutating func ask() async -> ClusterStatus {
         let map = client.shardMap ?? first
         let status = await ask(map)

@@ -38,7 +38,7 @@ struct ClientOptions: ParsableArguments {
     )
     var timeout: Duration?
 
-    @Option(help: "Address exactly this node and no other replica.")
+    @Option(help: "Send requests only to this node, without failover.")
     var node: String?
 
     @OptionGroup(title: "Security") var security: ClientSecurityOptions
@@ -52,18 +52,18 @@ struct ClientOptions: ParsableArguments {
         }
     }
 
-    /// How long a call may take that carries no value.
+    /// The timeout of a call that transfers no value.
     var plainTimeout: Duration { timeout ?? Self.defaultTimeout }
 
-    /// How long a call may take whose answer holds values, of sizes unknown before.
+    /// The timeout of a read, which is longer because the size of the values is not known in advance.
     var readTimeout: Duration { timeout ?? .seconds(10) }
 
-    /// How long a call may take that carries a value.
+    /// The timeout of a write, which by default grows with the size of its value.
     func writeTimeout(valueBytes: Int) -> Duration {
         timeout ?? Self.defaultTimeout + .milliseconds(1000 * valueBytes / (8 << 20))
     }
 
-    /// Runs `body` with a client that follows the shard map meanwhile, and closes it.
+    /// Creates a client, runs `body` with it, and closes it. The client reloads a changed map file meanwhile.
     /// - Parameter configure: changes the client's options.
     func withClient<Result>(
         _ configure: (inout ShardKVClient.Configuration) -> Void = { _ in },
@@ -104,17 +104,17 @@ struct ClientOptions: ParsableArguments {
             configuration.tls = security.tlsOptions
             configuration.token = token
             configuration.note = { StandardStream.note("note: \($0)") }
-            // They stay if `configure` replaces the map.
+            // Keep the user's addresses as gateways even if `configure` replaces the source of the shard map.
             if let named = try? namedSource { configuration.connections.gateways = try named.gateways }
             configure(&configuration)
             return try ShardKVClient(configuration: configuration, logger: logger)
         } catch { throw CommandFailure(error) }
     }
 
-    /// The file that the client follows; empty = it asks the servers.
+    /// The path of the shard map's file, or an empty string if the map comes from the servers.
     var shardMapPath: String { if case .file(let path) = try? source { path } else { "" } }
 
-    /// Where the cluster is; nil = neither an option nor the environment says it.
+    /// The source of the shard map that an option or environment variable specifies, if any.
     var namedSource: ShardMapSource? {
         get throws(CommandFailure) {
             if let shardmap { return .file(path: shardmap) }

@@ -2,7 +2,7 @@ import ArgumentParser
 import KVSharding
 import ShardKV
 
-/// How a command proves who it is, and knows its servers.
+/// The TLS and authentication options of client commands.
 struct ClientSecurityOptions: ParsableArguments {
     @Flag(help: "Use TLS, and trust this system's CAs.")
     var tls = false
@@ -18,7 +18,7 @@ struct ClientSecurityOptions: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
-            "This client's certificate, for servers that want one. (default: SHARDKV_TLS_CERTIFICATE)",
+            "This client's certificate, for servers that require one. (default: SHARDKV_TLS_CERTIFICATE)",
             valueName: "file"
         ),
         completion: .file()
@@ -46,7 +46,7 @@ struct ClientSecurityOptions: ParsableArguments {
     )
     var tokenFile: String?
 
-    /// Nil = without TLS.
+    /// The TLS settings from the options and the environment, or nil if TLS is off.
     var tlsOptions: ShardKVClient.TLS? {
         let given = ShardKVClient.TLS(authorities: tlsCa, certificate: tlsCertificate, serverName: tlsServerName)
         var options = ClientVariables.ofProcess.tls(completing: tls || given != ShardKVClient.TLS() ? given : nil)

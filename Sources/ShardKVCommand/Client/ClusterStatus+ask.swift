@@ -5,7 +5,7 @@ import ShardKVServer
 
 extension ClusterStatus {
     /// Asks nodes for their status, all at once.
-    /// - Parameter nodes: nil = all of the map.
+    /// - Parameter nodes: the nodes to ask, or nil for all nodes in the map.
     static func ask(
         _ client: ShardKVClient,
         _ map: ShardMap,

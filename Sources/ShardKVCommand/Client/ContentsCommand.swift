@@ -39,7 +39,7 @@ struct ContentsCommand: AsyncParsableCommand {
         }
     }
 
-    /// As `validate` has found it to be.
+    /// The shard's number. `validate` has checked that it can be parsed.
     private var shard: Int { words.first.flatMap { Int($0) }! }
 
     func run() async throws {

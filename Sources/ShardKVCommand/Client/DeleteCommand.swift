@@ -6,11 +6,12 @@ struct DeleteCommand: AsyncParsableCommand {
         commandName: "delete",
         abstract: "Remove a key, or all keys with a prefix.",
         discussion: """
-            Exit code 0 whether or not the key was there; a line on standard error says if it was not. Exit code 1 if a \
-            condition does not hold, or if --get finds no value. Of concurrent commands with --if-present or --get, \
-            only one succeeds.
+            The exit code is 0 whether or not the key existed, and a note on standard error reports a missing key. The \
+            exit code is 1 if a condition does not hold, or if --get finds no value. Of concurrent commands with \
+            --if-present or --get, only one succeeds.
 
-            --prefix and --all count the keys and ask first. They are not atomic: keys that are written meanwhile may stay.
+            --prefix and --all count the keys and ask for confirmation first. They are not atomic: keys that are \
+            written meanwhile may stay.
 
             EXAMPLES
               shardkv delete greeting
@@ -36,7 +37,7 @@ struct DeleteCommand: AsyncParsableCommand {
     @Flag(help: "Remove all keys of the cluster.")
     var all = false
 
-    @Flag(help: "Do not ask.")
+    @Flag(help: "Do not ask for confirmation.")
     var yes = false
 
     @OptionGroup var durability: DurabilityOption

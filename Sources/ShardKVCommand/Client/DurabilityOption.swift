@@ -10,8 +10,8 @@ struct DurabilityOption: ParsableArguments {
         name: .customLong("durability"),
         help: ArgumentHelp(
             """
-            When a write must be on the disks of all replicas: "memory" = never; "logged" = within a second; \
-            "durable" = before it returns. (default: the cluster's level)
+            When a write must be on the disks of all replicas: never ("memory"), within a second ("logged"), or before \
+            it returns ("durable"). (default: the cluster's level)
             """,
             valueName: "level"
         )

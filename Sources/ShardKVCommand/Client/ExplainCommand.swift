@@ -42,7 +42,7 @@ struct ExplainCommand: AsyncParsableCommand {
         }
     }
 
-    /// - Returns: What is printed, and whether any replica answered.
+    /// - Returns: the text to print, and whether any replica answered.
     private func explain(_ client: ShardKVClient, _ key: [UInt8]) async throws(ShardKVError) -> (String, Bool) {
         let replicas = try await client.explain(key, timeout: options.plainTimeout).replicas
         var records: [String: Result<GetResponse, ShardKVError>] = [:]
@@ -134,7 +134,7 @@ struct ExplainCommand: AsyncParsableCommand {
         if explanation.replicas.count == 1 { return "the only replica" }
         let left = explanation.replicas.filter { $0.ejectedMilliseconds != nil && $0.node != next.node }.map(\.node)
         let cost =
-            "cost \((next.cost / 1000).fixed(decimals: 2)) = latency in ms × (1 + \(next.inFlight) under way + load \(next.load))"
+            "cost \((next.cost / 1000).fixed(decimals: 2)) = latency in ms × (1 + \(next.inFlight) in flight + load \(next.load))"
         return "the cheaper of two random replicas, \(cost)"
             + (left.isEmpty ? "" : "; \(left.joined(separator: ", ")) is ejected")
     }
@@ -157,7 +157,7 @@ private struct Document: Encodable {
     let mapMembers: [String]
     let view: String?
     let joining: [String]
-    /// The primary comes first, if the view is known.
+    /// The shard's replicas. The primary comes first if a server has reported which one it is.
     let replicas: [Replica]
     let readOrder: [String]
 

@@ -6,8 +6,8 @@ struct GetCommand: AsyncParsableCommand {
         commandName: "get",
         abstract: "Print a key's value.",
         discussion: """
-            Exactly the value's bytes go to a file or a pipe; on a terminal the value ends its line. Exit code 1, and no \
-            output, if the key has no value.
+            The value's exact bytes are written to a file or a pipe; on a terminal a newline is added. If the key has \
+            no value, the command prints nothing and exits with 1.
 
             EXAMPLES
               shardkv get greeting
@@ -21,17 +21,17 @@ struct GetCommand: AsyncParsableCommand {
     @Argument(help: "The key.")
     var key: String
 
-    @Flag(help: "Also print what is left of the TTL, as a line on standard error: 'ttl 1500ms' or 'ttl none'.")
+    @Flag(help: "Also print the remaining TTL, as a line on standard error: 'ttl 1500ms' or 'ttl none'.")
     var showTtl = false
 
     @Flag(help: "Also print the version, as a line on standard error: 'version …'; see set --if-version.")
     var showVersion = false
 
-    @Flag(help: "Accept a replica's own record, even if it is out of date.")
+    @Flag(help: "Accept a replica's local value, which may be stale.")
     var stale = false
 
     @Option(help: ArgumentHelp("Also give the value a new TTL: 250ms, 60s, 7d; or none.", valueName: "ttl"))
-    var touch: TimeToLive?
+    var touch: TTLArgument?
 
     @OptionGroup var durability: DurabilityOption
 
@@ -50,7 +50,7 @@ struct GetCommand: AsyncParsableCommand {
             guard json.isOn || showTtl || showVersion || touch != nil else { return try await access.get(key) }
             let entry = try await entry(of: key, access)
             if let entry, showVersion { StandardStream.note("version \(entry.version)") }
-            if let entry, showTtl { StandardStream.note("ttl \(TimeToLive(entry.ttl))") }
+            if let entry, showTtl { StandardStream.note("ttl \(TTLArgument(entry.ttl))") }
             let isFound = entry != nil
             try json.print(
                 KeyDocument(key: key, value: entry?.value, version: entry?.version, ttl: entry?.ttl, found: isFound)

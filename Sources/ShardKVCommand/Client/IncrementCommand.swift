@@ -7,8 +7,8 @@ struct IncrementCommand: AsyncParsableCommand {
         abstract: "Add to a number that is stored as text, and print the sum.",
         usage: "shardkv incr <key> [<amount>] [--ttl <ttl>] [--limit <limit>] [<options>]",
         discussion: """
-            A key without a value counts as 0. Concurrent increments all count. Exit code 1, and no output, if the \
-            limit refuses.
+            A key without a value counts as 0. Increments are atomic. If the sum would pass the limit, the command \
+            prints no sum and exits with 1.
 
             EXAMPLES
               shardkv incr visits
@@ -21,7 +21,7 @@ struct IncrementCommand: AsyncParsableCommand {
     var key: String
 
     // Parse a negative number as a value, not as an option.
-    @Argument(parsing: .allUnrecognized, help: ArgumentHelp("What to add, 1 if left out.", valueName: "amount"))
+    @Argument(parsing: .allUnrecognized, help: ArgumentHelp("The amount to add. (default: 1)", valueName: "amount"))
     var amounts: [String] = []
 
     @Option(
@@ -51,7 +51,7 @@ struct IncrementCommand: AsyncParsableCommand {
     /// The arguments without the terminator `--`, which other commands need before a negative number.
     private var words: [String] { amounts.filter { $0 != "--" } }
 
-    /// Nil = it is no number.
+    /// The amount to add, or nil if the argument is not an integer.
     var amount: Int64? { words.isEmpty ? 1 : Int64(words[0]) }
 
     func run() async throws {

@@ -1,12 +1,12 @@
 import ShardKV
 
-/// The calls of the commands that read and write keys: to the cluster, or by way of one node.
+/// Reads and writes keys for the commands, through the whole cluster or through the single node given by --node.
 struct KeyValueAccess: Sendable {
     let client: ShardKVClient
     private let options: ClientOptions
     private let staleAllowed: Bool
 
-    /// - Parameter staleAllowed: see `ReadOptions`. With --node it is meant: the command asks what this node has.
+    /// - Parameter staleAllowed: see `ReadOptions`. --node implies it, because the user wants that node's local value.
     init(_ client: ShardKVClient, _ options: ClientOptions, staleAllowed: Bool = false) {
         self.client = client
         self.options = options
@@ -30,12 +30,12 @@ struct KeyValueAccess: Sendable {
         try await store.getEntry(key, options: readOptions)
     }
 
-    /// - Parameter ttl: nil = never expires.
+    /// - Parameter ttl: the time to live, or nil if the value never expires.
     func set(_ key: [UInt8], _ value: [UInt8], ttl: Duration?) async throws(ShardKVError) {
         try await store.set(key, value, ttl: ttl, timeout: options.writeTimeout(valueBytes: value.count))
     }
 
-    /// - Returns: the version; nil = the condition did not hold.
+    /// - Returns: the version, or nil if the condition did not hold.
     func set(
         _ key: [UInt8],
         _ value: [UInt8],
@@ -47,18 +47,18 @@ struct KeyValueAccess: Sendable {
         return try await store.set(key, value, options: write)
     }
 
-    /// - Returns: nil = the key has no value.
-    func ttl(of key: [UInt8]) async throws(ShardKVError) -> TimeToLive? {
+    /// - Returns: nil if the key has no value.
+    func ttl(of key: [UInt8]) async throws(ShardKVError) -> TTLArgument? {
         var options = readOptions
         options.omitsValue = true
-        return try await store.getEntry(key, options: options).map { TimeToLive($0.ttl) }
+        return try await store.getEntry(key, options: options).map { TTLArgument($0.ttl) }
     }
 
     func keys(withPrefix prefix: [UInt8]) throws(ShardKVError) -> Scan {
         try store.scan(prefix: prefix, withValues: false, timeout: options.readTimeout)
     }
 
-    /// Also a get, which needs no transaction here.
+    /// Performs one operation. Unlike `KeyValueStore.perform`, this also accepts a get.
     func perform(_ operation: KeyOperation) async throws(ShardKVError) -> KeyOperation.Outcome {
         if operation.action == .get { return KeyOperation.Outcome(value: try await get(operation.key)) }
         return try await store.perform(operation, options: callOptions(for: [operation]))
@@ -76,7 +76,7 @@ struct KeyValueAccess: Sendable {
 }
 
 extension ClientOptions {
-    /// `withClient` for a command that reads and writes keys. A `ShardKVError` of `body` ends the command.
+    /// Like `withClient`, for a command that reads and writes keys. Errors from `body` become a `CommandFailure`.
     func withAccess<Result>(
         _ configure: (inout ShardKVClient.Configuration) -> Void = { _ in },
         staleAllowed: Bool = false,
@@ -92,8 +92,8 @@ extension ClientOptions {
 }
 
 extension StandardStream {
-    /// Writes exactly a value's bytes. On a terminal the value ends its line.
-    /// - Throws: `notFound` for nil.
+    /// Writes a value's exact bytes, and adds a missing final newline on a terminal.
+    /// - Throws: `notFound` if `value` is nil.
     func writeValue(_ value: [UInt8]?) throws(CommandFailure) {
         guard let value else { throw .notFound }
         let newline = UInt8(ascii: "\n")
@@ -102,13 +102,13 @@ extension StandardStream {
 }
 
 extension CommandFailure {
-    /// `CODE: message`, and of a single node's failure `CODE: NODE: message`.
+    /// Formats an error as `CODE: message`, or as `CODE: NODE: message` if a single node failed.
     init(_ error: ShardKVError) {
         if let replica = error.replicaFailures.first, error.replicaFailures.count == 1, replica.code == error.code {
             self.init("\(error.code): \(replica.node): \(replica.message)")
         } else {
             self.init("\(error.code): \(error.message)")
         }
-        isTransient = error.mayPass
+        isTransient = error.isRetryable
     }
 }

@@ -6,8 +6,8 @@ struct KeysCommand: AsyncParsableCommand {
         commandName: "keys",
         abstract: "List the keys of the cluster, or those with a prefix.",
         discussion: """
-            One key a line, in no order, and in quotes where the shell would need them. A key that is there all the time \
-            comes at least once; after a failover or a move it may come again.
+            Prints one key per line, unordered, and quoted where shardkv shell would need it. A key that exists \
+            throughout the scan appears at least once; after a failover or a shard move it may appear again.
 
             EXAMPLES
               shardkv keys session: | wc -l
@@ -17,7 +17,7 @@ struct KeysCommand: AsyncParsableCommand {
 
     private static let bufferBytes = 16 << 10
 
-    @Argument(help: "Only the keys that begin with this. It is no pattern: * has no special meaning.")
+    @Argument(help: "Only the keys that begin with this. It is not a pattern: * has no special meaning.")
     var prefix: String?
 
     @Option(name: .customLong("prefix"), help: ArgumentHelp("The same as <prefix>.", valueName: "prefix"))
@@ -51,7 +51,7 @@ struct KeysCommand: AsyncParsableCommand {
                 lines = []
             }
             try StandardStream.output.write(lines)
-            if isEmpty, wanted.last == "*" { StandardStream.note("a prefix is no pattern: leave out the *") }
+            if isEmpty, wanted.last == "*" { StandardStream.note("a prefix is not a pattern: leave out the *") }
         }
     }
 }

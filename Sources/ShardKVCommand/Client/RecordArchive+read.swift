@@ -9,19 +9,19 @@ extension RecordArchive {
         var fraction = 0.0
     }
 
-    /// The newest value of each key, also those past their deadline. A thread reads ahead by one batch.
+    /// Yields the newest value of each key, including expired values. A background thread reads one batch ahead.
     struct Batches {
         fileprivate var iterator: AsyncStream<Result<Batch, CommandFailure>>.Iterator
         fileprivate let demand: DispatchSemaphore
 
-        /// Nil = all are read.
+        /// Returns the next batch, or nil at the end of the archive.
         mutating func next() async throws(CommandFailure) -> Batch? {
             demand.signal()
             return try await iterator.next(isolation: #isolation)?.get()
         }
     }
 
-    /// Stands for a key of any length in the index: 128 bits of a hash with a random seed.
+    /// A 128-bit hash with a random seed, which represents a key of any length in the in-memory index.
     private struct KeyDigest: Hashable {
         private let first: Int
         private let second: Int
@@ -35,8 +35,8 @@ extension RecordArchive {
         }
     }
 
-    /// What a directory says of a key in the end.
-    private struct LastWord {
+    /// The final state of a key in one directory.
+    private struct FinalState {
         var version: Version
         var deadline: UInt64
         /// The number of the value's record in its directory.
@@ -44,8 +44,8 @@ extension RecordArchive {
         var directory: Int32
         var isLive: Bool
 
-        /// At one version, a tombstone is above a value.
-        func isAbove(_ other: LastWord) -> Bool { version > other.version || version == other.version && !isLive }
+        /// Whether this state supersedes `other`. At equal versions, a tombstone supersedes a value.
+        func isAbove(_ other: FinalState) -> Bool { version > other.version || version == other.version && !isLive }
     }
 
     private static let batchBytes = 1 << 20
@@ -77,8 +77,8 @@ extension RecordArchive {
         return Batches(iterator: stream.makeAsyncIterator(), demand: demand)
     }
 
-    /// Where keys repeat, it divides them into parts, and reads the files twice for each part: first to find the newest
-    /// records, and then for their values.
+    /// Calls `body` with the newest live record of each key. If keys can repeat, it partitions them to bound its
+    /// memory, and reads the files twice per partition: first to index the newest records, and then for their values.
     private func forEachNewest(
         _ survey: Survey,
         _ indexLimit: Int,
@@ -89,15 +89,16 @@ extension RecordArchive {
         var readCount = 0
         for part in 0..<partCount {
             let isInPart = { (key: UnsafeRawBufferPointer) in RoutingHash.fingerprint(key) % UInt64(partCount) == part }
-            let newest = survey.hasDistinctKeys ? nil : try lastWords(survey, where: isInPart)
+            let newest = survey.hasDistinctKeys ? nil : try finalStates(survey, where: isInPart)
             for index in survey.directories.indices {
                 try readAgain(index, survey) { entry, key, number in
                     guard case .record(var record) = entry, record.kind == .live, isInPart(key) else { return }
                     if let newest {
-                        guard let word = newest[KeyDigest(key)], word.directory == index, word.number == number else {
+                        guard let state = newest[KeyDigest(key)], state.directory == index, state.number == number
+                        else {
                             return
                         }
-                        record.deadline = word.deadline
+                        record.deadline = state.deadline
                     }
                     body(record, Double(readCount + number + 1) / Double(partCount * recordCount))
                 }
@@ -107,30 +108,31 @@ extension RecordArchive {
     }
 
     /// Within a directory the last record of a key wins, and between directories the greatest version.
-    private func lastWords(_ survey: Survey, where isChosen: (UnsafeRawBufferPointer) -> Bool) throws(CommandFailure)
-        -> [KeyDigest: LastWord]
+    private func finalStates(_ survey: Survey, where isChosen: (UnsafeRawBufferPointer) -> Bool) throws(CommandFailure)
+        -> [KeyDigest: FinalState]
     {
-        var newest: [KeyDigest: LastWord] = [:]
+        var newest: [KeyDigest: FinalState] = [:]
         for index in survey.directories.indices {
-            var words: [KeyDigest: LastWord] = [:]
+            var states: [KeyDigest: FinalState] = [:]
             try readAgain(index, survey) { entry, key, number in
                 guard isChosen(key) else { return }
                 let digest = KeyDigest(key)
                 if case .record(let record) = entry {
-                    words[digest] = LastWord(
+                    states[digest] = FinalState(
                         version: record.version,
                         deadline: record.deadline,
                         number: number,
                         directory: Int32(index),
                         isLive: record.kind == .live
                     )
-                } else if case .renewal(let renewal) = entry, var word = words[digest], word.version == renewal.previous
+                } else if case .renewal(let renewal) = entry, var state = states[digest],
+                    state.version == renewal.previous
                 {
-                    (word.version, word.deadline) = (renewal.version, renewal.deadline)
-                    words[digest] = word
+                    (state.version, state.deadline) = (renewal.version, renewal.deadline)
+                    states[digest] = state
                 }
             }
-            if newest.isEmpty { newest = words } else { newest.merge(words) { $1.isAbove($0) ? $1 : $0 } }
+            if newest.isEmpty { newest = states } else { newest.merge(states) { $1.isAbove($0) ? $1 : $0 } }
         }
         return newest
     }

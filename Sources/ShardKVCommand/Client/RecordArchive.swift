@@ -3,28 +3,28 @@ import KVDiskLog
 import KVNode
 import KVSharding
 
-/// The records of some data directories and backups.
+/// Reads the records of a set of data directories and backups, for `shardkv restore`.
 struct RecordArchive: Sendable {
     struct Record: Sendable {
         var key: [UInt8]
         var value: [UInt8]
-        /// Milliseconds since 1970; 0 = never.
+        /// The expiry time in milliseconds since 1970, or 0 if the value never expires.
         var deadline: UInt64
 
-        /// About what it takes on the wire and in memory.
+        /// The record's approximate size on the wire and in memory.
         var bytes: Int { key.count + value.count + 128 }
     }
 
-    /// What one pass over all files shows.
+    /// The statistics from a first pass over all files.
     struct Survey: Sendable {
         var directories: [Directory] = []
         var greatestVersion = Version.none
-        /// No key has two records.
+        /// Whether each key is known to appear only once, as in a single finished backup.
         var hasDistinctKeys = false
-        /// Why records are missing.
+        /// Descriptions of any damage through which records are missing.
         var faults: [String] = []
 
-        /// With tombstones, renewals and older versions.
+        /// The number of records, including tombstones, TTL renewals and overwritten versions.
         var recordCount: Int { directories.reduce(0) { $0 + $1.recordCount } }
     }
 
@@ -41,15 +41,15 @@ struct RecordArchive: Sendable {
         }
     }
 
-    /// A backup has a note of this name once it is finished: no key has two records that count.
+    /// The name of the metadata entry with which a finished backup declares that it has one valid record per key.
     static let distinctKeysNote = "distinct keys"
 
     private let disks: [(path: String, disk: FileDisk)]
 
-    /// A data directory brings the copies that its node has set aside.
+    /// Opens the directories, including the subdirectories in which a node has set aside older copies of shards.
     init(_ directories: [String]) throws(CommandFailure) {
         var disks: [(path: String, disk: FileDisk)] = []
-        // A directory can be opened only once, also if a shell has completed its name with a slash.
+        // Strip trailing slashes so that equal paths compare equal. A directory can be opened only once.
         let named = directories.map { $0.count > 1 && $0.hasSuffix("/") ? String($0.dropLast()) : $0 }
         var paths = named[...]
         while let path = paths.popFirst() {
@@ -64,7 +64,7 @@ struct RecordArchive: Sendable {
         self.disks = disks
     }
 
-    /// Reads all records, and keeps none.
+    /// Scans all records to collect statistics, without keeping the records in memory.
     func read() throws(CommandFailure) -> Survey {
         var survey = Survey()
         for index in disks.indices {
@@ -85,7 +85,7 @@ struct RecordArchive: Sendable {
         return survey
     }
 
-    /// Shows `body` the records and renewals of one directory with their numbers, except those of erased shards.
+    /// Passes `body` the records and TTL renewals of one directory with their numbers, except those of erased shards.
     func readAgain(
         _ index: Int,
         _ survey: Survey,

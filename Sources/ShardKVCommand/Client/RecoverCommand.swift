@@ -12,19 +12,19 @@ import ShardKVServer
 struct RecoverCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "recover",
-        abstract: "Let a shard go on without a node that will not come back, or acknowledge a loss.",
+        abstract: "Recover a shard without a permanently lost node, or acknowledge a loss.",
         discussion: """
             A shard waits for a node that may have records which no other node has. If that node is lost for good, \
             this command ends the wait. It refuses while that node answers, or any node serves the shard. It first \
-            prints with which copy the shard will go on, and how old that is, and asks. It needs the permission \
-            administer, or access to the registry: run it as the servers' user on their machine, or add their \
-            --registry.
+            shows which copy the shard will resume from and how old that copy is, and asks for confirmation. It needs \
+            the permission administer, or access to the registry: run it as the servers' user on their machine, or add \
+            their --registry.
 
             A shard also waits if its members have started without their data directories. Mount those, and start the \
             nodes again. If the directories are lost for good, --without-disks ends the wait.
 
             A recovery that may have lost acknowledged writes is reported by shardkv status and by the alert \
-            ShardKVRecordsLost. No restart ends that report; --acknowledge does.
+            ShardKVRecordsLost. The report survives restarts until you clear it with --acknowledge.
 
             EXAMPLES
               shardkv status                             # tells which shard waits, and for which node
@@ -41,16 +41,16 @@ struct RecoverCommand: AsyncParsableCommand {
     @Option(help: "The node whose data is lost.")
     var without: String?
 
-    @Flag(help: "The data directories are lost without which running nodes have started.")
+    @Flag(help: "Declare the missing data directories of running nodes permanently lost.")
     var withoutDisks = false
 
     @Flag(help: "Stop reporting the losses that shardkv status shows. No record changes.")
     var acknowledge = false
 
-    @Flag(help: "Do not ask.")
+    @Flag(help: "Do not ask for confirmation.")
     var yes = false
 
-    @Flag(help: "Leave nothing out, even if the text is longer than a screen.")
+    @Flag(help: "Print everything, even if the text is longer than a screen.")
     var all = false
 
     @Flag(help: "Print JSON, and do not ask. Without --yes nothing is changed.")
@@ -90,7 +90,7 @@ struct RecoverCommand: AsyncParsableCommand {
         let servers = try await connect(to: status, registry: registry)
         defer { Task { await servers.close() } }
         var report = RecoverOutput()
-        // Also after a failure, a script must learn which shards were changed.
+        // Print the report even after a failure, so that a script learns which shards were changed.
         defer { if json { try? StandardStream.output.write("\(report.json)\n") } }
         if acknowledge { return try await acknowledgeLosses(in: status, servers, &report) }
         try await recover(waiting, in: status, servers, &report)
@@ -119,7 +119,7 @@ struct RecoverCommand: AsyncParsableCommand {
         if plans.isEmpty { throw CommandFailure("no node says that a shard waits for \(lost): see shardkv status") }
         try say(report.preview(on: Screen(isLimited: !all)))
         guard try isConfirmed() else { throw CommandFailure("nothing was changed") }
-        // A person may have taken minutes to answer.
+        // Check the status again, because the user may have taken minutes to confirm.
         let latest = yes ? status : try await askAllNodes()
         for (shard, _) in plans { try requireLost(shard, latest) }
         for (shard, nodes) in plans {
@@ -147,7 +147,8 @@ struct RecoverCommand: AsyncParsableCommand {
         }
         try say(report.preview(on: Screen(isLimited: !all)))
         guard try isConfirmed() else { throw CommandFailure("nothing was changed") }
-        // A loss after these views was not shown, and stays.
+        // Acknowledge only up to the shards' current views (their numbered replica lists). The user has not seen any
+        // later loss, so it must stay reported.
         let views = status.newestViews
         let shards = shard.map { [$0] } ?? Set(shown.flatMap(\.shards)).sorted()
         var (open, latest) = (shards, status)
@@ -182,7 +183,8 @@ struct RecoverCommand: AsyncParsableCommand {
         }
     }
 
-    /// A partitioned node sees the other nodes as lost. Only a caller that asks all nodes can detect this.
+    /// Throws if any node's status contradicts the loss. A partitioned node sees the other nodes as lost. Only a caller
+    /// that asks all nodes can detect this.
     private func requireLost(_ shard: Int, _ status: ClusterStatus) throws(CommandFailure) {
         guard let objection = status.objection(toRecovering: shard, without: without ?? "") else { return }
         throw CommandFailure("nothing was changed: \(objection); see shardkv status")
@@ -246,7 +248,7 @@ struct RecoverCommand: AsyncParsableCommand {
         )
     }
 
-    /// Nil = there is no token.
+    /// Returns connection options that authenticate with the operator's token, or nil if no token is given.
     private func operatorOptions() throws(CommandFailure) -> ConnectionOptions? {
         guard let token = try options.security.token() else { return nil }
         var connectionOptions = ConnectionOptions()
@@ -266,7 +268,7 @@ struct RecoverCommand: AsyncParsableCommand {
         guard !json, isatty(STDIN_FILENO) == 1 else {
             throw CommandFailure("nothing was changed: add --yes to confirm")
         }
-        try StandardStream.output.write("Go on? Type yes: ")
+        try StandardStream.output.write("Continue? Type yes: ")
         return readLine()?.trimmingPrefix { $0 == " " } == "yes"
     }
 
@@ -281,7 +283,7 @@ struct RecoverCommand: AsyncParsableCommand {
         return try await send(request, names, servers)
     }
 
-    /// Leaves out the nodes that do not answer.
+    /// Sends the request to each node in turn, and returns the responses of those that answer.
     private func send(_ request: RecoverRequest, _ names: [String], _ servers: NodeConnections)
         async throws(CommandFailure) -> [(node: String, answer: RecoverResponse)]
     {
@@ -291,7 +293,7 @@ struct RecoverCommand: AsyncParsableCommand {
             do throws(RPCError) {
                 answers.append((name, try await servers.send(request, to: name, timeoutMilliseconds: timeout)))
             } catch {
-                // The others have the same rules.
+                // Stop here, because the other nodes would reject the same credentials.
                 if error.code == .permissionDenied || error.code == .unauthenticated {
                     throw CommandFailure("\(name): \(error)")
                 }

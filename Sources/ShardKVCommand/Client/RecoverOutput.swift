@@ -11,14 +11,15 @@ struct RecoverOutput {
 
     mutating func markApplied(_ shards: [Int]) { applied.formUnion(shards) }
 
-    /// Shards with the same fate share a line, and the worst fate comes first. No kind of outcome is left out.
+    /// Formats the planned outcomes, worst first. Shards with the same outcome share a line, and every kind of outcome
+    /// appears even if the text is shortened.
     func preview(on screen: Screen) -> String {
         let groups = Dictionary(grouping: answers, by: \.answer.text).values
             .map { (shards: $0.map(\.shard), answer: $0[0].answer) }
             .sorted { ($1.answer.outcome.rawValue, $0.shards[0]) < ($0.answer.outcome.rawValue, $1.shards[0]) }
         let lines = groups.map { screen.shortened("\($0.shards.listedShards): \($0.answer.text)", toRows: 3) }
         let repetitions = groups.map(\.answer.outcome).repetitions
-        // The question and the result follow.
+        // Leave three rows for the confirmation prompt and the result.
         let shown = screen.fit(lines, rows: Screen.rows - 3, noun: "lines like these") { repetitions[$0] }
         return shown.map { $0 + "\n" }.joined()
     }

@@ -52,7 +52,7 @@ struct RedisCommand: ParsableCommand {
             let (client, partition) = (access.client, RedisPartition(whole: database))
             let (key, sharded) = (RecordSpace.layout.prefix(in: partition), Array(DatabaseLayout.sharded.rawValue.utf8))
             if try await access.get(key) == sharded { return }
-            // Checking first spares a database in use the pause.
+            // Check before blocking too, so that a database that is in use is not interrupted.
             try await requireEmpty(partition, access)
             guard let block = try await client.setIfAbsent(key, DatabaseLayout.changing.rawValue, ttl: .seconds(30))
             else {

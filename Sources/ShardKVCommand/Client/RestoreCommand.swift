@@ -8,14 +8,15 @@ import ShardKV
 struct RestoreCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "restore",
-        abstract: "Set all values of backups, or of stopped nodes' data directories, in a running cluster.",
+        abstract: "Restore backups, or stopped nodes' data directories, into a running cluster.",
         discussion: """
             The cluster may have any number of nodes and shards. If several directories have a key, the newest value \
             wins. A directory that is over a minute older than the others may bring deleted keys back. Values keep \
-            their deadlines. They get new versions, above all versions in the directories, so fencing tokens keep \
+            their expiry times. They get new versions, above all versions in the directories, so fencing tokens keep \
             growing. Existing keys are overwritten, unless you add --if-absent.
 
-            It adapts to the link, and waits through pauses and failovers. After an interruption, run it again.
+            The command adapts to the network's speed, and retries through pauses and failovers. After an \
+            interruption, run it again.
 
             EXAMPLES
               shardkv restore /backups/monday
@@ -26,7 +27,7 @@ struct RestoreCommand: AsyncParsableCommand {
     @Argument(help: "The directories.", completion: .directory)
     var directories: [String]
 
-    @Flag(help: "Leave keys alone that have a value.")
+    @Flag(help: "Skip keys that already have a value.")
     var ifAbsent = false
 
     @Flag(help: "Restore what is left of a damaged directory, or of a backup that was not finished.")
@@ -40,8 +41,8 @@ struct RestoreCommand: AsyncParsableCommand {
 
     @OptionGroup var transferOptions: TransferOptions
 
-    private static let maxCallsUnderWay = 512
-    private static let maxBytesUnderWay = 16 << 20
+    private static let maxCallsInFlight = 512
+    private static let maxBytesInFlight = 16 << 20
 
     private struct Outcome: Sendable {
         var isSet: Bool
@@ -95,22 +96,22 @@ struct RestoreCommand: AsyncParsableCommand {
         do {
             return try await withThrowingTaskGroup(of: Outcome.self) { group in
                 var batches = batches
-                var window = TransferWindow(mostBytes: Self.maxBytesUnderWay)
-                var underWay = (calls: 0, bytes: 0)
+                var window = TransferWindow(mostBytes: Self.maxBytesInFlight)
+                var inFlight = (calls: 0, bytes: 0)
                 var count = (set: 0, left: 0)
                 func note(_ outcome: Outcome) {
-                    underWay = (underWay.calls - 1, underWay.bytes - outcome.bytes)
+                    inFlight = (inFlight.calls - 1, inFlight.bytes - outcome.bytes)
                     window.note(outcome.bytes, took: outcome.time)
                     if outcome.isSet { count.set += 1 } else { count.left += 1 }
                 }
                 while let batch = try await batches.next() {
                     for record in batch.records {
-                        while underWay.calls >= Self.maxCallsUnderWay || underWay.bytes + record.bytes > window.bytes,
+                        while inFlight.calls >= Self.maxCallsInFlight || inFlight.bytes + record.bytes > window.bytes,
                             let outcome = try await group.next()
                         {
                             note(outcome)
                         }
-                        underWay = (underWay.calls + 1, underWay.bytes + record.bytes)
+                        inFlight = (inFlight.calls + 1, inFlight.bytes + record.bytes)
                         group.addTask { try await set(record, client, transfer) }
                     }
                     transfer.reach(batch.fraction)
@@ -141,13 +142,13 @@ struct RestoreCommand: AsyncParsableCommand {
         return Outcome(isSet: isSet, bytes: record.bytes, time: began.duration(to: .now))
     }
 
-    /// - Returns: false = it has expired, or the condition did not hold.
+    /// - Returns: false if the record has expired, or the condition did not hold.
     private static func set(
         _ record: RecordArchive.Record,
         _ access: KeyValueAccess,
         if condition: WriteOptions.Condition
     ) async throws(ShardKVError) -> Bool {
-        // Some of its time has passed while others were set.
+        // Compute the TTL only now, because time has passed while earlier records were restored.
         let now = SteadyClock.wall.milliseconds
         if record.deadline > 0, record.deadline <= now { return false }
         let left = min(record.deadline - min(record.deadline, now), UInt64(Int64.max))

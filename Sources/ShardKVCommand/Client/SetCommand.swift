@@ -7,9 +7,10 @@ struct SetCommand: AsyncParsableCommand {
         abstract: "Store a value under a key.",
         usage: "shardkv set <key> <value> [<ttl-ms> | --ttl <ttl>] [<options>]",
         discussion: """
-            The value - reads standard input to its end, whatever bytes it holds. A number after the value is its TTL in \
-            milliseconds; --ttl takes one with its unit. Without a TTL, or with the TTL none, the value never expires. \
-            A key or value that begins with a dash goes after --. Exit code 1 if a condition does not hold.
+            The value - reads standard input to its end, whatever bytes it holds. A number after the value is its TTL \
+            in milliseconds; --ttl takes one with its unit. Without a TTL, or with the TTL none, the value never \
+            expires. A key or value that begins with a dash goes after --. The exit code is 1 if a condition does not \
+            hold.
 
             EXAMPLES
               shardkv set greeting hello
@@ -33,7 +34,7 @@ struct SetCommand: AsyncParsableCommand {
     var ttlMilliseconds: [String] = []
 
     @Option(parsing: .unconditional, help: "The TTL with its unit: 250ms, 60s, 7d; or none.")
-    var ttl: TimeToLive?
+    var ttl: TTLArgument?
 
     @Flag(help: "Only if the key has no value.")
     var ifAbsent = false
@@ -43,7 +44,7 @@ struct SetCommand: AsyncParsableCommand {
     @Flag(help: "A key that has a value keeps its TTL.")
     var keepTtl = false
 
-    @Flag(help: "Print the value that the key had, if any, also if a condition does not hold.")
+    @Flag(help: "Print the value that the key had, if any, even if a condition does not hold.")
     var get = false
 
     @Flag(help: "Print the new version, as a line on standard error: 'version …'.")
@@ -74,7 +75,7 @@ struct SetCommand: AsyncParsableCommand {
             throw ValidationError("Unexpected argument '\(ttlMilliseconds[1])'; quote a value that has spaces")
         }
         if let word = ttlMilliseconds.first {
-            guard TimeToLive(milliseconds: word) != nil else {
+            guard TTLArgument(milliseconds: word) != nil else {
                 throw ValidationError(
                     "The TTL '\(word)' is not a whole number of milliseconds; give units with --ttl, and quote a value that has spaces"
                 )
@@ -83,12 +84,12 @@ struct SetCommand: AsyncParsableCommand {
         }
     }
 
-    /// It has no condition, and asks for nothing.
+    /// Whether the Set has no condition, does not keep the TTL, and returns nothing, as --replicate requires.
     private var isPlain: Bool { !ifAbsent && conditions.condition == .none && !showVersion && !keepTtl && !get }
 
     func run() async throws {
         let value = value == "-" ? try StandardStream.readInput() : RawArgument.bytes(of: value)
-        let ttl = ttl ?? ttlMilliseconds.first.flatMap(TimeToLive.init(milliseconds:))
+        let ttl = ttl ?? ttlMilliseconds.first.flatMap(TTLArgument.init(milliseconds:))
         let configure = { (configuration: inout ShardKVClient.Configuration) in
             durability.apply(to: &configuration)
             configuration.replicatesSets = replicate
@@ -97,7 +98,8 @@ struct SetCommand: AsyncParsableCommand {
         var set = KeyOperation.set(key, value, ttl: ttl?.duration, keepsTTL: keepTtl, if: condition, returnsValue: get)
         set.returnsVersion = showVersion || json.isOn && !replicate
         let result = try await options.withAccess(configure) { access in
-            // The client replicates only once it knows the shard's view, and how the servers find a key's shard.
+            // `explain` fetches the shard's replicas and the servers' key mapping, which the client needs before it can
+            // send a Set to all replicas itself.
             if replicate { _ = try await access.client.explain(key, timeout: options.plainTimeout) }
             return try await access.perform(set)
         }

@@ -3,8 +3,8 @@ import KVSharding
 import KVWire
 import ShardKV
 
-/// Reads whole shards, page by page. A page is a read: only a member with a lease answers, so it has every write
-/// that returned before. What is written meanwhile may or may not be seen, unless it reads a snapshot.
+/// Reads whole shards, page by page. Only an up-to-date replica answers, so each page reflects all writes acknowledged
+/// before it. Concurrent writes may or may not appear, unless the shard is read as a snapshot.
 struct ShardReader {
     let client: ShardKVClient
     let map: ShardMap
@@ -18,8 +18,8 @@ struct ShardReader {
         map = try await options.shardMap(of: client)
     }
 
-    /// Hands over the live records of a shard; they come from one of its nodes.
-    /// - Parameter asSnapshot: as they were at the first page.
+    /// Passes the live records of a shard to `take`, page by page. All pages come from the same node.
+    /// - Parameter asSnapshot: whether all pages show the shard as it was when the first page was read.
     func read(_ shard: Int, asSnapshot: Bool = false, _ take: ([ShardValue]) throws(CommandFailure) -> Void)
         async throws(CommandFailure)
     {
@@ -39,13 +39,13 @@ struct ShardReader {
             window.note(window.bytes, took: began.duration(to: .now))
             try take(page.response.values)
             (request.pageToken, request.maxPageBytes) = (page.response.nextPageToken, window.bytes)
-            // A token is good only at the node that gave it.
+            // A page token is valid only at the node that issued it.
             source = page.node
         } while !request.pageToken.isEmpty
     }
 
-    /// The members of the newest known view come first. While a shard moves, the map's nodes may not have it. Nodes
-    /// that did not answer lately come last.
+    /// Returns the nodes to try, in order. The shard's last known replicas come first, because during a move the nodes
+    /// in the map may not have it yet. Nodes that did not answer lately come last.
     private func nodes(of shard: Int) -> [String] {
         let wanted = map.members(of: shard)
         if wanted.isEmpty { return [] }
@@ -55,7 +55,7 @@ struct ShardReader {
         return nodes.filter { !client.cluster.nodes.isEjected($0) } + nodes.filter(client.cluster.nodes.isEjected)
     }
 
-    /// From the first of the nodes that answers. Asks again, for the time of a read, while one of them is not ready.
+    /// Fetches a page from the first node that answers. While a node is not ready, it retries until the read timeout.
     private func page(
         _ request: GetShardContentsRequest,
         from nodes: () -> [String]

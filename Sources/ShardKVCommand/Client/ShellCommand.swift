@@ -5,7 +5,7 @@ import ShardKVServer
 struct ShellCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "shell",
-        abstract: "Read commands, a line each, and print a line for each.",
+        abstract: "Run commands interactively or from standard input, one per line.",
         discussion: """
             COMMANDS
             \(ShellRequest.commands.map { "  \($0.usage)\n      \($0.effect)" }.joined(separator: "\n"))
@@ -15,12 +15,13 @@ struct ShellCommand: AsyncParsableCommand {
             whether there was a value. A transaction prints then or else, and a word for each command that ran. \
             'touch KEY TTL if value OWNER' renews a lock, and 'delete KEY if value OWNER' releases it.
 
-            A KEY or VALUE is bare, or in double quotes with the escapes \\n \\" \\\\ and \\xNN for any byte. Values are \
-            printed in quotes where they would be ambiguous bare. An error is a line too: ERROR CODE message; the shell \
-            goes on. Lines may be 100 MiB long.
+            A KEY or VALUE is bare, or in double quotes with the escapes \\n \\" \\\\ and \\xNN for any byte. Values \
+            are printed in quotes where they would be ambiguous bare. An error is a line too: ERROR CODE message; the \
+            shell continues. Lines may be 100 MiB long.
 
-            On a terminal lines are edited with the usual keys, and the last 1000 are kept in ~/.shardkv_history, or in \
-            the file that SHARDKV_HISTORY names (empty = none). ~/.editrc may change the keys.
+            On a terminal lines are edited with the usual keys, and the last 1000 are kept in ~/.shardkv_history, or \
+            in the file that SHARDKV_HISTORY names (an empty value disables the history). ~/.editrc may change the \
+            keys.
 
             EXIT CODE
               0 · 2 if a command from a file or a pipe failed · 141 if nobody reads the replies
@@ -36,7 +37,7 @@ struct ShellCommand: AsyncParsableCommand {
     @OptionGroup var options: ClientOptions
 
     func run() async throws {
-        // Before the client: a terminal that no editor has taken yet cuts long lines.
+        // Start the editor before the client. Until then, the terminal truncates long lines that are typed ahead.
         let editor = LineEditor()
         defer { editor?.close() }
         let input: any LineSource = editor ?? LineReader()

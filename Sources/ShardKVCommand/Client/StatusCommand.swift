@@ -6,7 +6,7 @@ import ShardKVServer
 struct StatusCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "status",
-        abstract: "Show what is wrong with the cluster, and what each node holds and does.",
+        abstract: "Show the cluster's health and the state of each node.",
         discussion: """
             Prints the problems, causes first, each with its remedy; or `ready`, if all nodes serve \
             all their shards and nothing is wrong. The next line says which failure the cluster can still survive. \
@@ -27,17 +27,17 @@ struct StatusCommand: AsyncParsableCommand {
     @Option(
         parsing: .unconditional,
         help: ArgumentHelp(
-            "Wait so long (30s, 2m) until every node answers and serves all its shards; exit code 2 if not.",
+            "Wait up to this long (30s, 2m) until every node answers and serves all its shards; exit code 2 if not.",
             valueName: "duration"
         ),
         transform: WaitSeconds.init
     )
     var waitReady: WaitSeconds?
 
-    @Flag(help: "Look again every second, until Ctrl-C.")
+    @Flag(help: "Refresh every second, until Ctrl-C.")
     var watch = false
 
-    @Flag(help: "Leave nothing out, even if the text is longer than a screen.")
+    @Flag(help: "Print everything, even if the text is longer than a screen.")
     var all = false
 
     @Flag(help: "Print JSON.")
@@ -61,10 +61,11 @@ struct StatusCommand: AsyncParsableCommand {
         }
     }
 
-    /// Longer than a write takes to reach all replicas.
+    /// The pause before replicas are compared again. It is longer than a write takes to reach all of them.
     private static let settlingTime = Duration.seconds(1)
 
-    /// Nodes may seem ready for a moment, before they learn that they were dropped. So only the last look counts.
+    /// Polls until the cluster is ready or the deadline passes. Only the latest status decides, because a node may seem
+    /// ready for a moment before it learns that it was removed from its shards.
     private func ask(_ reader: inout StatusReader, untilReadyOr deadline: ContinuousClock.Instant) async
         -> ClusterStatus
     {
@@ -89,7 +90,7 @@ struct StatusCommand: AsyncParsableCommand {
             if let last { status.differing = status.differing(since: last) }
             last = status
             let text = json ? "\(status.json)\n" : StatusReport(status, showsAll: all).text
-            // A terminal shows the newest one alone.
+            // On a terminal, clear the screen so that only the newest status is visible.
             try StandardStream.output.write(StandardStream.output.isTerminal ? "\u{1b}[H\u{1b}[2J\(text)" : text + "\n")
             try? await Task.sleep(for: Self.settlingTime)
         }

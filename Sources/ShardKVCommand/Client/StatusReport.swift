@@ -7,7 +7,7 @@ import ShardKVServer
 struct StatusReport {
     static let criticalExitCode: Int32 = 3
 
-    // The most rows of each part. The table of nodes gets the rest of the screen.
+    // The row limit of each section. The table of nodes gets the rest of the screen.
     private static let problemRows = 20
     private static let obstacleRows = 4
     private static let detailRows = 10
@@ -23,7 +23,8 @@ struct StatusReport {
         screen = Screen(isLimited: !showsAll)
     }
 
-    /// Three paragraphs: `ready` or the problems, with what the cluster survives; a table of the nodes; details.
+    /// The report in three paragraphs: `ready` or the problems, with the fault tolerance; a table of the nodes; and
+    /// details.
     var text: String {
         let (headline, details) = (headline, details)
         let table = table(rows: Screen.rows - Screen.height(of: headline + details) - 2)
@@ -31,7 +32,7 @@ struct StatusReport {
         return paragraphs.map { $0.joined(separator: "\n") + "\n" }.joined(separator: "\n")
     }
 
-    /// Nil = the exit code is 0.
+    /// The error with which the command exits, or nil for exit code 0.
     var failure: CommandFailure? {
         let refusing = status.nodes.filter(\.isRefusal).map(\.name).joined(separator: ", ")
         if !refusing.isEmpty {
@@ -39,7 +40,7 @@ struct StatusReport {
             return CommandFailure(screen.shortened("refused by \(refusing): check \(advice) and the nodes' addresses"))
         }
         let critical = Set(problems.filter { $0.severity == .critical }.map(\.kind.rawValue)).sorted()
-        // If no node answers, the fault may as well be the caller's.
+        // If no node answers, the cause may be on this machine, so it is not reported as critical.
         if !critical.isEmpty, !status.statuses.isEmpty {
             let message = "critical problems: \(critical.joined(separator: ", "))"
             return CommandFailure(screen.shortened(message), exitCode: Self.criticalExitCode)
@@ -58,7 +59,7 @@ struct StatusReport {
 
     private var headline: [String] {
         let survival = status.faultTolerance.map { [$0.summary] } ?? []
-        // Problems explain all obstacles but the wait for request ids.
+        // The problems already explain why the cluster is not ready, except if shards do not accept request ids yet.
         if problems.contains(where: { $0.severity != .notice }) {
             return problemLines + lines(ofObstacles: status.requestIDObstacles) + survival
         }
@@ -71,7 +72,8 @@ struct StatusReport {
         return screen.fit(lines, rows: Self.obstacleRows, noun: "obstacles")
     }
 
-    /// The first problem always stays. Then one of each kind does, the critical kinds first.
+    /// One line per problem. If not all fit, the first problem is kept, and then one of each kind, critical kinds
+    /// first.
     private var problemLines: [String] {
         let lines = problems.map { problem in
             var short = problem

@@ -4,10 +4,10 @@ import ShardKV
 struct TTLCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "ttl",
-        abstract: "Print what is left of a key's TTL.",
+        abstract: "Print a key's remaining TTL.",
         discussion: """
-            It prints a duration such as 9m59s, or none. From a second on it rounds down to seconds; get --show-ttl \
-            is exact. Exit code 1, and no output, if the key has no value.
+            Prints a duration such as 9m59s, or none. A TTL of a second or more is rounded down to seconds; get \
+            --show-ttl is exact. If the key has no value, the command prints nothing and exits with 1.
 
             EXAMPLES
               shardkv ttl session:17

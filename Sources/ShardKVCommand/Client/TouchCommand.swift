@@ -6,7 +6,8 @@ struct TouchCommand: AsyncParsableCommand {
         commandName: "touch",
         abstract: "Give a key's value a new TTL.",
         discussion: """
-            It never revives a key. Exit code 1 if the key has no value, or if a condition does not hold.
+            An expired or deleted key is never revived. The exit code is 1 if the key has no value, or if a condition \
+            does not hold.
 
             EXAMPLES
               shardkv touch session:17 30m
@@ -18,14 +19,14 @@ struct TouchCommand: AsyncParsableCommand {
     var key: String
 
     @Argument(help: "The TTL with its unit: 250ms, 60s, 7d; or none.")
-    var ttl: TimeToLive?
+    var ttl: TTLArgument?
 
     @Option(
         name: .customLong("ttl"),
         parsing: .unconditional,
         help: ArgumentHelp("The same as <ttl>.", valueName: "ttl")
     )
-    var ttlOption: TimeToLive?
+    var ttlOption: TTLArgument?
 
     @OptionGroup var conditions: ConditionOptions
 

@@ -4,14 +4,14 @@ import ShardKV
 struct TransactCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "transact",
-        abstract: "Check conditions and run commands on several keys, as one step.",
+        abstract: "Check conditions and run commands on several keys, atomically.",
         usage:
             "shardkv transact [if <key> <test> [and …]] [then <command> [and …]] [else <command> [and …]] [<options>]",
         discussion: """
-            A test is absent, present, value VALUE, or version NUMBER. The commands are those of 'shardkv shell' that work \
-            on one key: get, set, add, getset, delete, getdelete, touch, gettouch and incr. Each prints a line. All keys \
-            must be of one shard: give them the same {tag}. Exit code 1 if a test failed, so that the commands after \
-            else ran.
+            A test is absent, present, value VALUE, or version NUMBER. The commands are those of 'shardkv shell' that \
+            work on one key: get, set, add, getset, delete, getdelete, touch, gettouch and incr. Each prints a line. \
+            All keys must belong to one shard: give them the same {tag}. The exit code is 1 if a test failed, so that \
+            the commands after else ran.
 
             EXAMPLES
               shardkv transact then incr {bank}eve -30 and incr {bank}bob 30

@@ -3,11 +3,11 @@ import ShardKV
 import Synchronization
 
 struct TransferOptions: ParsableArguments {
-    @Option(help: "How long to wait for a cluster that pauses or fails over: end after this time without progress.")
+    @Option(help: "How long to wait for a cluster that pauses or fails over: exit after this time without progress.")
     var giveUpAfter: Duration = .seconds(120)
 }
 
-/// A running backup or restore. It shows the progress on standard error, and repeats calls that fail for a while.
+/// A running backup or restore. It shows the progress on standard error, and retries calls after transient failures.
 final class Transfer: Sendable {
     private struct State {
         var recordCount = 0
@@ -47,11 +47,12 @@ final class Transfer: Sendable {
         }
     }
 
-    /// - Parameter fraction: of all work, 0 to 1.
+    /// - Parameter fraction: the completed part of the whole transfer, from 0 to 1.
     func reach(_ fraction: Double) { state.withLock { $0.fraction = fraction } }
 
-    /// Calls `attempt` until it succeeds, fails for good, or the whole transfer has stood still for too long.
-    /// - Parameter attempt: gets the factor for its timeout. That grows, so a large value passes a slow link too.
+    /// Retries `attempt` until it succeeds, fails permanently, or the whole transfer has stalled for too long.
+    /// - Parameter attempt: receives a multiplier for its timeout. The multiplier grows with retries, so that a large
+    ///   value can cross a slow link.
     func persist<Value>(
         _ attempt: (_ timeoutFactor: Int) async throws(CommandFailure) -> Value
     ) async throws(CommandFailure) -> Value {
@@ -69,7 +70,7 @@ final class Transfer: Sendable {
                     throw CommandFailure("no progress for \(giveUpAfter.components.seconds) s: \(error.message)")
                 }
             }
-            // A quick refusal does not show that the time was too short.
+            // Raise the timeout only after a slow failure. A quick one was not caused by the timeout.
             if attemptBegan.duration(to: .now) > .milliseconds(500) { factor = min(2 * factor, 16) }
             try? await Task.sleep(for: .milliseconds(.random(in: 100...400)))
         }
@@ -92,7 +93,7 @@ final class Transfer: Sendable {
 
 extension ShardKVError {
     /// The same call may succeed after a pause or a failover, without an operator's help.
-    var mayPass: Bool {
+    var isRetryable: Bool {
         if !replicaFailures.isEmpty, replicaFailures.allSatisfy(\.isWrongPeer) { return false }
         if code == .resourceExhausted {
             return isRetryBudgetExhausted || replicaFailures.isEmpty || replicaFailures.contains(where: \.isTransient)
@@ -101,7 +102,8 @@ extension ShardKVError {
     }
 }
 
-/// How many bytes may be under way at a time. It follows the link, so that calls do not use up each other's timeouts.
+/// A congestion window that limits the bytes in flight. It adapts to the link's speed, so that calls do not time out
+/// while they queue behind each other.
 struct TransferWindow {
     private static let leastBytes = 64 << 10
     private static let quick = Duration.milliseconds(250)

@@ -6,10 +6,10 @@ struct WatchCommand: AsyncParsableCommand {
         commandName: "watch",
         abstract: "Print the changes of a key, or of all keys with a prefix.",
         discussion: """
-            Each change is a line: 'set KEY VALUE', or 'delete KEY' for a key that was deleted or has expired. Keys and \
-            values are quoted as in the shell. The changes of a key come in order and arrive at its newest state, but may \
-            skip states between. The line 'reset' means that deletes may have been missed: forget all, and the values \
-            that are there follow. The watch goes on through failovers and moves.
+            Each change is a line: 'set KEY VALUE', or 'delete KEY' for a key that was deleted or has expired. Keys \
+            and values are quoted as in the shell. The changes of a key arrive in order and always reach its newest \
+            state, but may skip intermediate states. The line 'reset' means that deletes may have been missed: discard \
+            your state, and the existing values follow. The watch survives failovers and shard moves.
 
             EXAMPLES
               shardkv watch config --existing
@@ -21,16 +21,16 @@ struct WatchCommand: AsyncParsableCommand {
     @Argument(help: "The key.")
     var key: String?
 
-    @Option(help: "Watch all keys that begin with this; '' = all keys.")
+    @Option(help: "Watch all keys that begin with this. An empty prefix matches all keys.")
     var prefix: String?
 
-    @Flag(help: "First print the values that are there.")
+    @Flag(help: "First print the existing values.")
     var existing = false
 
     @Option(help: ArgumentHelp("Begin after this version; see get --show-version.", valueName: "version"))
     var after: Entry.Version?
 
-    @Option(help: "End after this many lines.")
+    @Option(help: "Exit after this many lines.")
     var count: Int?
 
     @Flag(help: "End each line with the change's version.")

@@ -10,14 +10,14 @@ struct LockCommand: AsyncParsableCommand {
         abstract: "Run a command while holding a lock.",
         usage: "shardkv lock <name> [--ttl <ttl>] [--wait <wait>] [<options>] -- <command> …",
         discussion: """
-            It waits for its turn, renews the lock while the command runs, and releases it. The command finds the fencing \
-            token in SHARDKV_LOCK_TOKEN. If the lock is lost, the command gets SIGTERM, and SIGKILL 5 % of the TTL \
-            later. If shardkv is killed, so is the command. These signals reach all the command's descendants, even \
-            daemons, unless they run as another user.
+            Waits for the lock, renews it while the command runs, and releases it. The command finds the fencing token \
+            in SHARDKV_LOCK_TOKEN. If the lock is lost, the command gets SIGTERM, and SIGKILL 5 % of the TTL later. If \
+            shardkv is killed, so is the command. These signals reach all the command's descendants, even daemons, \
+            unless they run as another user.
 
             EXIT CODE
-              That of the command · 75 the wait is over · 76 the lock was lost · 127 the command cannot be run · 2 \
-            another error
+              That of the command · 75 the wait timed out · 76 the lock was lost · 127 the command cannot be run · 2 \
+              other error
 
             EXAMPLES
               shardkv lock migration -- ./migrate.sh
@@ -37,7 +37,7 @@ struct LockCommand: AsyncParsableCommand {
     @Option(help: "How long the lock outlives a holder that dies.")
     var ttl = Duration.seconds(10)
 
-    @Option(help: "How long to wait for the lock: 0, 30s, 5m. (default: for ever)")
+    @Option(help: "How long to wait for the lock: 0, 30s, 5m. (default: no limit)")
     var wait: Duration?
 
     @OptionGroup var durability: DurabilityOption
@@ -50,11 +50,11 @@ struct LockCommand: AsyncParsableCommand {
     }
 
     func run() async throws {
-        // The holder gives up a tenth of the TTL early, and the command must be gone before that is over.
+        // The lock is reported as lost a tenth of the TTL before it expires. The program must be dead by its expiry.
         let program = LockedProgram(command.map(RawArgument.bytes), grace: ttl / 20)
         let work = Task { [self] in try await hold(for: program) }
         let interruption = Atomic<Int32>(0)
-        // A signal that is ignored, as under nohup, stays so.
+        // Leave signals alone that are already ignored, as under nohup.
         let signals = [SIGINT, SIGTERM, SIGHUP].filter { unsafeBitCast(signal($0, SIG_IGN), to: Int.self) == 0 }
         let sources = signals.map { number in
             let source = DispatchSource.makeSignalSource(signal: number)

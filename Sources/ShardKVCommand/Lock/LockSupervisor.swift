@@ -2,14 +2,15 @@ import Dispatch
 import Glibc
 import Synchronization
 
-/// The process between `shardkv lock` and its program. It can end all the program's descendants even after `shardkv
-/// lock` was killed.
+/// The process between `shardkv lock` and its program. It can kill all the program's descendants even after
+/// `shardkv lock` was killed.
 ///
-/// It reads orders from a pipe: a byte is `terminate`, or a signal for all descendants. The end of the pipe kills them.
+/// It reads one-byte orders from a pipe: either `terminate`, or a signal to send to all descendants. When the pipe
+/// closes, it kills them.
 enum LockSupervisor {
     /// The first argument, which makes `shardkv` a supervisor.
     static let word = "__supervise"
-    /// Sends SIGTERM, and kills the remaining descendants when the program has exited.
+    /// The order to send SIGTERM, and to kill the remaining descendants once the program has exited.
     static let terminate: UInt8 = 0
 
     /// Locked while signals are sent, so that the supervisor does not exit halfway through the tree.

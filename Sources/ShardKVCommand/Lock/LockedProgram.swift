@@ -2,7 +2,8 @@ import Dispatch
 import Glibc
 import Synchronization
 
-/// The program that `shardkv lock` runs. It never outlives the lock: it ends with its task, and with this process.
+/// The program that `shardkv lock` runs. It never outlives the lock: it is killed when its task is cancelled or this
+/// process dies.
 final class LockedProgram: Sendable {
     private let arguments: [[UInt8]]
     /// The time between SIGTERM and SIGKILL.
@@ -17,16 +18,16 @@ final class LockedProgram: Sendable {
         self.grace = grace
     }
 
-    /// Passes a signal on.
-    /// - Returns: false = the program does not run.
+    /// Forwards a signal to the program and its descendants.
+    /// - Returns: false if the program is not running.
     func forward(_ number: Int32) -> Bool {
-        // A terminal sends its interrupt to the whole group.
+        // A program in this process group has already received the terminal's SIGINT.
         if hasOwnGroup || number != SIGINT { send(UInt8(number)) }
         return orders.withLock { $0 != nil }
     }
 
-    /// Runs the program to its end. Cancellation ends it.
-    /// - Returns: its exit code, or 128 and the number of the signal that ended it.
+    /// Runs the program until it exits. Cancelling the task terminates it.
+    /// - Returns: the exit code, or 128 plus the number of the signal that killed the program.
     func run(environment: [String: String]) async throws(CommandFailure) -> Int32 {
         if Task.isCancelled { throw CommandFailure("the command was not started") }
         try ProcessTree.adoptOrphans()
@@ -63,7 +64,7 @@ final class LockedProgram: Sendable {
         defer { close(ends[0]) }
         orders.withLock { $0 = ends[1] }
         let words = ["/proc/self/exe", LockSupervisor.word, "\(ends[0])", "\(hasOwnGroup ? 0 : getpgrp())"]
-        // In a group of its own, it survives a signal to this process's group.
+        // The supervisor gets its own process group, so that it survives a signal to this process's group.
         return try ProcessTree.spawn(words.map { Array($0.utf8) } + arguments, environment: environment, group: 0)
     }
 }

@@ -5,15 +5,15 @@ import Glibc
 enum ProcessTree {
     static let stopSignals: [Int32] = [SIGTSTP, SIGTTIN, SIGTTOU]
 
-    /// Keeps a descendant in the tree when its parent exits.
+    /// Makes this process a subreaper, so that it inherits descendants whose parents exit.
     static func adoptOrphans() throws(CommandFailure) {
-        // If the parent has left this signal ignored, the system keeps no exit codes.
+        // If SIGCHLD were inherited as ignored, the kernel would discard the children's exit codes.
         signal(SIGCHLD, SIG_DFL)
         if become_subreaper() != 0 { throw CommandFailure("cannot adopt orphans: \(String(cString: strerror(errno)))") }
     }
 
     /// Sends a signal to all descendants, parents first.
-    /// - Returns: those that got it.
+    /// - Returns: the processes that received the signal.
     @discardableResult
     static func signalAll(_ number: Int32) -> [pid_t] {
         var children = childrenByParent()
@@ -60,7 +60,7 @@ enum ProcessTree {
         return children
     }
 
-    /// - Parameter group: the process group to join; 0 = a new one.
+    /// - Parameter group: the process group to join, or 0 to create a new one.
     static func spawn(
         _ arguments: [[UInt8]],
         environment: [String: String] = [:],
@@ -70,7 +70,7 @@ enum ProcessTree {
         posix_spawnattr_init(&attributes)
         defer { posix_spawnattr_destroy(&attributes) }
         posix_spawnattr_setpgroup(&attributes, group)
-        // This process ignores some signals, and its threads block others.
+        // Reset the child's signals, which would otherwise inherit those that this process ignores or blocks.
         var signals = sigset_t()
         sigemptyset(&signals)
         posix_spawnattr_setsigmask(&attributes, &signals)

@@ -5,14 +5,14 @@ import KVWire
 import ShardKV
 import ShardKVServer
 
-/// What the commands have in common that put a new shard map in force.
+/// The shared options and procedure of the commands that activate a new shard map.
 struct MapChange: ParsableArguments {
     @Flag(help: "Print the next shard map, and on standard error what it moves; change nothing.")
     var dryRun = false
 
     @Option(
         parsing: .unconditional,
-        help: "Give up waiting for the new map and its copies after so long without progress, such as 10m."
+        help: "Give up waiting for the new map and its copies after this long without progress, such as 10m."
     )
     var waitReady: Duration = .seconds(600)
 
@@ -20,11 +20,11 @@ struct MapChange: ParsableArguments {
 
     @OptionGroup var options: ClientOptions
 
-    /// Between two lines that tell how far the copies are.
+    /// The minimum interval between progress lines.
     private static let progressTime = Duration.seconds(2)
 
-    /// Puts maps in force, one after the other, each when the cluster is ready with the one before.
-    /// - Parameter plan: makes them from the map in force.
+    /// Activates a series of shard maps, and waits for the cluster to become ready after each one.
+    /// - Parameter plan: computes the series from the current map.
     func run(_ plan: (ShardMap) throws(ShardMapError) -> [ShardMap]) async throws(CommandFailure) {
         try await options.withClient { client throws(CommandFailure) in
             let inForce = try await options.mapInForce(client)
@@ -73,13 +73,14 @@ struct MapChange: ParsableArguments {
 
     // MARK: Waiting
 
-    /// Tells how far the copies are, and what else is missing each time that it changes.
+    /// Waits until the cluster is ready with `map`. It prints the progress of shard copies, and any faults when they
+    /// change.
     private func waitReady(
         _ client: ShardKVClient,
         _ map: ShardMap,
         _ transfer: MapTransfer
     ) async throws(CommandFailure) {
-        var patience = Patience(waitReady)
+        var timeout = ProgressTimeout(waitReady)
         var told: [String] = []
         var seen = (faults: told, since: ContinuousClock.now)
         var progress = (text: transfer.progress(ClusterStatus(map: map, nodes: [])), at: ContinuousClock.now)
@@ -88,12 +89,12 @@ struct MapChange: ParsableArguments {
             let obstacles = await unfinished(client, map, status) ?? status.obstacles
             if obstacles.isEmpty { return }
             let now = ContinuousClock.now
-            if patience.isOver(progress: status.copyProgress) {
+            if timeout.isOver(progress: status.copyProgress) {
                 throw CommandFailure("no progress for --wait-ready: \(obstacles.joined(separator: "; "))")
             }
             let faults = status.faults + status.problems.filter { $0.kind == .shardsAwaitAbsent }.map(\.text)
             if faults != seen.faults { seen = (faults, now) }
-            // Servers and this client take a moment to follow a new map.
+            // Report only faults that last a second, because servers and this client need a moment to load a new map.
             if faults != told && now >= seen.since + .seconds(1) {
                 for fault in faults { StandardStream.note(fault.onOneLine) }
                 told = faults
@@ -107,7 +108,7 @@ struct MapChange: ParsableArguments {
         }
     }
 
-    /// Why the map is not in force for all yet; nil = it is.
+    /// Returns the reasons why not all servers use `map` yet, or nil if they do.
     private func unfinished(_ client: ShardKVClient, _ map: ShardMap, _ status: ClusterStatus) async -> [String]? {
         guard let (inForce, epoch) = try? await options.mapInForce(client) else { return ["no server answers"] }
         if !inForce.hasSameContent(as: map) { return ["the new shard map is not in force yet"] }

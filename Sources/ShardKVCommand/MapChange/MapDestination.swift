@@ -2,16 +2,18 @@ import KVRegistry
 import KVSharding
 import ShardKVServer
 
-/// Where a new shard map is written to put it in force: a file that servers follow, their registry, or both.
+/// Where a new shard map must be written to activate it: a file that servers watch, their registry (the store of
+/// cluster metadata), or both.
 struct MapDestination {
-    /// Empty = there is none.
+    /// The path of the map file, or an empty string if there is none.
     let path: String
     let registry: (publisher: MapPublisher, routing: KeyRouting)?
 
     /// - Parameters:
-    ///   - isInForce: the file has the map in force. Otherwise no server may follow it, and the registry is needed.
+    ///   - isInForce: whether the file holds the servers' current map. If not, it may be that no server watches the
+    ///     file, so the registry is needed.
     ///   - dryRun: nothing will be written.
-    /// - Throws: also if the cluster is planned.
+    /// - Throws: if the registry is needed but unusable, or if the planner manages this cluster's map.
     static func open(
         _ path: String,
         isInForce: Bool,

@@ -2,7 +2,7 @@ import KVSharding
 import KVWire
 import ShardKVServer
 
-/// The copies of shards that a new map brings to other nodes.
+/// The shard copies that a change of the shard map requires.
 struct MapTransfer {
     private struct Copy {
         let node: String
@@ -12,7 +12,7 @@ struct MapTransfer {
 
     private let copies: [Copy]
 
-    /// - Parameter status: of the nodes that have the shards now.
+    /// - Parameter status: the cluster's current status, which provides the shards' sizes.
     init(from old: ShardMap, to new: ShardMap, _ status: ClusterStatus) {
         var sizes: [Int: UInt64] = [:]
         for answer in status.nodes.compactMap({ try? $0.answer.get() }) {
@@ -24,7 +24,7 @@ struct MapTransfer {
         }
     }
 
-    /// `2 shards are copied, 1.5 GiB: 1 to n3, 1 to n6`.
+    /// A summary such as `2 shards are copied, 1.5 GiB: 1 to n3, 1 to n6`.
     var summary: String {
         if copies.isEmpty { return "no shard is copied" }
         let counts = copies.reduce(into: [(node: String, count: Int)]()) { counts, copy in
@@ -38,7 +38,7 @@ struct MapTransfer {
             + counts.map { "\($0.count) to \($0.node)" }.joined(separator: ", ")
     }
 
-    /// `1 of 2 shards copied, 0.5 GiB of 1.5 GiB`.
+    /// Returns a line such as `1 of 2 shards copied, 0.5 GiB of 1.5 GiB`.
     func progress(_ status: ClusterStatus) -> String {
         var (count, bytes): (Int, UInt64) = (0, 0)
         for copy in copies {

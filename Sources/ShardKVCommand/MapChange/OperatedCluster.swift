@@ -4,7 +4,7 @@ import KVSharding
 import KVWire
 import ShardKVServer
 
-/// A cluster as a command sees it through the registry.
+/// Gives a command direct access to a cluster's registry: the etcd or directory that stores its metadata.
 struct OperatedCluster {
     let registry: any Registry
 
@@ -22,7 +22,7 @@ struct OperatedCluster {
                 "no node answers, so the registry is unknown: add --registry. \(status.faults.first ?? "")"
             )
         }
-        // Files of another user would lock the servers out.
+        // Only the owner may use a directory registry, because the servers could not open another user's files.
         var folder = stat()
         guard node.registry.hasPrefix("etcd://") || stat(node.registry, &folder) == 0 && folder.st_uid == geteuid()
         else {
@@ -44,7 +44,7 @@ struct OperatedCluster {
         }
     }
 
-    /// As `StoredPolicy.replace`.
+    /// Replaces the cluster's placement policy with the result of `next`; see `StoredPolicy.replace`.
     @discardableResult
     func changePolicy(_ next: (ClusterRecord) throws(RPCError) -> ClusterPolicy) async throws(CommandFailure)
         -> ClusterPolicy

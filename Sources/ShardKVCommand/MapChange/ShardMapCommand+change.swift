@@ -47,16 +47,16 @@ extension ShardMapCommand {
         static let configuration = CommandConfiguration(
             abstract: "Move all shards of a node to a new one, and remove the old one.",
             discussion: """
-                Start the new node while the command waits for it; stop the old one afterwards. \
-                If the old one is dead and alone had a shard, that shard waits for shardkv recover.
+                Start the new node while the command waits for it; stop the old one afterwards. If the old one is dead \
+                and had the only replica of a shard, that shard waits for shardkv recover.
 
                 EXAMPLES
                   shardkv shardmap replace n2 n6 --address 10.0.0.6:9000
                 """
         )
 
-        @Argument(help: "The node that goes.") var old: String
-        @Argument(help: "The node that comes: a new name.") var new: String
+        @Argument(help: "The node to remove.") var old: String
+        @Argument(help: "The name of the new node.") var new: String
         @Option(help: "Where the new node listens, HOST:PORT.") var address: ListenAddress
         @Option(help: "The new node's zone. (default: its host)") var zone: String?
         @OptionGroup var change: MapChange
@@ -80,7 +80,7 @@ extension ShardMapCommand {
                 """
         )
 
-        @Argument(help: "The node that comes: a new name.") var node: String
+        @Argument(help: "The name of the new node.") var node: String
         @Option(help: "Where the new node listens, HOST:PORT.") var address: ListenAddress
         @Option(help: "The new node's zone. (default: its host)") var zone: String?
         @OptionGroup var change: MapChange
@@ -94,14 +94,14 @@ extension ShardMapCommand {
         static let configuration = CommandConfiguration(
             abstract: "Move the shards of a node to the others, and remove it.",
             discussion: """
-                Stop the node afterwards. A shard that all other nodes have already has a replica less.
+                Stop the node afterwards. A shard that is already on all other nodes loses one replica.
 
                 EXAMPLES
                   shardkv shardmap remove n6
                 """
         )
 
-        @Argument(help: "The node that goes.") var node: String
+        @Argument(help: "The node to remove.") var node: String
         @OptionGroup var change: MapChange
 
         func run() async throws {

@@ -1,10 +1,10 @@
 import ShardKVServer
 
-/// Ends the command: one line on standard error, then the exit code.
+/// An error that makes the command print one line on standard error and exit.
 struct CommandFailure: Error, CustomStringConvertible {
-    /// 0 = done, 1 = not found (or, from `stress`, a wrong answer), 2 and above = an error.
+    /// The exit code: 0 for success, 1 for "not found" (or a wrong answer in `stress`), and 2 or more for an error.
     let exitCode: Int32
-    /// Without the leading `error:`; empty = say nothing.
+    /// The message without the `error:` prefix. If it is empty, nothing is printed.
     let message: String
     /// The same call may succeed later.
     var isTransient = false
@@ -21,6 +21,6 @@ struct CommandFailure: Error, CustomStringConvertible {
 
     var description: String { message }
 
-    /// What standard error shows: one line, whatever a peer put into its message.
+    /// The text for standard error. It is one line even if a server's message contained newlines.
     var line: String { "error: \(message.onOneLine)" }
 }

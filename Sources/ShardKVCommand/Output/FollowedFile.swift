@@ -1,11 +1,11 @@
 import CLinux
 import Glibc
 
-/// A file that servers follow, and that a command changes: the shard map, the tokens.
+/// Safely updates a file that running servers watch, such as the shard map or the tokens file.
 enum FollowedFile {
-    /// Replaces it in one step, so that nobody reads half of it. It keeps its owner, group, mode and ACL, because
-    /// the servers may run as another user. A symbolic link stays one.
-    /// - Parameter mode: of a file that is not there yet.
+    /// Replaces the file atomically. It keeps its owner, group, mode and ACL, because the servers may run as another
+    /// user. For a symbolic link, the target is replaced.
+    /// - Parameter mode: the permissions to use if the file does not exist yet.
     static func replace(_ path: String, with text: String, mode: mode_t) throws(CommandFailure) {
         let target = try resolve(path)
         let next = "\(target).\(getpid()).next"
@@ -24,7 +24,7 @@ enum FollowedFile {
         fsync(folder)
     }
 
-    /// Runs `body` while no other command does so for the same file.
+    /// Runs `body` under a lock that excludes other commands that change the same file.
     static func withLock(_ path: String, _ body: () throws -> Void) throws {
         // Each change replaces the file, so the file itself cannot hold the lock.
         let folder = try openFolder(of: resolve(path))

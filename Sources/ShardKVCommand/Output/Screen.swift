@@ -3,13 +3,13 @@ import ShardKVServer
 /// Shortens a command's output so that it fits a terminal of 120 columns and 50 rows.
 struct Screen {
     static let columns = 120
-    /// The other rows are for the command line, an error and the next prompt.
+    /// The rows available for output. The other four are for the command line, an error and the next prompt.
     static let rows = 46
 
-    /// False = nothing is left out, as with `--all`.
+    /// Whether output is shortened at all. `--all` turns this off.
     let isLimited: Bool
 
-    /// The rows that lines take, since a terminal wraps the long ones.
+    /// Returns the number of terminal rows that the lines occupy after wrapping.
     static func height(of lines: [String]) -> Int { lines.reduce(0) { $0 + $1.count / columns + 1 } }
 
     /// The text on one line. If it is too long, whole words are left out in its middle.
@@ -21,10 +21,10 @@ struct Screen {
         return "\(head[..<(head.lastIndex(of: " ") ?? head.endIndex)]) …\(tail.drop { $0 != " " })"
     }
 
-    /// The lines that fit, in their order. A last line counts the others.
+    /// Returns the lines that fit into `rows`, in their original order, and a final line that counts the omitted ones.
     /// - Parameters:
     ///   - noun: what the lines are, in the plural.
-    ///   - rank: of the line at an index. Lines of a lower rank are kept first.
+    ///   - rank: returns the priority of the line at an index. Lines with a lower rank are kept first.
     func fit(_ lines: [String], rows: Int, noun: String, rank: (Int) -> Int = { _ in 0 }) -> [String] {
         guard isLimited, Self.height(of: lines) > rows else { return lines }
         var (kept, free) = ([Int](), rows - 1)

@@ -1,6 +1,6 @@
 import Glibc
 
-/// Standard input, output and error, unbuffered: what was written has left the process.
+/// Unbuffered access to standard input, output and error.
 enum StandardStream: Int32 {
     case input = 0
     case output = 1
@@ -16,7 +16,7 @@ enum StandardStream: Int32 {
         }
     }
 
-    /// Writes all bytes, or throws what the system said; `.readerLeft` if nobody reads them any more.
+    /// Writes all bytes. Throws `.readerLeft` if the pipe is closed, and the system's error for other failures.
     func write(_ bytes: [UInt8]) throws(CommandFailure) {
         try Self.write(bytes, to: rawValue)
     }
@@ -37,7 +37,7 @@ enum StandardStream: Int32 {
             if count >= 0 {
                 written += count
             } else if errno == EAGAIN {
-                // A terminal or pipe that another process made non-blocking.
+                // Another process has made the terminal or pipe non-blocking, so wait until it is writable.
                 var waiting = pollfd(fd: descriptor, events: Int16(POLLOUT), revents: 0)
                 poll(&waiting, 1, -1)
             } else if errno == EPIPE {

@@ -10,7 +10,7 @@ struct TextTable {
         rows.append(row)
     }
 
-    /// Every row on its line, without spaces at the end.
+    /// The table with one line per row, without trailing spaces.
     var text: String {
         let columns = rows.map(\.count).max() ?? 0
         let widths = (0..<columns).map { column in
@@ -25,7 +25,7 @@ struct TextTable {
 }
 
 extension String {
-    /// Spaces added on the right up to `width` characters.
+    /// Returns the string, padded on the right with spaces to `width` characters.
     func padded(to width: Int) -> String {
         self + String(repeating: " ", count: max(0, width - count))
     }

@@ -7,7 +7,7 @@ import ShardKVServer
 struct NodeCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "node",
-        abstract: "Ask whether a node may stop, remove it from a planned cluster, or take that back.",
+        abstract: "Ask whether a node may stop, remove it from a planned cluster, or add it back.",
         discussion: """
             A new node needs no command: it joins when it starts. remove and add need the permission administer.
 
@@ -24,8 +24,9 @@ struct NodeCommand: ParsableCommand {
             commandName: "may-stop",
             abstract: "Ask whether all shards keep their minimum of members if a node stops now.",
             discussion: """
-                Exit code 0 = yes; 1 = no, with the reasons. The path /may-stop of a node's admin port gives the same \
-                answer. Ask again for each node, after the one before it has stopped.
+                The exit code is 0 if the node may stop. Otherwise it is 1, and the reasons are printed. The path \
+                /may-stop of a node's admin port gives the same answer. Ask again for each node, after the one before \
+                it has stopped.
 
                 EXAMPLES
                   shardkv node may-stop n2 && systemctl restart shardkv@n2
@@ -35,7 +36,7 @@ struct NodeCommand: ParsableCommand {
 
         @Argument(help: ArgumentHelp("The node that is to stop.", valueName: "node")) var name: String
 
-        @Option(parsing: .unconditional, help: "Wait for a yes, and give up after so long without progress.")
+        @Option(parsing: .unconditional, help: "Wait for a yes, and give up after this long without progress.")
         var wait: Duration = .zero
 
         @OptionGroup var json: JSONOption
@@ -50,7 +51,7 @@ struct NodeCommand: ParsableCommand {
         func run() async throws {
             let verdict = try await options.withClient { client throws(CommandFailure) in
                 var reader = try await StatusReader(client, options, waitingUntil: nil)
-                var (patience, told) = (Patience(wait), [String]())
+                var (timeout, told) = (ProgressTimeout(wait), [String]())
                 while true {
                     let status = await reader.ask()
                     guard status.map.nodes[name] != nil else {
@@ -60,7 +61,7 @@ struct NodeCommand: ParsableCommand {
                         )
                     }
                     let verdict = StopVerdict(node: name, in: status)
-                    if verdict.mayStop || patience.isOver(progress: status.copyProgress) { return verdict }
+                    if verdict.mayStop || timeout.isOver(progress: status.copyProgress) { return verdict }
                     if told.isEmpty { StandardStream.note("waiting: \(verdict.objections[0])") }
                     told = verdict.objections
                     try? await Task.sleep(for: .milliseconds(500))
@@ -86,15 +87,15 @@ struct NodeCommand: ParsableCommand {
                 """
         )
 
-        @Argument(help: ArgumentHelp("The nodes that go.", valueName: "node")) var names: [String]
+        @Argument(help: ArgumentHelp("The nodes to remove.", valueName: "node")) var names: [String]
 
-        @Option(parsing: .unconditional, help: "Give up waiting after so long without progress; 0 = do not wait.")
+        @Option(parsing: .unconditional, help: "Give up waiting after this long without progress; 0 does not wait.")
         var wait: Duration = .seconds(600)
 
         @OptionGroup var json: JSONOption
         @OptionGroup var options: PolicyOptions
 
-        /// An obstacle that lasts so long is no passing one, such as the restart of another node.
+        /// How long an obstacle must last before it is reported. Shorter ones, such as a node's restart, are transient.
         private static let obstacleTime = Duration.seconds(5)
 
         private struct Document: Encodable {
@@ -119,7 +120,8 @@ struct NodeCommand: ParsableCommand {
             try json.print(Document(nodes: names, mayStop: true), or: "removed: \(names.listed) can be stopped\n")
         }
 
-        /// Looks again for a short time while there are obstacles, shards without a member, or no answers.
+        /// Fetches the plan for the removal. It retries briefly while the removal is blocked, a shard has no in-sync
+        /// replica, or no node answers.
         private func look() async throws(CommandFailure) -> (GetPlanResponse, RemovalReport) {
             let deadline = ContinuousClock.now + Self.obstacleTime
             while true {
@@ -135,9 +137,9 @@ struct NodeCommand: ParsableCommand {
         }
 
         private func waitUntilGone() async throws(CommandFailure) {
-            var (patience, stall, told) = (Patience(wait), Patience(Self.obstacleTime), [String]())
+            var (timeout, stall, told) = (ProgressTimeout(wait), ProgressTimeout(Self.obstacleTime), [String]())
             while case (let plan, let removal) = try await look(), plan.awaitedNodes == 0 {
-                guard removal.isInForce else { throw CommandFailure("another command has taken the removal back") }
+                guard removal.isInForce else { throw CommandFailure("another command has cancelled the removal") }
                 let silent = names.filter { plan.silent.contains($0) || !plan.nodes.contains($0) }
                 guard removal.lastCopies.isEmpty || silent.isEmpty else {
                     throw CommandFailure(
@@ -151,13 +153,13 @@ struct NodeCommand: ParsableCommand {
                 }
                 if removal.lastCopies.isEmpty, !names.contains(where: plan.nodes.contains) { return }
                 let progress = CopyProgress(epoch: plan.mapEpoch, served: plan.servingReplicas, bytes: plan.copiedBytes)
-                let (left, isOver) = (removal.replicasLeft, patience.isOver(progress: progress))
-                // While replicas move, the notes are about passing states, such as a node that has just restarted.
+                let (left, isOver) = (removal.replicasLeft, timeout.isOver(progress: progress))
+                // Show the planner's notes only if progress stalls. Until then they describe transient states.
                 let notes = stall.isOver(progress: progress) || isOver ? plan.notes : []
                 let lines = ["\(left) replica\(left == 1 ? " is" : "s are") left on \(names.listed)"] + notes
                 if isOver {
                     throw CommandFailure(
-                        "no progress for --wait; the removal goes on: \(lines.joined(separator: "; "))"
+                        "no progress for --wait; the removal continues: \(lines.joined(separator: "; "))"
                     )
                 }
                 for line in lines where !told.contains(line) { StandardStream.note(line) }
@@ -176,7 +178,7 @@ struct NodeCommand: ParsableCommand {
                 """
         )
 
-        @Argument(help: ArgumentHelp("The nodes that come back.", valueName: "node")) var names: [String]
+        @Argument(help: ArgumentHelp("The nodes to add back.", valueName: "node")) var names: [String]
         @OptionGroup var json: JSONOption
         @OptionGroup var options: PolicyOptions
 

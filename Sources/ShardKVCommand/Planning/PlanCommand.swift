@@ -7,9 +7,9 @@ struct PlanCommand: AsyncParsableCommand {
         commandName: "plan",
         abstract: "Show what the planner would move, and why it does not. Changes nothing.",
         discussion: """
-            It plans as if no pause were in force, and as if the nodes that do not answer stayed away. The notes are \
-            those of the cluster's own planner. In a cluster that follows a map file, it shows what shardkv policy \
-            --mode planned would move. It needs the permission administer.
+            The plan ignores a pause, and assumes that unreachable nodes do not return. The notes are those of the \
+            cluster's own planner. In a cluster that follows a map file, it shows what shardkv policy --mode planned \
+            would move. It needs the permission administer.
 
             EXAMPLES
               shardkv plan

@@ -5,14 +5,14 @@ import KVSharding
 import KVWire
 import ShardKVServer
 
-/// The parts of the policy that `init` and `policy` both set.
+/// The options of the placement policy that `shardkv init` and `shardkv policy` share.
 struct PolicyValues: ParsableArguments {
     @Option(parsing: .unconditional, help: "How many nodes hold each shard. A new cluster has 3.")
     var replicas: Int?
 
     @Option(
         parsing: .unconditional,
-        help: "A shard with fewer members refuses writes; 0 = 2 from three replicas on, otherwise 1."
+        help: "The in-sync replicas that writes need. 0 selects 2 with three or more replicas, and otherwise 1."
     )
     var minMembers: Int?
 
@@ -35,11 +35,11 @@ struct PolicyValues: ParsableArguments {
 struct InitCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "init",
-        abstract: "Begin a planned cluster, which places its shards by itself.",
+        abstract: "Bootstrap a planned cluster, which places its shards automatically.",
         discussion: """
-            Writes the policy to the registry. The servers may start before or after it; the first shard map comes when \
-            --nodes of them run. Once the cluster has a policy and a map, the command changes nothing: use shardkv \
-            policy.
+            Writes the policy to the registry. The servers may start before or after it; the first shard map is \
+            created when --nodes of them are running. Once the cluster has a policy and a map, the command changes \
+            nothing: use shardkv policy.
 
             EXAMPLES
               shardkv init --registry etcd://10.0.0.1:2379 --nodes 3
@@ -70,10 +70,10 @@ struct InitCommand: AsyncParsableCommand {
 
     func run() async throws { try StandardStream.output.write(await bootstrap()) }
 
-    /// - Returns: what has happened, and the policy.
+    /// - Returns: the text to print: the outcome, followed by the policy.
     func bootstrap() async throws(CommandFailure) -> String {
         let cluster = try OperatedCluster(registry)
-        // Before the policy, which lets the waiting servers start.
+        // Store the settings first, because waiting servers start as soon as the policy exists.
         try await prepareSettings(of: cluster)
         var headline = ""
         let policy = try await cluster.changePolicy { record throws(RPCError) in
@@ -115,7 +115,7 @@ struct InitCommand: AsyncParsableCommand {
 struct PolicyCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "policy",
-        abstract: "Show or change what the planner aims at, pause it, or change the cluster's mode.",
+        abstract: "Show or change the placement policy, pause the planner, or change the cluster's mode.",
         discussion: """
             It needs the permission administer. With --registry it asks no node, so it also works while the cluster is \
             stopped.
@@ -123,8 +123,8 @@ struct PolicyCommand: AsyncParsableCommand {
             EXAMPLES
               shardkv policy
               shardkv policy --replicas 5 --replace-after 10m
-              shardkv policy --pause 2h                        # for work on the hosts
-              shardkv policy --mode planned                    # the map file counts no more
+              shardkv policy --pause 2h                        # for host maintenance
+              shardkv policy --mode planned                    # ignores the map file from now on
               shardkv policy --mode file --shardmap map.json   # writes the map in force to the file
             """
     )
@@ -138,7 +138,7 @@ struct PolicyCommand: AsyncParsableCommand {
 
     @OptionGroup var values: PolicyValues
 
-    @Option(parsing: .unconditional, help: "Move no replica for so long, such as 2h. Copies under way go on.")
+    @Option(parsing: .unconditional, help: "Start no moves for this long, such as 2h. Running copies continue.")
     var pause: Duration?
 
     @Flag(help: "End a pause.")
@@ -190,7 +190,7 @@ struct PolicyDocument: Encodable {
 }
 
 extension PolicyReport {
-    /// A line for each value.
+    /// The policy as a table with one line per value.
     fileprivate var text: String {
         guard isPlanned else { return "mode  file\n" }
         var table = TextTable(header: ["mode", "planned"])

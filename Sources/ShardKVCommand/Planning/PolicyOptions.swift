@@ -4,12 +4,13 @@ import KVWire
 import ShardKV
 import ShardKVServer
 
-/// How `plan`, `policy` and `node` reach their cluster: through any node, or with `--registry` through the registry.
+/// How `plan`, `policy` and `node` reach their cluster: through any node, or with `--registry` directly through its
+/// metadata store.
 struct PolicyOptions: ParsableArguments {
     @OptionGroup(title: "For a stopped cluster") var registry: RegistryOptions
     @OptionGroup var client: ClientOptions
 
-    /// - Returns: the policy in force. An empty change only reads it.
+    /// - Returns: the policy after the change. An empty change only reads the policy.
     @discardableResult
     func change(_ change: ChangePolicyRequest) async throws(CommandFailure) -> PolicyReport {
         guard registry.location != nil else {
@@ -41,14 +42,14 @@ struct PolicyOptions: ParsableArguments {
         return try await client.withClient {
             $0.shardMap = .json(Array(map.json().utf8))
         } _: { connection throws(CommandFailure) in
-            // The node that plans knows more than the statuses show.
+            // Prefer a running node's answer, because the planner knows more than the nodes' statuses show.
             if let plan = try? await askAnyNode(request, connection) { return plan }
             return try forecast(await ClusterStatus.ask(connection, map, timeout: client.plainTimeout).statuses)
         }
     }
 
-    /// Tries the nodes in the order in which they answer a probe, so that a dead node costs no time. A node that is
-    /// cut off from the registry is passed over.
+    /// Tries the nodes in the order in which they answer a probe, so that a dead node costs no time. A node that is cut
+    /// off from the registry is skipped.
     private func askAnyNode<Request: RequestMessage>(_ request: Request, _ connection: ShardKVClient)
         async throws(CommandFailure) -> Request.Response
     {
@@ -77,7 +78,7 @@ struct PolicyOptions: ParsableArguments {
                         )
                     } catch {
                         result = .failure(CommandFailure(error))
-                        if !error.mayPass { return }
+                        if !error.isRetryable { return }
                     }
                 }
             }

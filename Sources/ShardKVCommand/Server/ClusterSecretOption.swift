@@ -1,6 +1,7 @@
 import ArgumentParser
 
-/// Keeps the cluster's secret out of the registry, which then holds only its fingerprint.
+/// The option that reads the cluster's secret from a file, so that the registry (the metadata store) holds only its
+/// fingerprint.
 struct ClusterSecretOption: ParsableArguments {
     private static let leastBytes = 32
 
@@ -16,7 +17,7 @@ struct ClusterSecretOption: ParsableArguments {
     )
     var clusterSecretFile: String?
 
-    /// Nil = the option is not given.
+    /// Reads the secret, or returns nil if the option is not given.
     func read() throws(CommandFailure) -> String? {
         guard let path = clusterSecretFile else { return nil }
         let secret = try TokenFile.read(path).filter { !$0.isWhitespace }

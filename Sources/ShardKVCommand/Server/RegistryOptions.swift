@@ -4,15 +4,14 @@ import KVSecurity
 import NIOCore
 import ShardKVServer
 
-/// Where the registry is, and how to reach it safely.
+/// The location and TLS options of the registry: the etcd or directory that stores the cluster's metadata.
 struct RegistryOptions: ParsableArguments {
     @Option(
         name: .customLong("registry"),
         help: ArgumentHelp(
             """
-            Where the cluster's servers agree who holds which shard: a directory, or etcd://HOST:PORT,HOST:PORT for \
-            servers on several machines. Without it, the processes of one machine find each other by the shard map \
-            file.
+            The store of the cluster's metadata: a directory, or etcd://HOST:PORT,HOST:PORT for servers on several \
+            machines. Without it, the processes of one machine find each other by the shard map file.
             """,
             valueName: "registry"
         )
@@ -22,7 +21,7 @@ struct RegistryOptions: ParsableArguments {
     @Option(help: .init("Use TLS to etcd, and trust this CA.", valueName: "file"), completion: .file())
     var etcdCa: String?
 
-    @Option(help: .init("The certificate to show to etcd.", valueName: "file"), completion: .file())
+    @Option(help: .init("The client certificate for etcd.", valueName: "file"), completion: .file())
     var etcdCertificate: String?
 
     @Option(help: .init("The private key of --etcd-certificate.", valueName: "file"), completion: .file())
@@ -33,7 +32,7 @@ struct RegistryOptions: ParsableArguments {
         if etcdCertificate != nil && etcdCa == nil { throw ValidationError("--etcd-certificate needs --etcd-ca") }
     }
 
-    /// Nil = `--registry` is not given.
+    /// Opens the registry, or returns nil if `--registry` is not given.
     func open() throws(RegistryError) -> (any Registry)? { try open(try security()) }
 
     func open(_ security: EtcdSecurity?) throws(RegistryError) -> (any Registry)? {
@@ -41,7 +40,7 @@ struct RegistryOptions: ParsableArguments {
         return EtcdRegistry(try EtcdAddress(location)) { security.makeHandler(host: $0) }
     }
 
-    /// Nil = etcd is reached without TLS.
+    /// Loads the TLS settings for etcd, or returns nil if etcd is reached without TLS.
     func security() throws(RegistryError) -> EtcdSecurity? {
         guard let etcdCa else { return nil }
         if location == nil { throw RegistryError(.unusable, "--etcd-ca needs --registry etcd://HOST:PORT") }

@@ -4,19 +4,19 @@ import KVSharding
 import KVWire
 import ShardKVServer
 
-/// `shardkv server` without a shard map and a registry: a planned cluster of one node.
+/// Without --shardmap and --registry, `shardkv server` bootstraps a single-node cluster.
 extension ServerCommand {
     private static let singleNodeName = "n1"
     private static let singleNodeShardCount = 16
 
     var isSingleNode: Bool { shardmap == nil && registry.location == nil }
 
-    /// Makes that cluster, unless the options name another one.
+    /// Bootstraps the single-node cluster, unless the options specify a cluster to join.
     /// - Returns: the options with which the server joins its cluster.
     func withCluster() async throws -> ServerCommand {
         guard isSingleNode else { return self }
         var command = self
-        // The host's name may change, and the data must still be this node's.
+        // Use a fixed name, so that the data still belongs to this node if the host is renamed.
         command.node = Self.singleNodeName
         if let dataDir {
             _ = try FileDisk(path: dataDir, creates: true)
@@ -29,7 +29,7 @@ extension ServerCommand {
         try await OperatedCluster(command.registry).changePolicy {
             $0.policy ?? ClusterPolicy(nodeCount: 1, shardCount: Self.singleNodeShardCount, replicas: 1)
         }
-        let kept = dataDir == nil ? "; without --data-dir its data ends with it" : ""
+        let kept = dataDir == nil ? "; without --data-dir its data is lost when it exits" : ""
         LogQueue.standardError.write("This server is a cluster of one node\(kept).\n")
         return command
     }

@@ -21,13 +21,14 @@ struct ServerCommand: AsyncParsableCommand {
         discussion: """
             Serves the shards that the shard map assigns to the node, and reloads the map when its file changes. The \
             node copies new shards from other nodes, and keeps old shards until their new nodes have them. SIGTERM or \
-            SIGINT hands the shards over and ends the server. It then exits with 2 if its disk lacks records, and with \
-            3 if it had the last copy of some in memory. SIGHUP reloads certificates and tokens.
+            SIGINT hands the shards over and stops the server. It then exits with 2 if some records could not be \
+            written to its disk, and with 3 if it held their last copy in memory. SIGHUP reloads certificates and \
+            tokens.
 
             Without --registry and --shardmap it is a cluster of one node, at 127.0.0.1:9000.
 
-            Each option can also be a variable: SHARDKV_SERVER_MAX_MEMORY=4GiB, SHARDKV_SERVER_INSECURE=true. The \
-            command line wins.
+            Each option can also be an environment variable: SHARDKV_SERVER_MAX_MEMORY=4GiB, \
+            SHARDKV_SERVER_INSECURE=true. The command line takes precedence.
 
             EXAMPLES
               shardkv server
@@ -46,7 +47,7 @@ struct ServerCommand: AsyncParsableCommand {
     @Option(help: ArgumentHelp("This node's name, by default the host's.", valueName: "name"))
     var node = NodeServer.Configuration.hostName
 
-    @Option(help: "In a planned cluster: what fails together with this node, such as a rack. (default: its host)")
+    @Option(help: "In a planned cluster: this node's failure domain, such as a rack. (default: its host)")
     var zone: String?
 
     @Option(
@@ -66,8 +67,8 @@ struct ServerCommand: AsyncParsableCommand {
     @Option(
         parsing: .unconditional,
         help: """
-            An overloaded server refuses requests that have waited this long, or a quarter of their timeout; 0 = \
-            never.
+            An overloaded server refuses requests that have waited this long, or a quarter of their timeout. 0 \
+            disables this load shedding.
             """
     )
     var maxWait: Duration = .milliseconds(100)
@@ -75,8 +76,8 @@ struct ServerCommand: AsyncParsableCommand {
     @Option(
         parsing: .unconditional,
         help: """
-            The memory for records and for all work under way. Beyond it writes are refused; 0 = no limit. The default \
-            is three quarters of the cgroup's limit, if there is one.
+            The memory limit for records and all work in progress, or 0 for no limit. Beyond it, writes are refused. \
+            The default is three quarters of the cgroup's limit, if there is one.
             """
     )
     var maxMemory = ByteSize(bytes: (ControlGroup.memoryLimitBytes ?? 0) / 4 * 3)
@@ -93,15 +94,15 @@ struct ServerCommand: AsyncParsableCommand {
     @Option(
         parsing: .unconditional,
         help: """
-            The most connections, of which a quarter (64 at the most) are reserved for other nodes and operators. \
-            (default: what the limit on open files leaves room for, and one for each 64KiB of --max-memory)
+            The maximum number of connections, of which a quarter (64 at the most) are reserved for other nodes and \
+            operators. (default: what the limit on open files leaves room for, and one for each 64KiB of --max-memory)
             """
     )
     var maxConnections: Int?
 
     @Option(
         parsing: .unconditional,
-        help: "In bytes a second. A client that sends or reads more slowly is disconnected."
+        help: "Disconnect a client that sends or reads fewer bytes per second than this."
     )
     var minClientRate = ByteSize(bytes: ServerConfiguration.defaultLeastBytesPerSecond)
 
@@ -111,8 +112,8 @@ struct ServerCommand: AsyncParsableCommand {
     @Option(
         parsing: .unconditional,
         help: """
-            How fast this node copies shards that lack a replica, in bytes a second; 0 = as fast as it goes. Other \
-            shards move at a quarter of that.
+            How fast this node copies shards that lack a replica, in bytes a second, or 0 for no limit. Other shards \
+            move at a quarter of that.
             """
     )
     var copyRate = ByteSize(bytes: 64 << 20)
@@ -157,7 +158,7 @@ struct ServerCommand: AsyncParsableCommand {
         let log = LogQueue.standardError
         defer { log.flush() }
         do { try await withCluster().serve(log, beginsAnew: isSingleNode && dataDir == nil) } catch {
-            // The last line takes the way of all others, so a reader that hangs cannot keep the process alive.
+            // Send the final error through the log queue too, so that a blocked standard error cannot prevent the exit.
             let failure = error as? CommandFailure ?? CommandFailure("\(error)")
             log.write(failure.line + "\n")
             throw CommandFailure("", exitCode: failure.exitCode)
@@ -179,7 +180,8 @@ struct ServerCommand: AsyncParsableCommand {
         }
     }
 
-    /// Only warns, because container platforms mount secrets for all users by default.
+    /// Warns about secret files that all users can access. This is not an error, because container platforms mount
+    /// secrets that way by default.
     private func warnOfOpenFiles(_ logger: Logger) {
         let secrets = [security.tlsKey ?? security.tlsCertificate, secret.clusterSecretFile].map {
             ($0, S_IROTH | S_IWOTH)

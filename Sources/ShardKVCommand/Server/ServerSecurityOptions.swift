@@ -2,7 +2,7 @@ import ArgumentParser
 import KVSecurity
 import ShardKVServer
 
-/// Where a server listens, and how it and its callers prove who they are.
+/// A server's options for listening addresses, TLS and authentication.
 struct ServerSecurityOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp(
@@ -44,8 +44,8 @@ struct ServerSecurityOptions: ParsableArguments {
 
     @Option(
         help: """
-            For moving a running cluster to TLS. allow = accept both, connect without TLS; prefer = accept both, \
-            connect with TLS; require = TLS only.
+            For migrating a running cluster to TLS. allow and prefer accept both kinds of connections; allow connects \
+            without TLS, and prefer with it. require uses only TLS.
             """
     )
     var tlsMode = ServerSecurity.TLSMode.require
@@ -60,7 +60,7 @@ struct ServerSecurityOptions: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
-            "The file of tokens and permissions; see shardkv token. It is reloaded when it changes.",
+            "The ACL file of tokens and permissions; see shardkv token. It is reloaded when it changes.",
             valueName: "file"
         ),
         completion: .file()
@@ -70,7 +70,7 @@ struct ServerSecurityOptions: ParsableArguments {
     @Flag(help: "Serve other machines without TLS, or without tokens.")
     var insecure = false
 
-    /// Reads the files.
+    /// Loads the certificates and the tokens file.
     func load(node: String) throws(StartFailure) -> ServerSecurity {
         try ServerSecurity(
             node: node,

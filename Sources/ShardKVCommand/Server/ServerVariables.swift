@@ -6,12 +6,13 @@ import Glibc
 struct ServerVariables {
     private static let prefix = "SHARDKV_SERVER_"
 
-    /// Those that count, sorted.
+    /// The sorted names of the variables that produced an option.
     private(set) var names: [String] = []
-    /// They go before the words of the command line, because the last value of an option counts.
+    /// The equivalent options. They go before the command line's arguments, which then override them.
     private(set) var options: [String] = []
 
-    /// - Parameter environment: `NAME=VALUE` each. `true` sets a flag. `false` and an empty value mean nothing.
+    /// - Parameter environment: `NAME=VALUE` entries. The value `true` sets a flag; `false` and empty values are
+    ///   ignored.
     init(_ environment: [String] = Self.environment) {
         for entry in environment.sorted() where entry.hasPrefix(Self.prefix) {
             let name = entry.prefix { $0 != "=" }
@@ -23,7 +24,7 @@ struct ServerVariables {
         }
     }
 
-    /// A line for a usage error, whose cause may not be on the command line. Nil = no variable counts.
+    /// A hint for usage errors that lists the variables in use, or nil if there are none.
     var advice: String? { names.isEmpty ? nil : "These variables gave options too: \(names.joined(separator: ", "))" }
 
     private static var environment: [String] {

@@ -2,12 +2,12 @@ import Glibc
 import KVSecurity
 import KVSharding
 
-/// The servers' file of tokens, as the command changes it: other lines stay as they are.
+/// Edits the servers' tokens file (their ACL), and preserves the lines that it does not change.
 struct TokenFile {
     private let path: String
     private var lines: [Substring]
 
-    /// A file that is not there is empty.
+    /// Reads the file. A missing file is treated as empty.
     init(path: String) throws(CommandFailure) {
         self.path = path
         guard access(path, F_OK) == 0 else {
@@ -24,9 +24,9 @@ struct TokenFile {
         }
     }
 
-    /// Adds a token, in the place of the name's oldest one if there are two.
-    /// For `allow` and `prefixes`, nil means those of the newest one.
-    /// - Returns: whether it took that place.
+    /// Adds a token for `name`, and revokes the oldest one if the name already has two. If `allow` or `prefixes` is
+    /// nil, it is copied from the name's newest token.
+    /// - Returns: whether a token was revoked.
     mutating func add(_ token: TokenDigest, for name: String, allow: Permissions?, prefixes: [KeyPrefix]? = nil)
         throws(CommandFailure) -> Bool
     {
@@ -53,8 +53,8 @@ struct TokenFile {
         return true
     }
 
-    /// Lists the name of a client's certificate. A name that is listed keeps its line, with any limits in it.
-    /// - Parameter allow: nil = the name must be listed already.
+    /// Adds an entry for a client certificate's name. An existing entry is kept, with any restrictions that it has.
+    /// - Parameter allow: the permissions. It may be nil only if the name is already listed.
     mutating func listCertificate(_ name: String, allow: Permissions?) throws(CommandFailure) {
         let entries = lines.compactMap { try? AccessList.entry($0, number: 0) }
         if let listed = entries.first(where: { $0.name == name && $0.proof == .certificate }) {
@@ -65,7 +65,7 @@ struct TokenFile {
         lines.append(Substring(AccessList.Credential(name: name, permissions: allow, proof: .certificate).line))
     }
 
-    /// Servers see the file before or after the change.
+    /// Replaces the file atomically, so that servers never read a partial change.
     func write() throws(CommandFailure) {
         try FollowedFile.replace(path, with: lines.joined(separator: "\n") + "\n", mode: 0o600)
     }

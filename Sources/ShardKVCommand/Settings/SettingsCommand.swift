@@ -53,7 +53,7 @@ struct SettingsCommand: AsyncParsableCommand {
         let answering = status.nodes.filter { $0.status != nil }.map(\.name)
         guard let current = status.settings, let node = answering.first else {
             let advice = status.nodes.contains(where: \.isRefusal) ? "" : "; for a stopped cluster, add --registry"
-            throw CommandFailure("no node tells the settings: \(status.faults.first ?? "none answers")\(advice)")
+            throw CommandFailure("no node returned the settings: \(status.faults.first ?? "none answers")\(advice)")
         }
         if values.change.isEmpty { return current }
         let changed: SettingsReport
@@ -65,7 +65,7 @@ struct SettingsCommand: AsyncParsableCommand {
         return changed
     }
 
-    /// A script may rely on the new settings as soon as the command has returned.
+    /// Waits until the nodes have applied the change, so that a script can rely on it once the command returns.
     private func wait(for nodes: [String], toReach revision: UInt64, _ client: ShardKVClient, _ map: ShardMap) async {
         let deadline = ContinuousClock.now + options.readTimeout
         var behind = nodes

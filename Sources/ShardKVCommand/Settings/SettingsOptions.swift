@@ -8,9 +8,9 @@ struct SettingsOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp(
             """
-            The level of writes that name none: "durable" = on the disks before they are answered; "logged" = on the \
-            disks within a second; "memory" = they need no disk. A new cluster has durable if its first server has \
-            --data-dir, otherwise memory.
+            The default durability of writes: on the disks before they are acknowledged ("durable"), on the disks \
+            within a second ("logged"), or without need of a disk ("memory"). A new cluster has durable if its first \
+            server has --data-dir, otherwise memory.
             """,
             valueName: "level"
         )
@@ -34,7 +34,7 @@ struct SettingsOptions: ParsableArguments {
         )
     }
 
-    /// Checks the options alone. A limit that they do not name is checked against the cluster's.
+    /// Validates the options by themselves. Their combination with the cluster's other limits is checked later.
     func validate() throws {
         let least = ClusterSettings(durability: .memory, limits: Limits(maxKeyBytes: 1, maxValueBytes: 1))
         if let fault = least.applying(change).fault { throw ValidationError(fault) }

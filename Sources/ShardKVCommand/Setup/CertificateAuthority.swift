@@ -21,7 +21,7 @@ struct CertificateAuthority {
     private let certificate: Object
     private let key: Object
 
-    /// - Parameter creates: a missing CA is created.
+    /// - Parameter creates: whether to create the CA if it does not exist.
     init(_ name: String, in folder: PrivateFolder, creates: Bool = false) throws(CommandFailure) {
         let (pem, keyFile) = ("\(name).pem", "\(name).key")
         if creates, !folder.has(pem) {
@@ -45,7 +45,8 @@ struct CertificateAuthority {
     }
 
     /// Writes FILE.pem, and FILE.key unless it exists. So a renewal changes only one file, which is atomic.
-    /// - Parameter hosts: where clients reach the holder; empty = it is a client only.
+    /// - Parameter hosts: the addresses at which clients reach the holder. If it is empty, the certificate is valid
+    ///   only for a client.
     func issue(_ file: String, in folder: PrivateFolder, to name: String, hosts: [HostName] = [], days: Int)
         throws(CommandFailure)
     {
@@ -77,7 +78,7 @@ struct CertificateAuthority {
         return key
     }
 
-    /// - Parameter issuer: nil = the certificate is self-signed.
+    /// - Parameter issuer: the signing CA, or nil for a self-signed certificate.
     /// - Returns: the certificate as PEM.
     private static func sign(
         _ key: Object,
@@ -93,7 +94,7 @@ struct CertificateAuthority {
         let (signer, commonName) = (issuer?.certificate.pointer ?? new, String(subject.prefix(64)))
         guard X509_set_version(new, 2) == 1, X509_set_pubkey(new, key.pointer) == 1,
             ASN1_INTEGER_set_uint64(X509_get_serialNumber(new), .random(in: 1 ... .max)) == 1,
-            // It begins an hour early, for hosts whose clocks are behind.
+            // Backdate the certificate by an hour, for hosts whose clocks are behind.
             X509_time_adj_ex(X509_getm_notBefore(new), Int32(min(0, days)), -3600, nil) != nil,
             X509_time_adj_ex(X509_getm_notAfter(new), Int32(days), 0, nil) != nil,
             X509_NAME_add_entry_by_txt(X509_get_subject_name(new), "CN", V_ASN1_UTF8STRING, commonName, -1, -1, 0) == 1,

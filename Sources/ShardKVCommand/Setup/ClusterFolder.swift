@@ -21,7 +21,7 @@ final class ClusterFolder {
     let own: PrivateFolder
     private(set) var inventory: Inventory
     private let root: PrivateFolder
-    /// A file descriptor that keeps other commands out.
+    /// The descriptor whose `flock` keeps other `shardkv setup` commands out of the folder.
     private let lock: Int32
 
     /// Opens an existing folder.
@@ -61,7 +61,7 @@ final class ClusterFolder {
     /// Changes the inventory, and brings all derived files up to date.
     /// - Parameters:
     ///   - days: the lifetime of the certificates that it issues.
-    ///   - renews: it issues all certificates again, and not only the missing ones.
+    ///   - renews: whether to reissue all certificates, and not only the missing ones.
     func update(days: Int = defaultDays, renews: Bool = false, _ change: (inout Inventory) throws -> Void = { _ in })
         throws
     {
@@ -83,8 +83,8 @@ final class ClusterFolder {
     }
 
     /// Issues or renews a client's certificate, and lists it in the tokens file.
-    /// - Parameter permissions: nil = those that the file has for it.
-    /// - Returns: the path of its folder.
+    /// - Parameter permissions: the client's permissions, or nil to keep those in the tokens file.
+    /// - Returns: the path of the folder with the client's certificate and key.
     func issueClient(_ name: HostName, allow permissions: Permissions?, days: Int) throws -> String {
         let serverNames = (inventory.hosts.map(\.address) + inventory.sharedNames).map { $0.rawValue.lowercased() }
         if name.isAddress || Inventory.isNodeName(name.rawValue) || serverNames.contains(name.rawValue.lowercased()) {
@@ -102,7 +102,7 @@ final class ClusterFolder {
         return path
     }
 
-    /// A mistake in one of these files would keep all nodes from starting.
+    /// Validates the files that operators edit by hand, in which a mistake would keep all nodes from starting.
     private func checkEditedFiles() throws {
         let tokens = try own.read("tokens")
         do { _ = try AccessList(tokens) } catch { throw CommandFailure("\(own["tokens"]): \(error)") }
@@ -145,7 +145,7 @@ final class ClusterFolder {
             try CertificateAuthority(authority, in: own).issue(file, in: folder, to: name, hosts: hosts, days: days)
         }
         for name in ["ca.pem", "etcd-ca.pem", "secret"] { try folder.write(name, own.read(name)) }
-        // A copy could be stale, and bring a revoked token back.
+        // Link the tokens file, because a stale copy could bring a revoked token back.
         try folder.link("tokens", to: "../../operator/tokens")
         try issue("node", by: "ca", to: host.node, hosts: [host.address] + inventory.sharedNames)
         try issue("etcd-client", by: "etcd-ca", to: host.node, hosts: [])

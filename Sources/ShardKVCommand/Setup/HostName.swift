@@ -25,7 +25,7 @@ struct HostName: RawRepresentable, Codable, Hashable, CustomStringConvertible {
         throw ValidationError("'\(text)' is neither a DNS name nor an IP address; give it without a port or a user")
     }
 
-    /// One address has many spellings. Nil = the text is no IPv6 address.
+    /// Returns the canonical spelling of an IPv6 address, or nil if the text is not one.
     private static func canonicalIPv6(_ text: String) -> String? {
         var address = in6_addr()
         guard inet_pton(AF_INET6, text, &address) == 1 else { return nil }
@@ -41,9 +41,10 @@ struct HostName: RawRepresentable, Codable, Hashable, CustomStringConvertible {
 
     var description: String { rawValue }
 
-    /// `host:port`.
+    /// Returns `host:port`, with brackets around an IPv6 address.
     func at(_ port: Int) -> String { rawValue.contains(":") ? "[\(self)]:\(port)" : "\(self):\(port)" }
 
-    /// Where a server of this host listens. A host often resolves its own name to a loopback address.
+    /// Returns the address on which to listen. For a DNS name it is 0.0.0.0, because a host often resolves its own name
+    /// to a loopback address.
     func listener(_ port: Int) -> String { isAddress ? at(port) : "0.0.0.0:\(port)" }
 }

@@ -2,7 +2,7 @@ import ArgumentParser
 
 /// The hosts of a cluster that `shardkv setup` manages, and the changes that are not installed yet.
 struct Inventory: Codable, Equatable {
-    /// `HOST` or `HOST=ZONE`.
+    /// A host as given on the command line: `HOST` or `HOST=ZONE`.
     struct Place {
         let address: HostName
         var zone: String?
@@ -21,7 +21,7 @@ struct Inventory: Codable, Equatable {
         let node: String
         let address: HostName
         var zone: String?
-        /// The number of its etcd member; nil = it has none. Each new member has a higher number than all before it.
+        /// The number of the host's etcd member, or nil if it runs none. Each new member gets a higher number.
         var member: Int?
 
         var memberName: String? { member.map { "e\($0)" } }
@@ -29,7 +29,7 @@ struct Inventory: Codable, Equatable {
         var label: String { "\(node) (\(address))" }
     }
 
-    /// etcd's are not its usual ones, so that it runs beside any other etcd of the host.
+    /// The ports of each host. etcd does not use its default ports, so that it can run beside another etcd.
     enum Port {
         static let native = 9000
         static let admin = 9100
@@ -44,12 +44,12 @@ struct Inventory: Codable, Equatable {
     private(set) var hosts: [Host]
     /// Hosts that were replaced or removed, until their nodes and etcd members have left the cluster.
     var retired: [Host] = []
-    /// The etcd members up to this number have started; 0 = the cluster is not bootstrapped yet.
+    /// The etcd members up to this number have started. It is 0 if the cluster is not bootstrapped yet.
     var startedMembers = 0
     /// The number of the newest node. No name is used twice, so a retired host that returns does no harm.
     private var lastNode: Int
 
-    /// Spreads etcd's members over the zones.
+    /// Creates the inventory of a new cluster, and spreads etcd's members over the zones.
     init(_ places: [Place], memberCount: Int, shards: Int, sharedNames: [HostName]) throws(CommandFailure) {
         guard places.count >= memberCount else {
             throw CommandFailure("name at least \(memberCount) hosts, one for each member of etcd")
@@ -75,7 +75,7 @@ struct Inventory: Codable, Equatable {
 
     var url: String { "shardkv://" + hosts.map { $0.address.at(Port.native) }.joined(separator: ",") }
 
-    /// Whether a node has this name, or may get it.
+    /// Whether a name has the form reserved for nodes: n1, n2, and so on.
     static func isNodeName(_ name: String) -> Bool { name.lowercased().first == "n" && UInt(name.dropFirst()) != nil }
 
     mutating func add(_ place: Place) throws(CommandFailure) {
@@ -94,8 +94,8 @@ struct Inventory: Codable, Equatable {
         hosts.append(Host(node: "n\(lastNode)", address: place.address, zone: place.zone))
     }
 
-    /// The successor inherits the zone, and gets a new etcd member if the old host had one. At the same address it also
-    /// keeps the node's name.
+    /// Replaces a host. The new host inherits the zone, and gets a new etcd member if the old host had one. At the same
+    /// address it also keeps the node's name.
     mutating func replace(_ name: String, by place: Place) throws(CommandFailure) {
         guard isBootstrapped else {
             throw CommandFailure("the cluster was never installed: run shardkv setup create with a new folder instead")

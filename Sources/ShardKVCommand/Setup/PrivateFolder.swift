@@ -2,7 +2,7 @@ import Glibc
 
 /// A folder for keys and secrets: only its owner can read the files that are created in it.
 struct PrivateFolder {
-    /// Absolute.
+    /// The folder's absolute path.
     let path: String
 
     /// Creates the folder and its parents if they are missing.

@@ -3,7 +3,7 @@ import Glibc
 /// Sends a host its folder over SSH, and runs `shardkv-install` there.
 struct RemoteInstaller {
     enum Step: String {
-        /// Finds out whether the host can take the folder, and changes nothing.
+        /// Checks that the folder can be installed on the host, without changing anything.
         case check = "--check"
         case install = ""
         /// Also restarts a node that runs with older options.
@@ -30,11 +30,11 @@ struct RemoteInstaller {
         }
     }
 
-    /// Nil = the shell did not start, or a signal has killed it.
+    /// Runs a shell script and returns its exit code, or nil if the shell did not start or was killed by a signal.
     private static func exitCode(of script: String) -> Int32? {
         let words: [UnsafeMutablePointer<CChar>?] = [strdup("sh"), strdup("-c"), strdup(script), nil]
         defer { for word in words { free(word) } }
-        // The threads of tasks block signals, and Ctrl-C must end ssh.
+        // Clear the signal mask that Swift's worker threads pass on, so that Ctrl-C can interrupt ssh.
         var (attributes, unblocked) = (posix_spawnattr_t(), sigset_t())
         posix_spawnattr_init(&attributes)
         defer { posix_spawnattr_destroy(&attributes) }
@@ -48,6 +48,6 @@ struct RemoteInstaller {
 }
 
 extension String {
-    /// As one word of a POSIX shell.
+    /// The string, quoted as a single word for a POSIX shell.
     var quotedForShell: String { "'" + map { $0 == "'" ? #"'\''"# : String($0) }.joined() + "'" }
 }

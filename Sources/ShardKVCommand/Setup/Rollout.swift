@@ -3,12 +3,12 @@ import KVRegistry
 import KVSharding
 import KVWire
 
-/// `shardkv setup install`: makes the running cluster match its folder. Each step can be repeated after a failure.
+/// `shardkv setup install`: makes the running cluster match its folder. Each step can be retried after a failure.
 struct Rollout {
     let folder: ClusterFolder
-    /// Nil = the operator installs the hosts' folders.
+    /// Installs each host's folder over SSH. It is nil if the operator copies the folders by hand.
     let installer: RemoteInstaller?
-    /// For each step.
+    /// The timeout of each step.
     let timeout: Duration
 
     private var inventory: Inventory { folder.inventory }
@@ -28,7 +28,7 @@ struct Rollout {
     func run() async throws {
         try folder.update()
         if !inventory.isBootstrapped { for host in inventory.hosts { try run(.check, on: host) } }
-        // A dead host must not keep a revoked token valid on the others.
+        // Continue after a failed host, so that changes such as a revoked token still reach the others.
         var (outdated, missed) = ([Inventory.Host](), [Inventory.Host]())
         for host in inventory.hosts where !inventory.joiners.contains(host) {
             do throws(CommandFailure) { if try run(.install, on: host) { outdated.append(host) } } catch {
@@ -71,7 +71,8 @@ struct Rollout {
         return etcd
     }
 
-    /// Runs only once, so that a lost registry is never replaced by an empty cluster.
+    /// Initializes the cluster in etcd. This runs only once, so that lost metadata is never replaced by an empty
+    /// cluster.
     private func bootstrap() async throws {
         try await waitForMembers(inventory.members, of: openEtcd())
         let sizes = ["--nodes", "\(inventory.hosts.count)", "--shards", "\(inventory.shards)"]
@@ -79,8 +80,8 @@ struct Rollout {
         try folder.update { $0.startedMembers = $0.members.count }
     }
 
-    /// Removes before it adds, as etcd's manual advises: a dead member and an unstarted one would be half of four. etcd
-    /// itself refuses a change that would cost its quorum.
+    /// Replaces etcd members. It removes before it adds, as etcd's manual advises: a dead member and an unstarted one
+    /// would be half of four. etcd itself refuses a change that would cost its quorum.
     /// - Returns: the hosts whose nodes need a restart.
     private func replaceMembers() async throws -> [Inventory.Host] {
         guard !inventory.joiners.isEmpty else { return [] }
@@ -127,7 +128,7 @@ struct Rollout {
 
     // MARK: Nodes
 
-    /// Waits until the shard map has the new nodes, and then empties the retired ones.
+    /// Waits until the shard map has the new nodes, and then moves all shards off the retired ones.
     private func replaceNodes() async throws {
         let (cluster, wanted) = (try PolicyOptions.parse(clientArguments), inventory.hosts.map(\.node))
         var mapped: [String] = []
@@ -157,7 +158,7 @@ struct Rollout {
         try folder.update { $0.retired = [] }
     }
 
-    /// Repeats `attempt` until it returns true. It may throw meanwhile.
+    /// Retries `attempt` until it returns true or the timeout expires. An error counts as false.
     private func wait(for subject: String, _ advice: String, _ attempt: () async throws -> Bool) async throws {
         StandardStream.note("waiting for \(subject)")
         let start = ContinuousClock.now

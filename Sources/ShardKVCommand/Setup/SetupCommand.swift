@@ -137,7 +137,7 @@ struct SetupCommand: ParsableCommand {
         @Option(help: ArgumentHelp("The command that logs in; the host is appended.", valueName: "command"))
         var ssh = "ssh -o ConnectTimeout=10"
 
-        @Flag(help: "Log in nowhere: print which folders to install with shardkv-install, and do the rest.")
+        @Flag(help: "Do not use SSH: print which folders to install with shardkv-install, and do the rest.")
         var noSsh = false
 
         @Option(parsing: .unconditional, help: "How long each step may take.")
@@ -176,7 +176,7 @@ struct SetupCommand: ParsableCommand {
         )
 
         @OptionGroup var target: Target
-        @Argument(help: "The host that goes, or the name of its node.") var old: String
+        @Argument(help: "The host to remove, or the name of its node.") var old: String
         @Argument(help: placeHelp, transform: Inventory.Place.init) var new: Inventory.Place
         @OptionGroup var lifetime: Lifetime
 
@@ -187,7 +187,7 @@ struct SetupCommand: ParsableCommand {
         static let configuration = CommandConfiguration(abstract: "Remove a host that runs no member of etcd.")
 
         @OptionGroup var target: Target
-        @Argument(help: "The host that goes, or the name of its node.") var host: String
+        @Argument(help: "The host to remove, or the name of its node.") var host: String
 
         func run() throws { try target.update { try $0.remove(host) } }
     }

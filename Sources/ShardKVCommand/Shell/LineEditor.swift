@@ -2,11 +2,11 @@ import CEdit
 import Dispatch
 import Glibc
 
-/// The lines that a person types or pastes at a terminal. libedit edits them and keeps those of earlier sessions.
-/// `next` is called by one task at a time.
+/// Reads lines from a terminal, with libedit's line editing and a persistent history. Only one task at a time may call
+/// `next`.
 final class LineEditor: LineSource, @unchecked Sendable {
     private static let keptLines: Int32 = 1000
-    /// Longer lines are not kept.
+    /// Longer lines are not added to the history.
     private static let maxKeptBytes = 64 << 10
     private static nonisolated(unsafe) let prompt = strdup("shardkv> ")
 
@@ -14,11 +14,11 @@ final class LineEditor: LineSource, @unchecked Sendable {
     private let editor: OpaquePointer
     private let history: OpaquePointer
     private let historyFile = LineEditor.historyFile
-    /// What shows the lines.
+    /// The stream on which the prompt and the edited line appear.
     private let screen: StandardStream
 
-    /// Takes the terminal until `close`. Nil = standard input is no terminal, none shows the lines, or it edits them
-    /// itself.
+    /// Takes control of the terminal until `close`. Returns nil if standard input is not a terminal, neither output
+    /// stream is one, or line editing is disabled.
     init?() {
         guard StandardStream.input.isTerminal,
             let screen = [StandardStream.output, .error].first(where: \.isTerminal)
@@ -44,13 +44,14 @@ final class LineEditor: LineSource, @unchecked Sendable {
         el_set_number(editor, EL_SIGNAL, 1)
         el_bind(editor, "^I", "ed-insert")
         el_bind(editor, "^R", "em-inc-search-prev")
-        // In its usual mode a terminal cuts lines at 4,095 bytes, and shows what is typed before its turn.
+        // Keep canonical mode and echo off between prompts too. Otherwise the terminal truncates lines at 4,095 bytes,
+        // and echoes input that is typed ahead.
         el_set_outside(editor, "-icanon")
         el_set_outside(editor, "-echo")
         el_set_number(editor, EL_PREP_TERM, 1)
     }
 
-    /// Gives the terminal back, as it was. The last call.
+    /// Restores the terminal's settings. The editor must not be used afterwards.
     func close() {
         el_end(editor)
         history_end(history)
@@ -76,7 +77,7 @@ final class LineEditor: LineSource, @unchecked Sendable {
         return .text(Array(line.last == UInt8(ascii: "\n") ? line.dropLast() : line[...]))
     }
 
-    /// SHARDKV_HISTORY, or ~/.shardkv_history; nil = lines are forgotten at the end.
+    /// The path in SHARDKV_HISTORY, or else ~/.shardkv_history. It is nil if the history is not saved.
     private static var historyFile: String? {
         guard
             let path = getenv("SHARDKV_HISTORY").map({ String(cString: $0) })
@@ -89,11 +90,11 @@ final class LineEditor: LineSource, @unchecked Sendable {
     }
 }
 
-/// The terminal as it was before the editor took it.
+/// Saves the terminal's original settings.
 private enum TerminalModes {
     private static nonisolated(unsafe) var original = termios()
 
-    /// A signal that ends the process gives the terminal back first.
+    /// Installs handlers that restore the terminal before a signal kills the process.
     static func restoreOnSignals() {
         tcgetattr(STDIN_FILENO, &original)
         for number in [SIGINT, SIGTERM, SIGQUIT, SIGHUP] {

@@ -4,7 +4,7 @@ import Glibc
 /// Where the shell's commands come from. Both sources read on a thread of their own: a read that waits must not hold
 /// one of the few threads that run the client.
 protocol LineSource {
-    /// The next line; nil at the end.
+    /// Returns the next line, or nil at the end of the input.
     func next() async throws(CommandFailure) -> LineSplitter.Line?
 }
 
@@ -33,7 +33,7 @@ extension StandardStream {
     /// A terminal silently cuts lines at this length, including the newline.
     private static let terminalLineBytes = 4096
 
-    /// Waits for some bytes of standard input; empty = its end.
+    /// Blocks until standard input has bytes, and returns them. An empty result means the end of the input.
     static func readChunk(maxBytes: Int) -> Result<[UInt8], CommandFailure> {
         while true {
             var failure: Int32 = 0

@@ -2,7 +2,7 @@
 struct LineSplitter {
     enum Line: Equatable {
         case text([UInt8])
-        /// Longer than the limit; its bytes were thrown away as they came, so memory stays bounded.
+        /// A line that exceeded the limit. Its bytes were discarded as they arrived, so memory stays bounded.
         case tooLong
     }
 
@@ -10,9 +10,9 @@ struct LineSplitter {
 
     private let maxLineBytes: Int
     private var buffer: [UInt8] = []
-    /// Where the first line that was not handed out begins.
+    /// The offset in `buffer` of the next line to return.
     private var start = 0
-    /// Up to here there is no newline: no byte is looked at twice, however the stream is cut.
+    /// The offset up to which `buffer` has been searched for a newline, so that no byte is scanned twice.
     private var scanned = 0
     private var isDiscarding = false
 
@@ -31,7 +31,7 @@ struct LineSplitter {
         buffer.append(contentsOf: bytes)
     }
 
-    /// The next whole line; nil = more bytes are needed.
+    /// The next whole line, or nil if more bytes are needed.
     mutating func next() -> Line? {
         if let newline = buffer[scanned...].firstIndex(of: UInt8(ascii: "\n")) {
             defer { (start, scanned, isDiscarding) = (newline + 1, newline + 1, false) }
@@ -46,7 +46,7 @@ struct LineSplitter {
         return nil
     }
 
-    /// What stands after the last newline, at the end of the stream; nil if nothing does.
+    /// Returns the unterminated last line at the end of the stream, if there is one.
     mutating func finish() -> Line? {
         guard start < buffer.count || isDiscarding else { return nil }
         defer { (start, scanned, isDiscarding) = (buffer.count, buffer.count, false) }

@@ -1,20 +1,20 @@
-/// How bytes stand in a line: bare where that can be read in one way only, otherwise in double quotes with the
-/// escapes `\n`, `\"`, `\\` and `\xNN` (two hexadecimal digits).
+/// Formats keys and values for the shell. Bytes are printed bare if that is unambiguous, and otherwise in double quotes
+/// with the escapes `\n`, `\"`, `\\` and `\xNN` (two hexadecimal digits).
 enum Quoting {
-    /// Bare if that is unambiguous, as a reply of the shell: not what another reply could say either.
+    /// Formats a value as a reply. It is quoted if it has special characters, or looks like `OK`, `(nil)` or an error.
     static func reply(_ bytes: [UInt8]?) -> [UInt8] {
         guard let bytes else { return Array("(nil)".utf8) }
         return isPlain(bytes) ? bytes : quoted(bytes)
     }
 
-    /// Words that are quoted already, as one line.
+    /// Joins words that are already quoted into one line.
     static func line(_ words: [[UInt8]]) -> [UInt8] {
         var line: [UInt8] = []
         for (index, word) in words.enumerated() { line += index == 0 ? word : [UInt8(ascii: " ")] + word }
         return line + [UInt8(ascii: "\n")]
     }
 
-    /// In double quotes. Text in UTF-8 stays readable; bytes that are no text are escaped.
+    /// Puts bytes in double quotes. Printable UTF-8 stays readable, and other bytes are escaped.
     static func quoted(_ bytes: [UInt8]) -> [UInt8] {
         var result: [UInt8] = []
         result.reserveCapacity(bytes.count + 2)
@@ -46,7 +46,7 @@ enum Quoting {
         return bytes != Array("(nil)".utf8) && bytes != Array("OK".utf8) && !bytes.starts(with: "ERROR".utf8)
     }
 
-    /// Well-formed UTF-8 whose characters beyond ASCII neither break a line nor vanish from it.
+    /// Whether the bytes are valid UTF-8 without invisible or line-breaking characters beyond ASCII.
     private static func readableText(_ bytes: [UInt8]) -> Bool {
         if bytes.allSatisfy({ $0 < 0x80 }) { return true }
         guard let text = String(validating: bytes, as: UTF8.self) else { return false }

@@ -1,6 +1,6 @@
 import ShardKV
 
-/// One line of the shell, understood.
+/// A parsed line of shell input.
 enum ShellRequest: Equatable {
     /// A blank line: no reply.
     case nothing
@@ -13,7 +13,7 @@ enum ShellRequest: Equatable {
     case help
     case quit
 
-    /// Command words may be written in any case.
+    /// Parses a line. Command names are case-insensitive.
     init(line: [UInt8]) throws(ShellSyntaxError) {
         var words = ShellWords(try ShellTokenizer.tokens(line))
         guard let command = words.command() else {
@@ -36,21 +36,21 @@ enum ShellRequest: Equatable {
     /// Each command's form, and what it does.
     static let commands: [(usage: String, effect: String)] = [
         ("get KEY", "prints the value, or (nil)"),
-        ("set KEY VALUE [TTL] [keep-ttl] [if TEST]", "stores a value; without a TTL, for ever"),
+        ("set KEY VALUE [TTL] [keep-ttl] [if TEST]", "stores a value; without a TTL it never expires"),
         ("add KEY VALUE [TTL]", "stores a value if the key has none, or prints (exists)"),
-        ("getset KEY VALUE [TTL] [keep-ttl] [if TEST]", "the same as set, and prints the value before"),
+        ("getset KEY VALUE [TTL] [keep-ttl] [if TEST]", "the same as set, and prints the previous value"),
         ("delete KEY [if TEST]", "removes a key; it need not be there"),
-        ("getdelete KEY [if TEST]", "the same, and prints the value before, or (nil)"),
+        ("getdelete KEY [if TEST]", "the same, and prints the previous value, or (nil)"),
         ("touch KEY TTL [if TEST]", "gives a value a new TTL, or prints (nil)"),
         ("gettouch KEY TTL [if TEST]", "the same, and prints the value"),
         ("incr KEY [AMOUNT] [ttl TTL] [limit NUMBER]", "adds to a counter, and prints the sum"),
-        ("ttl KEY", "prints what is left of the TTL, none, or (nil)"),
+        ("ttl KEY", "prints the remaining TTL, none, or (nil)"),
         ("keys [PREFIX]", "prints the keys"),
         ("watch KEY", "waits for a change, and prints the value, or (nil)"),
         ("lock KEY OWNER TTL", "waits up to 10 s for a lock, and prints its token, or (refused)"),
         ("transact [if KEY TEST] then … [else …]", "runs commands as one step; 'and' joins tests or commands"),
         ("help", "prints this"),
-        ("quit", "ends the shell"),
+        ("quit", "exits the shell"),
     ]
 
     static let helpText =

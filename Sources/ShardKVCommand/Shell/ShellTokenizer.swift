@@ -1,4 +1,4 @@
-/// What is wrong with a line of the shell; reaches the user as `ERROR INVALID_ARGUMENT message`.
+/// A syntax error in a line of shell input. The user sees it as `ERROR INVALID_ARGUMENT message`.
 struct ShellSyntaxError: Error, Equatable {
     let message: String
 }

@@ -2,15 +2,15 @@ import ShardKV
 
 /// Reads operations and transactions from words: those of a line of the shell, or the arguments of `shardkv transact`.
 ///
-/// A key or a value is taken by its place, so it may be any word, also `and`.
+/// Keys and values are recognized by position, so they may be any word, even `and`.
 struct ShellWords {
     private var rest: ArraySlice<[UInt8]>
-    /// The command that is being read. An error shows its form.
+    /// The command that is being parsed, whose usage is shown in errors.
     private var current = "transact"
 
     init(_ words: [[UInt8]]) { rest = words[...] }
 
-    /// The next word, as the name of a command; nil = there is none.
+    /// Consumes the next word as a command name. Returns nil if no word is left.
     mutating func command() -> String? {
         guard let word = upcoming else { return nil }
         rest.removeFirst()
@@ -28,7 +28,7 @@ struct ShellWords {
         if let upcoming { throw usage("unexpected '\(upcoming)'") }
     }
 
-    /// `[if KEY TEST [and …]] [then COMMAND [and …]] [else COMMAND [and …]]`
+    /// Parses `[if KEY TEST [and …]] [then COMMAND [and …]] [else COMMAND [and …]]`.
     mutating func transaction() throws(ShellSyntaxError) -> Transaction {
         var transaction = Transaction()
         if take("if") {
@@ -97,8 +97,8 @@ struct ShellWords {
         return ttl.duration
     }
 
-    private mutating func optionalTTL() -> TimeToLive? {
-        guard let word = upcoming, let ttl = TimeToLive(milliseconds: word) ?? TimeToLive(argument: word) else {
+    private mutating func optionalTTL() -> TTLArgument? {
+        guard let word = upcoming, let ttl = TTLArgument(milliseconds: word) ?? TTLArgument(argument: word) else {
             return nil
         }
         rest.removeFirst()
@@ -111,7 +111,7 @@ struct ShellWords {
         return number
     }
 
-    /// The beginning of the next word, in lower case.
+    /// The first 32 bytes of the next word, in lower case, for matching keywords. The word is not consumed.
     private var upcoming: String? { rest.first.map { String(decoding: $0.prefix(32), as: UTF8.self).lowercased() } }
 
     private mutating func take(_ keyword: String) -> Bool {

@@ -1,6 +1,6 @@
 import ShardKV
 
-/// A cluster under stress.
+/// Sends the stress tester's requests to a real cluster.
 struct ClusterTarget: StressTarget {
     private let access: KeyValueAccess
 

@@ -1,29 +1,29 @@
-/// The Sets and Gets of one key, and the judgement of each Get's answer. The key is a register: a Set that was
-/// acknowledged took effect at one moment between its begin and its end; one that failed, or still runs, at any
-/// moment after its begin or never. An answer is right if some choice of moments explains it.
+/// The consistency checker for one key. It records the key's Sets and Gets, and models the key as a register. An
+/// acknowledged Set took effect at one moment between its start and its end. A failed or running Set may take effect at
+/// any moment after its start, or never. A Get's answer is correct if some choice of these moments explains it.
 ///
-/// Times are nanoseconds of one clock that never goes back; begins must be reported in the order of their times.
+/// Times are in nanoseconds on one monotonic clock. The starts of requests must be reported in time order.
 struct KeyHistory {
     struct Rules: Sendable, Hashable {
         /// Whether a value that outlived its TTL is a wrong answer.
         var checksTTL = true
-        /// How far the clocks of servers and tester may be apart where a TTL ends, in nanoseconds.
+        /// The clock skew between servers and tester that is tolerated when a TTL expires, in nanoseconds.
         var ttlBuffer: UInt64 = 10_000_000
     }
 
     /// How a Set ended.
     enum Outcome: Sendable, Hashable {
         case acknowledged
-        /// Failed, and may have happened or happen yet.
+        /// The Set failed, but may have taken effect or may still do so.
         case indeterminate
-        /// Failed, and surely did not happen.
+        /// The Set failed, and certainly did not take effect.
         case refused
     }
 
     /// What a Get returned.
     enum Answer: Sendable, Hashable {
         case notFound
-        /// The value of this key's Set with that number.
+        /// The value written by this key's Set with the given sequence number.
         case value(sequence: UInt64)
         /// A value of this key that somebody else wrote, perhaps an earlier run.
         case foreign
@@ -34,17 +34,17 @@ struct KeyHistory {
     private struct Write {
         let sequence: UInt64
         let began: UInt64
-        /// nil = still running.
+        /// When the Set ended, or nil while it is running.
         var ended: UInt64?
         var isAcknowledged = false
-        /// 0 = never expires.
+        /// The TTL in nanoseconds, or 0 if the value never expires.
         let ttl: UInt64
 
-        /// When it has surely taken effect, if it has at all.
+        /// The latest time at which the Set can have taken effect.
         var latest: UInt64 { isAcknowledged ? ended! : .max }
     }
 
-    /// The number of the newest Set; they count from 1.
+    /// The sequence number of the newest Set. The first Set has number 1.
     private(set) var lastSequence: UInt64 = 0
     /// The writes that an answer can still depend on.
     private var writes: [Write] = []
@@ -57,7 +57,7 @@ struct KeyHistory {
     }
 
     mutating func endSet(sequence: UInt64, outcome: Outcome, at now: UInt64) {
-        // Only Sets that ended are ever forgotten.
+        // The Set must still be listed, because running Sets are never pruned.
         let index = writes.firstIndex { $0.sequence == sequence }!
         switch outcome {
         case .refused:
@@ -73,8 +73,8 @@ struct KeyHistory {
         begunGets.append(now)
     }
 
-    /// - Parameter answer: nil = the Get failed, which is no answer.
-    /// - Returns: What is wrong with the answer; nil if it is right.
+    /// - Parameter answer: the Get's answer, or nil if the Get failed.
+    /// - Returns: the violation, or nil if the answer is correct.
     mutating func endGet(began: UInt64, answer: Answer?, at now: UInt64, rules: Rules) -> WrongAnswer? {
         begunGets.remove(at: begunGets.firstIndex(of: began)!)
         defer { forgetOverwritten(now: now) }
@@ -83,11 +83,11 @@ struct KeyHistory {
         case .corrupt: return .corrupt
         case .foreign: return overwritten(before: began).map { .foreign(newer: $0.sequence) }
         case .notFound: return mayBeAbsent(began: began, ended: now, rules: rules) ? nil : .missing
-        case .value(let sequence): return judge(sequence: sequence, began: began, ended: now, rules: rules)
+        case .value(let sequence): return check(sequence: sequence, began: began, ended: now, rules: rules)
         }
     }
 
-    private func judge(sequence: UInt64, began: UInt64, ended: UInt64, rules: Rules) -> WrongAnswer? {
+    private func check(sequence: UInt64, began: UInt64, ended: UInt64, rules: Rules) -> WrongAnswer? {
         guard let write = writes.first(where: { $0.sequence == sequence }), write.began <= ended else {
             return sequence <= lastSequence ? .stale(sequence: sequence, newer: nil) : .corrupt
         }
@@ -103,13 +103,13 @@ struct KeyHistory {
 
     /// Whether the key may have had no value at some moment of a Get.
     private func mayBeAbsent(began: UInt64, ended: UInt64, rules: Rules) -> Bool {
-        // The longer one waits the likelier a value is gone, until another Set has surely taken effect: so these
-        // moments suffice.
+        // A value is most likely to have expired just before it is overwritten. So it is enough to test the ends of the
+        // Sets that were acknowledged during the Get, and the end of the Get.
         let moments =
             writes.filter { $0.isAcknowledged && $0.latest >= began && $0.latest < ended }.map(\.latest) + [ended]
         return moments.contains { moment in
             guard let floor = overwritten(before: moment)?.began else { return true }
-            // A TTL may count from the begin of its Set, however late that takes effect.
+            // A TTL may count from the start of its Set, even if the Set takes effect much later.
             return writes.contains { write in
                 write.ttl != 0 && write.began <= moment && write.latest >= floor
                     && moment.addingSaturated(rules.ttlBuffer) >= write.began.addingSaturated(write.ttl)
@@ -117,13 +117,13 @@ struct KeyHistory {
         }
     }
 
-    /// Of the Sets that were acknowledged before `moment`, the one that began last: whatever took effect before its
-    /// begin is overwritten.
+    /// Returns the last-started Set among those acknowledged before `moment`. Any write that took effect before that
+    /// Set started has been overwritten.
     private func overwritten(before moment: UInt64) -> Write? {
         writes.filter { $0.isAcknowledged && $0.latest < moment }.max { $0.began < $1.began }
     }
 
-    /// Drops what no Get, running or to come, can depend on.
+    /// Prunes the writes that no running or future Get can observe.
     private mutating func forgetOverwritten(now: UInt64) {
         guard writes.count > 1, let floor = overwritten(before: begunGets.min() ?? now)?.began else { return }
         writes.removeAll { $0.latest < floor }

@@ -1,13 +1,13 @@
 import Histogram
 import Synchronization
 
-/// How long requests took, over time: a line for each kind of request and interval in which any ended.
+/// Logs latencies over time, with one line per kind of request for each interval in which such requests completed.
 final class LatencyLog: Sendable {
     static let intervalMilliseconds: UInt64 = 100
     static let header = "unix_ms\toperation\tsucceeded\tfailed\tp50_us\tp99_us\tmax_us"
 
     private struct State {
-        /// Counted since 1970.
+        /// The index of the current interval, counted from 1970.
         var interval: UInt64 = 0
         var gets = OperationResult()
         var sets = OperationResult()
@@ -18,8 +18,8 @@ final class LatencyLog: Sendable {
     private let state = Mutex(State())
 
     /// - Parameters:
-    ///   - wallMilliseconds: Since 1970, so that lines can be laid beside what others saw.
-    ///   - write: Takes a line; called in the lines' order.
+    ///   - wallMilliseconds: returns the Unix time, so that the lines can be correlated with other logs.
+    ///   - write: is called with each line, in order.
     init(wallMilliseconds: @escaping @Sendable () -> UInt64, write: @escaping @Sendable (String) -> Void) {
         self.wallMilliseconds = wallMilliseconds
         self.write = write
@@ -34,7 +34,7 @@ final class LatencyLog: Sendable {
         record(\.sets, latencyMicroseconds, isSuccess)
     }
 
-    /// Writes what is left, once the last request has ended.
+    /// Writes the last interval. Call it after the last request has completed.
     func finish() {
         state.withLock { writeLines(&$0) }
     }

@@ -1,6 +1,7 @@
 import Synchronization
 
-/// Limits how many requests run at once. One task acquires, any may release.
+/// A semaphore that limits the number of concurrent requests. Only one task may acquire slots; any task may release
+/// them.
 final class Slots: Sendable {
     private struct State {
         var free: Int
@@ -13,7 +14,7 @@ final class Slots: Sendable {
         state = Mutex(State(free: count))
     }
 
-    /// Whether a slot was free.
+    /// Takes a slot without waiting. Returns false if none is free.
     func tryAcquire() -> Bool {
         state.withLock { state in
             guard state.free > 0 else { return false }

@@ -9,15 +9,15 @@ struct StressCommand: AsyncParsableCommand {
         commandName: "stress",
         abstract: "Put a cluster under load and check its answers.",
         discussion: """
-            Sends Gets and Sets of random keys at fixed rates, waits for what is in flight, and prints a summary on \
-            standard output. Progress, a sampled request a second, goes to standard error if that is a terminal; wrong \
-            answers always do. Ctrl-C ends the run early with its summary.
+            Sends Gets and Sets of random keys at fixed rates, waits for the requests in flight, and prints a summary \
+            on standard output. Wrong answers are reported on standard error. If that is a terminal, it also shows one \
+            sampled request per second. Ctrl-C ends the run early with its summary.
 
             An answer is wrong if no order of the Sets explains it: a value that was overwritten before the Get began, one \
             that outlived its TTL, or none where an acknowledged one cannot have expired. A Set that failed may or may not \
             have happened. Run one tester per set of keys: keys are random, unless --seed repeats them.
 
-            Exit code 0; 1 if an answer was wrong; 2 if no request succeeded.
+            The exit code is 1 if an answer was wrong, 2 if no request succeeded, and otherwise 0.
 
             EXAMPLES
               shardkv stress --shardmap shardmaps/test-5-node.json
@@ -28,14 +28,14 @@ struct StressCommand: AsyncParsableCommand {
 
     private static let maxValueBytes = 1 << 30
 
-    @Option(parsing: .unconditional, help: "Gets a second; 0 = none.")
+    @Option(parsing: .unconditional, help: "Gets per second; 0 disables them.")
     var getQps = 100.0
 
-    @Option(parsing: .unconditional, help: "Sets a second; 0 = none.")
+    @Option(parsing: .unconditional, help: "Sets per second; 0 disables them.")
     var setQps = 30.0
 
-    @Option(parsing: .unconditional, help: "The TTL of every Set; none = values never expire.")
-    var ttl = TimeToLive(.seconds(2))
+    @Option(parsing: .unconditional, help: "The TTL of every Set, or none for values that never expire.")
+    var ttl = TTLArgument(.seconds(2))
 
     @Option(parsing: .unconditional, help: "How long to run.")
     var duration: Duration = .seconds(60)
@@ -45,7 +45,7 @@ struct StressCommand: AsyncParsableCommand {
 
     @Option(
         parsing: .unconditional,
-        help: "The most requests in flight at once; while there are as many, further ones wait."
+        help: "The maximum number of requests in flight. Further requests wait."
     )
     var maxPending = 100
 
@@ -58,7 +58,7 @@ struct StressCommand: AsyncParsableCommand {
     @Flag(inversion: .prefixedNo, help: "Check that no value outlives its TTL.")
     var checkTtl = true
 
-    @Option(parsing: .unconditional, help: "How far a TTL's end may be off, because clocks differ.")
+    @Option(parsing: .unconditional, help: "The clock skew to tolerate when a TTL expires.")
     var ttlCheckBuffer: Duration = .milliseconds(10)
 
     @Option(
@@ -90,7 +90,7 @@ struct StressCommand: AsyncParsableCommand {
 
     /// A hidden flag that demonstrates why the retry budget is needed.
     @Flag(help: .hidden)
-    var unlimitedRepetitions = false
+    var unlimitedRetries = false
 
     @Flag(help: "Send each Set to all replicas at once. That saves a round trip, and helps only between zones.")
     var replicate = false
@@ -120,7 +120,7 @@ struct StressCommand: AsyncParsableCommand {
         }
     }
 
-    /// Flags with a value, as the tester's users know them: `--check=false` is `--no-check`.
+    /// Rewrites Go-style Boolean flags for the argument parser: `--check=false` becomes `--no-check`.
     static func spellingFlags(_ words: [String]) -> [String] {
         words.map { word in
             switch word {
@@ -141,7 +141,7 @@ struct StressCommand: AsyncParsableCommand {
             configuration.balancing = balancing
             configuration.hedging = hedge
             configuration.replicatesSets = replicate
-            configuration.limitsRetries = !unlimitedRepetitions
+            configuration.limitsRetries = !unlimitedRetries
         }
         try await options.withClient(configure) { client throws(CommandFailure) in
             let log = StressLog(isVerbose: StandardStream.error.isTerminal, write: StandardStream.note)
@@ -163,7 +163,7 @@ struct StressCommand: AsyncParsableCommand {
         }
     }
 
-    /// What the exit code has to tell of a run.
+    /// Returns the error with which the command exits if no request succeeded or an answer was wrong.
     private static func fault(_ summary: StressSummary, _ last: StressFailure?) -> CommandFailure? {
         if summary.gets.succeeded + summary.sets.succeeded == 0 {
             return CommandFailure("no request succeeded" + (last.map { "; the last: \($0.code): \($0.message)" } ?? ""))
@@ -172,7 +172,7 @@ struct StressCommand: AsyncParsableCommand {
         return CommandFailure("\(wrong) wrong answers", exitCode: 1)
     }
 
-    /// How many of the requests that read went to each node.
+    /// Formats each node's percentage of the requests.
     private static func shares(_ reads: [String: Int]) -> String {
         let total = max(1, reads.values.reduce(0, +))
         let shares = reads.sorted { NaturalOrder.precedes($0.key, $1.key) }.map { node, count in
@@ -198,7 +198,7 @@ struct StressCommand: AsyncParsableCommand {
         )
     }
 
-    /// Open until the process ends.
+    /// Opens the file given by --latency-log, which stays open until the process exits.
     private func openLatencyLog() throws(CommandFailure) -> LatencyLog? {
         guard let latencyLog else { return nil }
         let file = open(latencyLog, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o644)

@@ -1,8 +1,7 @@
 import Glibc
 import Synchronization
 
-/// What a run says while it runs: a sampled request a second, where somebody watches, and every wrong answer up to a
-/// limit.
+/// The live output of a stress test: wrong answers up to a limit and, in verbose mode, one sampled request per second.
 final class StressLog: Sendable {
     private struct State {
         var lastSampleSecond: time_t = 0
@@ -17,7 +16,7 @@ final class StressLog: Sendable {
 
     /// - Parameters:
     ///   - isVerbose: Whether to show progress.
-    ///   - write: Takes a line.
+    ///   - write: is called with each line.
     init(isVerbose: Bool, write: @escaping @Sendable (String) -> Void) {
         self.isVerbose = isVerbose
         self.write = write
@@ -29,7 +28,7 @@ final class StressLog: Sendable {
         write("INFO[\(Self.timestamp(time(nil)))] Running \(operation) stress test at \(rate) QPS")
     }
 
-    /// Shows the first request that ends in a second.
+    /// Logs a request if it is the first to complete in the current second.
     func sample<Success>(
         _ operation: String,
         _ result: Result<Success, StressFailure>,
@@ -60,7 +59,8 @@ final class StressLog: Sendable {
         if count == Self.maxReports { write("(further wrong answers are only counted)") }
     }
 
-    /// `INFO[…] [sampled] get OK      key=… latency_us=…`; a failure's code stands for OK.
+    /// Formats a line such as `INFO[…] [sampled] get OK key=… latency_us=…`. For a failure, its status code replaces
+    /// OK.
     static func sampledLine<Success>(
         _ operation: String,
         _ result: Result<Success, StressFailure>,

@@ -1,12 +1,12 @@
 import Synchronization
 
-/// What the requests of a run report to: it keeps each key's history, judges answers, counts.
+/// Records the requests of a stress test. It keeps each key's history, checks the answers, and collects statistics.
 final class StressRecorder: Sendable {
-    /// A Get's or Set's place in the records while it runs.
+    /// Identifies a running Get or Set.
     struct Ticket {
         let keyIndex: Int
         let began: UInt64
-        /// Of a Set.
+        /// The Set's sequence number within its key. It is 0 for a Get.
         var sequence: UInt64 = 0
     }
 
@@ -15,7 +15,7 @@ final class StressRecorder: Sendable {
         var histories: [KeyHistory]
         var lastFailure: StressFailure?
 
-        /// Whether it succeeded; a failure is counted by its code.
+        /// Counts a failure under its status code, and returns whether the request succeeded.
         mutating func note<Success>(_ result: Result<Success, StressFailure>) -> Bool {
             guard case .failure(let failure) = result else { return true }
             summary.failures[failure.code, default: 0] += 1
@@ -29,7 +29,7 @@ final class StressRecorder: Sendable {
     private let now: @Sendable () -> UInt64
     private let state: Mutex<State>
 
-    /// - Parameter now: nanoseconds of a clock that never goes back.
+    /// - Parameter now: returns the monotonic time in nanoseconds.
     init(configuration: StressConfiguration, now: @escaping @Sendable () -> UInt64) {
         rules = configuration.rules
         ttl = configuration.ttl?.saturatedNanoseconds ?? 0
@@ -45,7 +45,7 @@ final class StressRecorder: Sendable {
         state.withLock { $0.summary.heldBack += 1 }
     }
 
-    // A begin is timed under the lock, so that a key's history sees begins in order.
+    // Records the start of a Get. The clock is read under the lock, so that a key's history sees starts in order.
 
     func beginGet(keyIndex: Int) -> Ticket {
         state.withLock { state in
@@ -63,7 +63,7 @@ final class StressRecorder: Sendable {
         }
     }
 
-    /// - Returns: How long it took, in microseconds, and what is wrong with the answer.
+    /// - Returns: the latency in microseconds, and the violation if the answer is wrong.
     func endGet(
         _ ticket: Ticket,
         _ result: Result<KeyHistory.Answer, StressFailure>
@@ -85,7 +85,7 @@ final class StressRecorder: Sendable {
         }
     }
 
-    /// - Returns: How long it took, in microseconds.
+    /// - Returns: the latency in microseconds.
     func endSet(_ ticket: Ticket, _ result: Result<Void, StressFailure>) -> UInt64 {
         let ended = now()
         let latency = (ended - ticket.began) / 1000

@@ -1,8 +1,8 @@
 import KVSharding
 import Synchronization
 
-/// Sends Gets and Sets at the asked rates, whether or not earlier ones were answered (an open loop: a slow server is
-/// not spared), and has the answers judged.
+/// An open-loop load generator. It sends Gets and Sets at the configured rates without waiting for earlier answers, and
+/// passes the answers to the checker.
 final class StressRun<Target: StressTarget>: Sendable {
     private enum Operation: CaseIterable { case get, set }
 
@@ -27,18 +27,18 @@ final class StressRun<Target: StressTarget>: Sendable {
         self.latencies = latencies
         values = StressValue(run: configuration.run, bytes: configuration.valueBytes)
         slots = Slots(count: configuration.maxPending)
-        // The clock begins above 0, so that the first times are after "never".
+        // Offset the clock by a second, so that no timestamp is 0.
         recorder = StressRecorder(configuration: configuration) {
             (clock.now - origin).saturatedNanoseconds + 1_000_000_000
         }
     }
 
-    /// Ends the run early; what is in flight is waited for.
+    /// Ends the run early. `run` still waits for the requests in flight.
     func stop() {
         isStopped.store(true, ordering: .relaxed)
     }
 
-    /// Runs for the configured duration, whether or not the rates can be met, then waits for what is in flight.
+    /// Runs for the configured duration, whether or not the rates can be met, then waits for the requests in flight.
     func run() async -> StressSummary {
         var generator = SeededRandom(seed: configuration.seed)
         let keys = configuration.keys(using: &generator)
@@ -53,13 +53,13 @@ final class StressRun<Target: StressTarget>: Sendable {
         var sent = begin
         await withDiscardingTaskGroup { requests in
             while isRunning(until: end) {
-                // One of each kind at a time, so that a rate that cannot be met takes nothing from the other.
+                // Alternate between Gets and Sets, so that an unreachable rate of one does not starve the other.
                 for index in buckets.indices where buckets[index].bucket.take(now: elapsed) {
                     await acquireSlot()
                     let keyIndex = keys.indices.randomElement(using: &generator)!
                     let (key, operation) = (keys[keyIndex], buckets[index].operation)
                     requests.addTask {
-                        // A slot, or a thread, may be free only after the end.
+                        // The run may have ended while this request waited for a slot or a thread.
                         if self.isRunning(until: end) {
                             await self.perform(operation, keyIndex: keyIndex, key: key)
                         }
@@ -88,7 +88,7 @@ final class StressRun<Target: StressTarget>: Sendable {
         await slots.acquire()
     }
 
-    /// Never longer than a tenth of a second, so that `stop` is soon seen.
+    /// Sleeps until `time`, but for at most 100 ms, so that `stop` takes effect quickly.
     private func pause(until time: UInt64) async {
         let now = elapsed
         guard time > now else { return }

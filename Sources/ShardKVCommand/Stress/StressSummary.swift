@@ -5,7 +5,7 @@ import ShardKVServer
 struct OperationResult {
     var succeeded = 0
     var failed = 0
-    /// Microseconds of every request that was answered. Three significant digits: percentiles within 0.1 %.
+    /// The latencies of successful requests, in microseconds. Percentiles are accurate to 0.1 %.
     var latencies = Histogram<UInt64>(highestTrackableValue: 3_600_000_000, numberOfSignificantValueDigits: .three)
 
     var total: Int { succeeded + failed }
@@ -24,11 +24,11 @@ struct OperationResult {
 struct StressSummary {
     var gets = OperationResult()
     var sets = OperationResult()
-    /// nil = nothing was checked.
+    /// The number of wrong answers, or nil if checking was off.
     var wrongAnswers: Int?
     /// Requests that had to wait because too many were in flight: the rate was not kept.
     var heldBack = 0
-    /// From the first request sent to the last.
+    /// The time during which requests were sent.
     var elapsedSeconds = 0.0
     /// Failed requests by status code.
     var failures: [String: Int] = [:]
@@ -36,7 +36,7 @@ struct StressSummary {
     var total: Int { gets.total + sets.total }
     var queriesPerSecond: Double { elapsedSeconds > 0 ? Double(total) / elapsedSeconds : 0 }
 
-    /// The closing summary, a statement a line.
+    /// The final report as text.
     var text: String {
         var lines = [
             "Get requests: \(Self.share(gets.succeeded, of: gets.total, " succeeded", " success rate"))",
@@ -73,7 +73,7 @@ struct StressSummary {
 
     private var sortedFailures: [(key: String, value: Int)] { failures.sorted { $0.key < $1.key } }
 
-    /// `99/100 succeeded = 99.000000% success rate`; there is no share of nothing: `0/0 succeeded`.
+    /// Formats a ratio such as `99/100 succeeded = 99.000000% success rate`. The percentage is omitted if `whole` is 0.
     private static func share(_ part: Int, of whole: Int, _ verb: String = "", _ name: String = "") -> String {
         let count = "\(part)/\(whole)\(verb)"
         return whole == 0 ? count : "\(count) = \((100 * Double(part) / Double(whole)).fixed(decimals: 6))%\(name)"

@@ -1,4 +1,4 @@
-/// What the stress tester puts under stress.
+/// The store to which the stress tester sends its requests.
 protocol StressTarget: Sendable {
     func get(_ key: [UInt8]) async throws(StressFailure) -> [UInt8]?
     func set(_ key: [UInt8], _ value: [UInt8], ttl: Duration?) async throws(StressFailure)
@@ -9,6 +9,6 @@ struct StressFailure: Error {
     /// The status code's name: `UNAVAILABLE`.
     let code: String
     let message: String
-    /// Of a Set: it may have happened all the same.
+    /// Whether a Set may have taken effect despite the failure.
     let isIndeterminate: Bool
 }

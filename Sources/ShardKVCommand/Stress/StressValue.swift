@@ -1,11 +1,11 @@
 import KVSharding
 
-/// The values that a tester writes: `key:run:sequence:filler`. Each names its writer, so a value of another key,
-/// another Set or another run is recognised, and each is a function of its name, so a changed byte is too.
+/// Generates and verifies the stress tester's values, which have the form `key:run:sequence:filler`. The header
+/// identifies the Set that wrote a value. The filler is derived from the header, so corruption is detected too.
 struct StressValue {
-    /// Tells this run's values from those that an earlier run with the same keys left.
+    /// Distinguishes this run's values from those that an earlier run with the same keys left.
     let run: UInt32
-    /// The size of every value, if there is room for its name; nil = small sizes that vary.
+    /// The size to which each value is padded, or nil for small, varying sizes.
     let bytes: Int?
 
     func value(key: [UInt8], sequence: UInt64) -> [UInt8] {
@@ -19,7 +19,7 @@ struct StressValue {
         let size = bytes ?? value.count + Int(filler.next() % 64)
         value.reserveCapacity(size)
         while value.count < size {
-            // Five bits a letter: twelve letters of each random number.
+            // Each letter consumes five bits, so one random number yields twelve letters.
             var bits = filler.next()
             for _ in 0..<min(12, size - value.count) {
                 value.append(UInt8(ascii: "a") + UInt8(bits % 26))
@@ -29,7 +29,7 @@ struct StressValue {
         return value
     }
 
-    /// What a Get of `key` found.
+    /// Classifies the value that a Get of `key` returned.
     func answer(_ found: [UInt8]?, key: [UInt8]) -> KeyHistory.Answer {
         guard let found else { return .notFound }
         let parts = found.split(separator: Self.colon, maxSplits: 3, omittingEmptySubsequences: false)

@@ -1,15 +1,15 @@
 /// Paces requests: `perSecond` on average, up to `burst` at once after a pause. Times in nanoseconds.
 struct TokenBucket {
     private let interval: UInt64
-    /// How long a full bucket has been filling.
+    /// The time that the bucket needs to fill up from one token to `burst`.
     private let fill: UInt64
-    /// When the next token is there.
+    /// When the next token becomes available.
     private(set) var nextAt: UInt64
 
     /// - Parameters:
-    ///   - perSecond: Above 0.
-    ///   - burst: At least 1.
-    ///   - now: The bucket begins with one token.
+    ///   - perSecond: the average rate, which must be positive.
+    ///   - burst: the bucket's capacity, at least 1.
+    ///   - now: the current time, at which the bucket has one token.
     init(perSecond: Double, burst: Int, now: UInt64) {
         precondition(perSecond > 0 && burst >= 1, "a rate above 0 and a burst of at least 1")
         interval = UInt64(max(1, min(1e9 / perSecond, 1e18)))

@@ -2,9 +2,9 @@
 enum WrongAnswer: Sendable, Hashable, CustomStringConvertible {
     /// "Not found", though a value that cannot have expired was acknowledged before.
     case missing
-    /// A value that was overwritten before the Get began; `newer` = by which Set, where that is still known.
+    /// A value that was overwritten before the Get began. `newer` is the overwriting Set, if that is still known.
     case stale(sequence: UInt64, newer: UInt64?)
-    /// A value that outlived its TTL by `late` nanoseconds, the buffer already taken off.
+    /// A value that outlived its TTL by `late` nanoseconds, beyond the tolerance for clock skew.
     case expired(sequence: UInt64, late: UInt64)
     /// Another tester's value, though one of ours was acknowledged before the Get began.
     case foreign(newer: UInt64)

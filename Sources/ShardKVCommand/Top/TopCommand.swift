@@ -6,7 +6,7 @@ import ShardKV
 struct TopCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "top",
-        abstract: "Show who causes the load: hot keys, busy clients, large prefixes and slow requests.",
+        abstract: "Show the sources of load: hot keys, busy clients, large prefixes and slow requests.",
         discussion: """
             The figures are estimates from samples. Rates cover the last ten seconds, and memory counts each record \
             once, however many replicas it has. Keys can be secrets, so the token needs the permission administer.
@@ -23,7 +23,7 @@ struct TopCommand: AsyncParsableCommand {
     @Flag(inversion: .prefixedNo, help: "Refresh until Ctrl-C.")
     var watch: Bool?
 
-    @Option(help: "The most rows of each table.")
+    @Option(help: "The maximum number of rows in each table.")
     var rows = 8
 
     @OptionGroup var json: JSONOption

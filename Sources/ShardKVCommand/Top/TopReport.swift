@@ -46,12 +46,12 @@ struct TopReport: Encodable {
     let keys: [Key]
     let clients: [Client]
     let prefixes: [Prefix]
-    /// The newest first.
+    /// The recent slow requests, newest first.
     let slowRequests: [SlowRequest]
-    /// The nodes whose part is missing.
+    /// The nodes that returned no figures, and so are missing from the totals.
     let failures: [Failure]
 
-    /// - Parameter rows: the most in each list.
+    /// - Parameter rows: the maximum length of each list.
     init(_ answers: [Answer], rows: Int) {
         let tops = answers.compactMap { try? $0.result.get() }
         let rate = tops.sum(\.requestsPerSecond)
@@ -90,7 +90,7 @@ struct TopReport: Encodable {
         }
     }
 
-    /// Leaves out a prefix where a longer one has nearly all of its memory.
+    /// Adds up the memory by prefix. A prefix is omitted if a longer one accounts for at least 95 % of its memory.
     private static func prefixes(_ parts: [GetTopResponse.Prefix], of totalBytes: Int) -> [Prefix] {
         let sizes = Dictionary(parts.map { ($0.prefix, Int(clamping: $0.bytes)) }, uniquingKeysWith: +)
         return sizes.filter { prefix, bytes in

@@ -18,10 +18,10 @@ import Testing
     }
 
     @Test func setTakesATTLWithAUnit() throws {
-        #expect(try parse(SetCommand.self, "set", "--ttl", "60s", "k", "v").ttl == TimeToLive(.seconds(60)))
-        #expect(try parse(SetCommand.self, "set", "k", "v", "--ttl", "-5s").ttl == TimeToLive(.seconds(-5)))
-        #expect(try parse(SetCommand.self, "set", "k", "v", "--ttl", "none").ttl == TimeToLive(nil))
-        #expect(try parse(StressCommand.self, "stress", "--ttl", "none").ttl == TimeToLive(nil))
+        #expect(try parse(SetCommand.self, "set", "--ttl", "60s", "k", "v").ttl == TTLArgument(.seconds(60)))
+        #expect(try parse(SetCommand.self, "set", "k", "v", "--ttl", "-5s").ttl == TTLArgument(.seconds(-5)))
+        #expect(try parse(SetCommand.self, "set", "k", "v", "--ttl", "none").ttl == TTLArgument(nil))
+        #expect(try parse(StressCommand.self, "stress", "--ttl", "none").ttl == TTLArgument(nil))
     }
 
     @Test func aVersionIsAnInteger() throws {
@@ -115,7 +115,7 @@ import Testing
 
     @Test func stressHasItsKnownFlagsAndDefaults() throws {
         let command = try parse(StressCommand.self, "stress")
-        #expect(command.getQps == 100 && command.setQps == 30 && command.ttl == TimeToLive(.seconds(2)))
+        #expect(command.getQps == 100 && command.setQps == 30 && command.ttl == TTLArgument(.seconds(2)))
         #expect(command.duration == .seconds(60) && command.numKeys == 1000 && command.options.timeout == nil)
         #expect(command.maxPending == 100 && command.qpsBurst == 20 && command.ttlCheckBuffer == .milliseconds(10))
         let all = try parse(

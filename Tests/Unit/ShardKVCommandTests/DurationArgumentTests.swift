@@ -48,7 +48,7 @@ import Testing
         ("none", "none"),
     ])
     func roundsATTL(_ text: String, _ expected: String) {
-        #expect(TimeToLive(argument: text)?.roundedDescription == expected)
+        #expect(TTLArgument(argument: text)?.roundedDescription == expected)
     }
 
     @Test func nanosecondsSaturate() {

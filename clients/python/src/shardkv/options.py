@@ -48,7 +48,7 @@ class Options:
     """The PEM file of the servers' CA, or a context of your own. None = the file SHARDKV_TLS_CA, if that variable is
     set; False = no TLS, whatever the variables say."""
     tls_certificate: File | None = None
-    """The client's PEM certificate, for servers that want one; None = SHARDKV_TLS_CERTIFICATE with SHARDKV_TLS_KEY."""
+    """The client's PEM certificate, for servers that require one; None = SHARDKV_TLS_CERTIFICATE with SHARDKV_TLS_KEY."""
     tls_key: File | None = None
     """The certificate's private key, if it is in a file of its own."""
     tls_server_name: str | None = None

@@ -1,27 +1,28 @@
 import KVWire
 import ShardKVServer
 
-/// A time-out that counts from the last progress, so that it fits copies of any size.
-struct Patience {
+/// A timeout that restarts whenever there is progress, so that it suits shard copies of any size.
+struct ProgressTimeout {
     private let duration: Duration
     private var best: CopyProgress?
     private var since = ContinuousClock.now
 
     init(_ duration: Duration) { self.duration = duration }
 
-    /// A copy that fails and starts again makes no progress until it gets further than before.
+    /// Returns whether the timeout has expired. A copy that fails and starts again makes no progress until it gets
+    /// further than before.
     mutating func isOver(progress: CopyProgress, now: ContinuousClock.Instant = .now) -> Bool {
         if best.map(progress.isBeyond) ?? true { (best, since) = (progress, now) }
         return now >= since + duration || Task.isCancelled
     }
 }
 
-/// How far the copies of a cluster are.
+/// The progress of a cluster's shard copies.
 struct CopyProgress {
     let epoch: UInt64
-    /// The replicas that serve by the map of that epoch.
+    /// The number of serving replicas on the nodes that have version `epoch` of the shard map.
     let served: Int
-    /// Of the copies that run.
+    /// The bytes transferred by the copies in progress.
     let bytes: UInt64
 
     func isBeyond(_ other: CopyProgress) -> Bool { (epoch, served, bytes) > (other.epoch, other.served, other.bytes) }

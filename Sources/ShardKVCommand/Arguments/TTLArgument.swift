@@ -1,10 +1,10 @@
 import ArgumentParser
 
-/// How long a value lives: a duration such as `60s`, or `none` for ever.
-struct TimeToLive: Hashable, Sendable, ExpressibleByArgument, CustomStringConvertible {
+/// A time to live on the command line: a duration such as `60s`, or `none` for a value that never expires.
+struct TTLArgument: Hashable, Sendable, ExpressibleByArgument, CustomStringConvertible {
     private static let forEver = "none"
 
-    /// Nil = for ever.
+    /// The time to live, or nil if the value never expires.
     let duration: Duration?
 
     init(_ duration: Duration?) {
@@ -21,7 +21,7 @@ struct TimeToLive: Hashable, Sendable, ExpressibleByArgument, CustomStringConver
         }
     }
 
-    /// A number of milliseconds, or `none`.
+    /// Parses a number of milliseconds, or `none`.
     init?(milliseconds text: String) {
         if text == Self.forEver {
             self.init(nil)
@@ -32,10 +32,10 @@ struct TimeToLive: Hashable, Sendable, ExpressibleByArgument, CustomStringConver
         }
     }
 
-    /// As a user would write it.
+    /// The TTL in the syntax of the command line.
     var description: String { duration?.shortDescription ?? Self.forEver }
 
-    /// For people to read: `9m59s`. From a second on, it is rounded down to seconds.
+    /// A human-readable form such as `9m59s`. A TTL of a second or more is rounded down to whole seconds.
     var roundedDescription: String {
         guard let duration, duration >= .seconds(1) else { return description }
         let units: [(name: String, seconds: Int64)] = [("d", 86_400), ("h", 3600), ("m", 60), ("s", 1)]

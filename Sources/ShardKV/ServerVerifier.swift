@@ -3,7 +3,7 @@ internal import Synchronization
 
 /// Checks the identity of servers (rule R1 in docs/replication.md). Each must be the node that was dialled, and belong
 /// to the cluster that the client met first.
-final class ClusterIdentity: Sendable {
+final class ServerVerifier: Sendable {
     private let cluster = Mutex("")
     /// The bootstrap addresses. Any node may answer at these, so its name is not checked.
     private let seeds: Set<String>

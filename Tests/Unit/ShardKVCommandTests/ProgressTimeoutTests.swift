@@ -2,12 +2,12 @@ import Testing
 
 @testable import ShardKVCommand
 
-@Suite struct PatienceTests {
+@Suite struct ProgressTimeoutTests {
     @Test func theTimeCountsFromTheLastProgress() {
-        var patience = Patience(.seconds(10))
+        var timeout = ProgressTimeout(.seconds(10))
         let start = ContinuousClock.now
         func isOver(at seconds: Int, served: Int, bytes: UInt64) -> Bool {
-            patience.isOver(
+            timeout.isOver(
                 progress: CopyProgress(epoch: 1, served: served, bytes: bytes),
                 now: start + .seconds(seconds)
             )
