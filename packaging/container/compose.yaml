@@ -8,10 +8,10 @@ x-node: &node
     SHARDKV_SERVER_INSECURE: "true"
     SHARDKV_SERVER_ADMIN_LISTEN: 0.0.0.0:9100
     SHARDKV_SERVER_GRPC_LISTEN: 0.0.0.0:9101
-  # A node takes three quarters of it as its --max-memory.
+  # A node takes three quarters of this limit as its --max-memory.
   mem_limit: 512m
   read_only: true
-  # Above the drain's time.
+  # This must exceed --drain-timeout, so that the node can hand its shards over.
   stop_grace_period: 30s
   restart: unless-stopped
   depends_on: [etcd]

@@ -34,7 +34,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, instance: b }
             exp_annotations:
-              summary: "b has used 95% of --max-memory, then it refuses Sets"
+              summary: "b has used 95% of --max-memory; at the limit it refuses writes"
       - eval_time: 15m
         alertname: ShardKVSlow
         exp_alerts:

@@ -1,4 +1,4 @@
-# For Prometheus' rule_files. docs/operations.md says what to do about each alarm.
+# For Prometheus' rule_files. docs/operations.md says what to do about each alert.
 groups:
   - name: shardkv
     rules:
@@ -24,8 +24,8 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} wants no requests: it still copies its shards, or cannot serve"
-      # Every node reports the problems of the whole cluster, so these alarms leave out the instance.
+          summary: "{{ $labels.instance }} is not ready: it is still copying its shards, or cannot serve"
+      # Every node reports the problems of the whole cluster, so these alerts leave out the instance.
       - alert: ShardKVNetwork
         expr: max by (job, kind, nodes) (shardkv_problem{kind=~"link_down|link_unstable|minority"})
         for: 1m
@@ -54,7 +54,7 @@ groups:
         for: 5m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} has used {{ $value | humanizePercentage }} of --max-memory, then it refuses Sets"
+          summary: "{{ $labels.instance }} has used {{ $value | humanizePercentage }} of --max-memory; at the limit it refuses writes"
       - alert: ShardKVDiskBehind
         expr: shardkv_log_healthy == 0 or shardkv_log_backlog_seconds > 5
         for: 1m
@@ -78,7 +78,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} refuses {{ $value }} requests a second, for which it has no time"
+          summary: "{{ $labels.instance }} refuses {{ $value }} requests a second because it is overloaded"
       - alert: ShardKVErrors
         expr: >
           sum by (instance, code) (

@@ -1,34 +1,34 @@
 # Push the image of scripts/package.sh to a registry of your own, and name it here.
 image: shardkv:0.1.0
-# For all pods, such as [{name: my-registry}].
+# The pull secrets of all pods, such as [{name: my-registry}].
 imagePullSecrets: []
 
 # A larger number adds nodes, and the cluster moves shards to them. Before you lower it, run shardkv node remove.
 nodes: 3
-# These two count only at the first install. The number of shards is permanent.
+# These two apply only to the first install. The number of shards is permanent.
 replicas: 3
 shards: 256
 
 # One of the next two is required.
 # A Secret with ca.pem, tokens, and POD.pem and POD.key for each node.
 tlsSecret: ""
-# Everyone in the network may read and write.
+# Disables TLS and tokens, so that everyone in the network may read and write.
 insecure: false
 
 # A node takes three quarters of the memory limit as its --max-memory.
 resources:
   requests: {cpu: "1", memory: 2Gi}
   limits: {memory: 2Gi}
-# Kubernetes lets no upgrade change these two: resize the claims themselves. Empty = the cluster's default class.
+# An upgrade cannot change these two: resize the claims instead. An empty class selects the cluster's default.
 storage: 8Gi
 storageClass: ""
 
-# For all pods. They spread over zones and hosts, where there are enough.
+# These apply to all pods. Pods spread over zones and hosts, where there are enough.
 nodeSelector: {}
 tolerations: []
 podAnnotations: {}
 
-# How long a pod that is to end waits until its shards can do without it, and how long it then hands them over.
+# How long a terminating pod waits until its shards can do without it, and how long it then hands them over.
 stopWaitSeconds: 300
 drainSeconds: 60
 
@@ -37,10 +37,10 @@ drainSeconds: 60
 zoneField: spec.nodeName
 clusterDomain: cluster.local
 # More options for shardkv server, such as --threads=2. Writes are durable by default. --durability and the size limits
-# count only for a new cluster: later, run shardkv settings.
+# apply only to a new cluster: later, run shardkv settings.
 options: []
 
-# etcd://HOST:PORT,… of your own etcd. Empty = the chart runs three members.
+# etcd://HOST:PORT,… of your own etcd. If it is empty, the chart runs three members.
 registry: ""
 etcd:
   image: quay.io/coreos/etcd:v3.5.21

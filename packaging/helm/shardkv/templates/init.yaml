@@ -3,7 +3,7 @@ No hook: with --wait, a hook would wait for the nodes, which wait for it. A Job 
 its contents. In a cluster that exists, it changes nothing.
 */}}
 {{- define "shardkv.init" -}}
-# etcd may need minutes for its volumes.
+# Keep retrying, because provisioning etcd's volumes may take minutes.
 backoffLimit: 100
 template:
   metadata:

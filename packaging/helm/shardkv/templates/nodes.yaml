@@ -46,7 +46,7 @@ spec:
     spec:
       {{- include "shardkv.podSettings" . | nindent 6 }}
       {{- include "shardkv.spread" $labels | nindent 6 }}
-      # The wait, the drain and the last flush.
+      # This covers the wait for /may-stop, the drain, and the final flush.
       terminationGracePeriodSeconds: {{ add $wait $drain 60 }}
       containers:
         - name: shardkv
