@@ -23,8 +23,8 @@ from load import Load
 
 from shardkv import ShardKVError
 
-FULL = {"size": 2 << 30, "clients": 200, "rate": 1000, "seconds": 3.0, "patience": 300}
-SMALL = {"size": 32 << 20, "clients": 100, "rate": 600, "seconds": 0.5, "patience": 120}
+FULL = {"size": 2 << 30, "clients": 200, "rate": 1000, "seconds": 3.0, "wait_seconds": 300}
+SMALL = {"size": 32 << 20, "clients": 100, "rate": 600, "seconds": 0.5, "wait_seconds": 120}
 
 
 def size(text: str) -> int:
@@ -80,7 +80,7 @@ def run(drill: Drill) -> None:
             with step(drill, action.__doc__):
                 drill.load.resume()
                 drill.run_load()
-                drill.cluster.wait_ready(drill.options.patience)
+                drill.cluster.wait_ready(drill.options.wait_seconds)
                 action(drill)
                 drill.wait_ready()
                 drill.run_load()

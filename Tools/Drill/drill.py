@@ -94,13 +94,13 @@ class Drill:
 
     def wait_ready(self) -> None:
         self.wait_until_shards_take_writes()
-        self.cluster.wait_ready(self.options.patience)
+        self.cluster.wait_ready(self.options.wait_seconds)
 
     def wait_until_shards_take_writes(self) -> None:
         """Writes a key of each shard until that succeeds."""
-        access, end = Access.to(self.cluster), monotonic() + self.options.patience
+        access, end = Access.to(self.cluster), monotonic() + self.options.wait_seconds
         with Client(access.url, options=access.options(timeout=1, retry_floor=10_000)) as client:
-            shard_map = eventually("a node answers", lambda: _connect(client), self.options.patience)
+            shard_map = eventually("a node answers", lambda: _connect(client), self.options.wait_seconds)
             candidates = (b"probe:%d" % number for number in range(40 * shard_map.num_shards))
             keys = list({shard_map.shard_of(key): key for key in candidates}.values())
             assert len(keys) == shard_map.num_shards
@@ -118,7 +118,7 @@ class Drill:
     def wait_until_loaded(self, node: Node) -> float:
         """A server opens its port when it has read its disk. Returns that time."""
         address = (node.host, node.port)
-        eventually(f"{node.name} listens", lambda: socket.create_connection(address), self.options.patience).close()
+        eventually(f"{node.name} listens", lambda: socket.create_connection(address), self.options.wait_seconds).close()
         return monotonic()
 
     # Checks

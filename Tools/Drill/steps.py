@@ -41,7 +41,7 @@ def kill_all(drill: Drill) -> None:
         loaded_at = watchers.map(drill.wait_until_loaded, nodes)
         drill.wait_until_shards_take_writes()
         seconds = monotonic() - began_at
-        drill.cluster.wait_ready(drill.options.patience)
+        drill.cluster.wait_ready(drill.options.wait_seconds)
         written = sum(node.process.written_bytes for node in nodes)
         copied = sum(node.metric("copy_received_bytes_total") for node in nodes)
         after = [_memory(node) for node in nodes]
@@ -78,7 +78,7 @@ def restart_in_turn(drill: Drill) -> None:
         drill.disks[name] = SimulatedDisk(node)
         drill.cluster.start(name)
         drill.wait_until_loaded(node)
-        drill.cluster.wait_ready(drill.options.patience)
+        drill.cluster.wait_ready(drill.options.wait_seconds)
 
 
 def cut_power(drill: Drill) -> None:
@@ -100,7 +100,7 @@ def fail_a_disk(drill: Drill) -> None:
     """a disk fails; later all nodes are stopped, and start with that disk repaired"""
     cluster = drill.cluster
     drill.disks["n3"].set_failing(True)
-    eventually("status reports the disk", lambda: cluster.problems("disk_fails"), drill.options.patience, pause=0.5)
+    eventually("status reports the disk", lambda: cluster.problems("disk_fails"), drill.options.wait_seconds, pause=0.5)
     drill.run_load()
     cluster.send(signal.SIGTERM)
     for name in cluster.nodes:
@@ -118,7 +118,7 @@ def replace_a_machine(drill: Drill) -> None:
     new = cluster.add_node("n4")
     cluster.start("n4")
     drill.wait_until_loaded(new)
-    eventually("the map has n4", lambda: '"n4"' in cluster.run("shardmap", "get"), drill.options.patience)
+    eventually("the map has n4", lambda: '"n4"' in cluster.run("shardmap", "get"), drill.options.wait_seconds)
     cluster.run("node", "remove", "n2")
 
 
@@ -128,7 +128,9 @@ def exchange_all_machines(drill: Drill) -> None:
     for number, old in enumerate(list(cluster.nodes), 7):
         new = cluster.add_node(f"n{number}")
         cluster.start(new.name)
-        eventually(f"{new.name} is ready", partial(fetch, new.admin_url("/readyz")), drill.options.patience, pause=0.2)
+        eventually(
+            f"{new.name} is ready", partial(fetch, new.admin_url("/readyz")), drill.options.wait_seconds, pause=0.2
+        )
         cluster.stop(old)
         del cluster.nodes[old]
     # The planner cannot tell the last stop from a restart, and would wait for five minutes.

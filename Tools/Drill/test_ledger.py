@@ -14,7 +14,7 @@ def write(number: int | None, at: float, ttl: float = 1000, is_in_doubt: bool = 
     return Write(KEY, number, ttl, at, IN_DOUBT if is_in_doubt else at + 1)
 
 
-def judge(events: list[Event], found: bytes | None = None, as_of: float = NOW) -> list[Kind]:
+def violations_in(events: list[Event], found: bytes | None = None, as_of: float = NOW) -> list[Kind]:
     ledger = Ledger()
     ledger.record(events)
     contents = {} if found is None else {KEY: found}
@@ -38,47 +38,49 @@ def judge(events: list[Event], found: bytes | None = None, as_of: float = NOW) -
 )
 def test_a_key_has_its_last_acknowledged_value_or_one_in_doubt(writes: list[Event], allowed: list[int | None]) -> None:
     for number in (None, 1, 2, 3):
-        assert judge(writes, None if number is None else value(number)) == ([] if number in allowed else LOST), number
+        assert violations_in(writes, None if number is None else value(number)) == (
+            [] if number in allowed else LOST
+        ), number
 
 
 def test_a_damaged_value_is_noticed() -> None:
-    assert judge([write(1, at=0)], value(1)[:-1]) == LOST
+    assert violations_in([write(1, at=0)], value(1)[:-1]) == LOST
 
 
 def test_a_backup_has_what_was_acknowledged_before_it_began() -> None:
     writes: list[Event] = [write(1, at=0), write(2, at=10), write(3, at=20)]
-    assert [judge(writes, value(number), as_of=20.5) for number in (1, 2, 3)] == [LOST, [], []]
-    assert judge(writes, None, as_of=20.5) == LOST
-    assert judge(writes, None, as_of=0.5) == []
+    assert [violations_in(writes, value(number), as_of=20.5) for number in (1, 2, 3)] == [LOST, [], []]
+    assert violations_in(writes, None, as_of=20.5) == LOST
+    assert violations_in(writes, None, as_of=0.5) == []
 
 
 def test_a_counter_lies_between_the_acknowledged_increments_and_all() -> None:
     increments: list[Event] = [Increment(KEY, 1, 1), Increment(KEY, 2, 5), Increment(KEY, None, IN_DOUBT)]
-    assert [judge(increments, found) for found in (None, b"1", b"2", b"3", b"4")] == [
+    assert [violations_in(increments, found) for found in (None, b"1", b"2", b"3", b"4")] == [
         LOST,
         LOST,
         [],
         [],
         [Kind.PHANTOM],
     ]
-    assert judge(increments, b"1", as_of=3) == []
+    assert violations_in(increments, b"1", as_of=3) == []
 
 
 def test_a_write_in_doubt_does_not_hide_a_lost_increment() -> None:
-    assert judge([Increment(KEY, 1, 1), Increment(KEY, 1, 2), Increment(KEY, None, IN_DOUBT)], b"2") == LOST
+    assert violations_in([Increment(KEY, 1, 1), Increment(KEY, 1, 2), Increment(KEY, None, IN_DOUBT)], b"2") == LOST
 
 
 def test_balances_add_up() -> None:
-    assert judge([Audit(b"bank", [-30, 25, 5])]) == []
-    assert judge([Audit(b"bank", [-30, 0, 5])]) == [Kind.TORN_TRANSACTION]
+    assert violations_in([Audit(b"bank", [-30, 25, 5])]) == []
+    assert violations_in([Audit(b"bank", [-30, 0, 5])]) == [Kind.TORN_TRANSACTION]
 
 
 def test_a_lock_has_one_holder_and_growing_tokens() -> None:
     first = Tenure(KEY, token=5, began_at=0, ended_at=2)
-    assert judge([Tenure(KEY, 6, 3, 4), first, Tenure(b"other", 1, 1, 4)]) == []
-    assert judge([first, Tenure(KEY, 6, 1, 4)]) == [Kind.LOCK_VIOLATION]
-    assert judge([first, Tenure(KEY, 5, 3, 4)]) == [Kind.LOCK_VIOLATION]
-    assert judge([first._replace(was_taken_away=True)]) == LOST
+    assert violations_in([Tenure(KEY, 6, 3, 4), first, Tenure(b"other", 1, 1, 4)]) == []
+    assert violations_in([first, Tenure(KEY, 6, 1, 4)]) == [Kind.LOCK_VIOLATION]
+    assert violations_in([first, Tenure(KEY, 5, 3, 4)]) == [Kind.LOCK_VIOLATION]
+    assert violations_in([first._replace(was_taken_away=True)]) == LOST
 
 
 def test_values_differ_and_span_their_sizes() -> None:

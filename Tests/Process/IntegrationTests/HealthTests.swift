@@ -61,7 +61,7 @@ extension ProcessTests {
                     "! n1 is cut off from n2 and n3"
                 )
             }
-            // The page of n1 does not blame the healthy nodes.
+            // The dashboard of n1 does not blame the healthy nodes.
             try await eventually("n1 knows that it is alone") {
                 get("/metrics", admin[0]).contains(#"shardkv_problem{kind="minority""#)
             }

@@ -78,7 +78,7 @@ class Browser:
         while not (found := [each for each in self.texts(selector) if text in each]):
             if time.monotonic() > deadline:
                 page = self.evaluate("document.body.innerText")
-                raise AssertionError(f"no {selector} with {text!r}; the page says:\n{page[:2000]}")
+                raise AssertionError(f"no {selector} with {text!r}; the dashboard says:\n{page[:2000]}")
             time.sleep(0.2)
         return found[0]
 

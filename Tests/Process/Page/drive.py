@@ -43,7 +43,7 @@ def drive_real_cluster(browser: Browser, cluster: Cluster, shards: list[list[str
     cluster.launch("stress", "--duration", "10m", "--get-qps", "1200", "--set-qps", "150", "--no-check")
     time.sleep(60 if "--save" in sys.argv else 15)
 
-    # On a busy machine a node may miss the page's first request.
+    # On a busy machine a node may miss the dashboard's first request.
     for _ in range(30):
         browser.open(url)
         lines = browser.evaluate("[...document.querySelectorAll('.requests .line')].map(e => e.getAttribute('d'))")
@@ -52,7 +52,7 @@ def drive_real_cluster(browser: Browser, cluster: Cluster, shards: list[list[str
         time.sleep(1)
     points = min(line.count("L") + 1 for line in lines)
     assert len(lines) == len(NAMES) and points >= 2, lines
-    note("The page opens after some load", f"each node's chart has {points} points at once")
+    note("The dashboard opens after some load", f"each node's chart has {points} points at once")
     browser.wait_for("#problems .good")
     assert browser.texts("#nodes .zone") == [node.zone for node in cluster.nodes.values()]
     assert sorted(map(int, browser.texts("#shards .primary"))) == list(range(1, SHARD_COUNT + 1))
@@ -70,7 +70,9 @@ def drive_real_cluster(browser: Browser, cluster: Cluster, shards: list[list[str
     problem = cluster.problems()[0]
     assert browser.texts("#problems .summary")[0] == problem["summary"], problem
     browser.wait_for("#problems .remedy", problem["remedy"])
-    assert b'shardkv_problem{kind="node_down",severity="warning",nodes="n4"} 1' in fetch(cluster.nodes["n2"].admin_url("/metrics"))
+    assert b'shardkv_problem{kind="node_down",severity="warning",nodes="n4"} 1' in fetch(
+        cluster.nodes["n2"].admin_url("/metrics")
+    )
     note("n4 is killed", f"after {seconds:.1f} s, as `status --json` and the metrics: {problem['summary']}")
 
     for shard, source, target in ((2, "n4", "n5"), (3, "n4", "n1"), (4, "n4", "n2")):
@@ -94,7 +96,7 @@ def drive_real_cluster(browser: Browser, cluster: Cluster, shards: list[list[str
     cluster.kill("n1")
     browser.wait_for("#connection", "does not answer this page")
     browser.photograph(PICTURES / "5-stale")
-    note("The page's own node is killed", browser.texts("#connection .remedy")[0])
+    note("The dashboard's own node is killed", browser.texts("#connection .remedy")[0])
 
 
 def drive_made_up_clusters(browser: Browser, page: bytes) -> None:
@@ -118,8 +120,8 @@ def drive_made_up_clusters(browser: Browser, page: bytes) -> None:
 def save(browser_version: str) -> None:
     version = call(server_program(), "--version").strip()
     lines = ["# The admin port's page in a browser", ""]
-    lines += [f"Headless Chromium keeps the page of n1 open. {len(NAMES)} servers hold {SHARD_COUNT} shards.", ""]
-    lines += ["| what happens | what the page shows |", "| --- | --- |"]
+    lines += [f"Headless Chromium keeps the dashboard of n1 open. {len(NAMES)} servers hold {SHARD_COUNT} shards.", ""]
+    lines += ["| what happens | what the dashboard shows |", "| --- | --- |"]
     lines += [f"| {step} | {seen} |" for step, seen in results]
     lines += ["", "## Where this comes from", f"- `scripts/test-page.sh --save`, {time.strftime('%Y-%m-%d')}"]
     lines += [f"- shardkv {version}; {browser_version}", ""]

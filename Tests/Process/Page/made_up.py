@@ -67,7 +67,7 @@ def broken(names: list[str], shard_count: int) -> dict[str, Any]:
 
 
 def serve(page: bytes, status: dict[str, Any]) -> str:
-    """Serves the page with this status until the process ends, and returns its URL. It sends no security headers."""
+    """Serves the dashboard with this status and no security headers until the process exits. Returns its URL."""
 
     class Handler(BaseHTTPRequestHandler):
         def do_GET(self) -> None:

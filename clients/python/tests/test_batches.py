@@ -84,16 +84,16 @@ async def test_the_keys_of_a_failed_node_go_on_with_one_retry_of_the_budget(clus
             assert len(await reader.get_many(KEYS)) == len(KEYS)
 
 
-async def test_few_large_values_are_under_way_at_once(cluster: FakeCluster) -> None:
-    under_way = most = 0
+async def test_few_large_values_are_in_flight_at_once(cluster: FakeCluster) -> None:
+    in_flight = most = 0
     all_there = asyncio.Barrier(4)
 
     async def count(request: Request) -> bytes:
-        nonlocal under_way, most
-        under_way += 1
-        most = max(most, under_way)
+        nonlocal in_flight, most
+        in_flight += 1
+        most = max(most, in_flight)
         await all_there.wait()
-        under_way -= 1
+        in_flight -= 1
         return b""
 
     async with cluster:

@@ -128,16 +128,16 @@ async def test_many_keys(cluster: FakeCluster) -> None:
         assert len(cluster.requests(Method.GET)) == 300
 
 
-async def test_only_so_many_keys_are_under_way_at_once(cluster: FakeCluster) -> None:
-    under_way = most = 0
+async def test_only_so_many_keys_are_in_flight_at_once(cluster: FakeCluster) -> None:
+    in_flight = most = 0
     all_there = asyncio.Barrier(5)
 
     async def count(request: Request) -> bytes:
-        nonlocal under_way, most
-        under_way += 1
-        most = max(most, under_way)
+        nonlocal in_flight, most
+        in_flight += 1
+        most = max(most, in_flight)
         await all_there.wait()
-        under_way -= 1
+        in_flight -= 1
         return b""
 
     async with cluster, cluster.client(options=patient(max_concurrent_keys=5)) as client:
@@ -167,7 +167,7 @@ async def test_some_keys_may_fail(cluster: FakeCluster) -> None:
                 await call
 
 
-async def test_closing_fails_what_is_under_way(cluster: FakeCluster) -> None:
+async def test_closing_fails_what_is_in_flight(cluster: FakeCluster) -> None:
     async with cluster:
         client = cluster.client()
         async with client:

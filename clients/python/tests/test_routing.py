@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from shardkv import Reason, kv_pb2
-from shardkv.identity import ClusterIdentity
+from shardkv.identity import ServerVerifier
 from shardkv.replica_errors import ReplicaError
 from shardkv.routing import NO_VIEW, Routing
 from shardkv.shard_map_reader import parse_shard_map
@@ -61,7 +61,7 @@ def test_a_view_outlives_the_map() -> None:
 
 
 def test_who_is_a_stranger() -> None:
-    identity = ClusterIdentity()
+    identity = ServerVerifier()
     identity.addresses.add("h:1")
     identity.check("h:1", kv_pb2.Hello(node="a", cluster="ours"))
     identity.check("a", kv_pb2.Hello(node="a", cluster="ours"))

@@ -1,4 +1,4 @@
-"""What callers pass, checked and brought to one form before anything is sent.
+"""Validates and normalizes the callers' arguments before anything is sent.
 
 A wrong type raises TypeError. A wrong value raises InvalidArgumentError, which is a ValueError too.
 """
@@ -19,12 +19,12 @@ Value = str | bytes | bytearray | memoryview
 Duration = float | timedelta
 """A number counts seconds."""
 Durability = Literal["memory", "logged", "durable"]
-"""What a write needs of the disks of all replicas: nothing; to be there within a second; or before it returns."""
+"""When a write must be on the disks of all replicas: never, within a second, or before it returns."""
 LONGEST_SECONDS = (2**32 - 1) / 1000
-"""49 days, the longest time that a request can name. Longer ones, `math.inf` too, are taken for this."""
+"""49 days, the longest time that a request can name. Longer times, including `math.inf`, are clamped to it."""
 MAX_TTL_MS = 2**63 - 1
 MAX_BYTES = 1 << 30
-"""What no server takes; most take less, and say so."""
+"""The size above which no server accepts a key or value. Most clusters have a lower limit."""
 
 
 class Omitted(Enum):
@@ -65,7 +65,7 @@ def key(value: object) -> bytes:
 
 
 def keys(given: Iterable[Key]) -> list[bytes]:
-    """Each key once. One text or one bytes object is no list of keys."""
+    """Returns the distinct keys. A single string or bytes object is rejected."""
     if isinstance(given, (str, bytes, bytearray, memoryview)) or not isinstance(given, Iterable):
         raise TypeError(f"the keys must be a list or another iterable, not {type(given).__name__}")
     found = dict.fromkeys([data("key", each) for each in given])
@@ -111,7 +111,7 @@ def optional_seconds(timeout: object) -> float | None:
 
 
 def ttl_ms(ttl: object) -> int:
-    """Milliseconds, rounded up; None = 0, which means for ever on the wire."""
+    """Converts a TTL to milliseconds, rounded up. None becomes 0, which means no expiry on the wire."""
     if ttl is None:
         return 0
     milliseconds = _seconds("ttl", ttl) * 1000
@@ -139,7 +139,7 @@ def flag(what: str, value: object) -> bool:
 
 
 def durability(value: Any) -> Durability | None:
-    """A level of durability; None = none is named."""
+    """Validates an optional durability level."""
     if value is None:
         return None
     if not isinstance(value, str):
@@ -150,7 +150,7 @@ def durability(value: Any) -> Durability | None:
 
 
 def version(what: str, value: object) -> int:
-    """None is refused: a write whose condition failed returns it."""
+    """Validates a version. None is rejected, because a write whose condition failed returns it."""
     if value is None:
         raise TypeError(
             f"{what} must be an int, not None; check whether the write that returned it has happened, "
@@ -164,7 +164,7 @@ def version(what: str, value: object) -> int:
 
 
 def addresses(nodes: Sequence[str]) -> list[str]:
-    """Of a client that asks servers for the map."""
+    """Validates the bootstrap addresses from which a client fetches the shard map."""
     if isinstance(nodes, (str, bytes)) or not isinstance(nodes, Iterable):
         raise TypeError(f'nodes must be a list as ["host:port"], not {type(nodes).__name__}')
     found = list(nodes)

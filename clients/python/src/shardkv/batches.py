@@ -17,7 +17,7 @@ from .connection import Answer, Waiter
 from .errors import ClientClosedError, ShardKVError
 from .frames import Method
 from .links import Link
-from .reads import RunningRead, first_patience, get_request
+from .reads import RunningRead, first_wait, get_request
 from .replica_errors import AnyMessage
 from .retries import SharedRetries
 from .routing import Route
@@ -52,7 +52,7 @@ class Batch(ABC, Generic[AnyMessage]):
 
     @abstractmethod
     def _first_node(self, route: Route, chosen: list[str]) -> str | None:
-        """Where the first attempts of a shard go; None = there are none. The round writes to `chosen` already."""
+        """Where the first attempts of a shard go, or None if there are none. The round writes to `chosen` already."""
 
     @abstractmethod
     def _first_request(self, key: bytes, route: Route) -> bytes: ...
@@ -64,22 +64,22 @@ class Batch(ABC, Generic[AnyMessage]):
         """`first` has the node, the answer and the time of the first attempt."""
 
     def _succeeded(self, key: bytes, route: Route) -> None:
-        """At the first attempt."""
+        """Called when a key succeeds at its first attempt."""
 
     async def run(self) -> None:
         """Fills `responses` and `failures`. If it is cancelled, an IndeterminateWriteError may be the cause."""
-        patience = self._key_timeout
+        max_wait = self._key_timeout
         for keys in self._rounds():
             began, failures = monotonic(), len(self.failures)
             if self._cluster.is_closed:
                 self.failures |= dict.fromkeys(keys, ClientClosedError("the client was closed"))
-            elif began >= self._deadline or patience <= 0:
+            elif began >= self._deadline or max_wait <= 0:
                 unsent = ShardKVError(StatusCode.DEADLINE_EXCEEDED, "the call's time was over before this key was sent")
                 self.failures |= dict.fromkeys(keys, unsent)
             else:
                 await self._round(keys, began)
             if len(self.failures) > failures:
-                patience -= monotonic() - began
+                max_wait -= monotonic() - began
 
     async def _round(self, keys: list[bytes], began: float) -> None:
         waiter = Waiter(0)
@@ -121,10 +121,10 @@ class Batch(ABC, Generic[AnyMessage]):
 
     async def _wait_while_answers_come(self, waiter: Waiter, heard_at: float) -> float:
         """Returns the time since which nothing has come."""
-        patience = first_patience(self._cluster.options, min(self._deadline - heard_at, self._key_timeout), 3)
+        max_wait = first_wait(self._cluster.options, min(self._deadline - heard_at, self._key_timeout), 3)
         while waiter.due > 0 and monotonic() < self._deadline:
             before = waiter.due, waiter.pieces
-            await self._link.wait(waiter, min(heard_at + patience, self._deadline))
+            await self._link.wait(waiter, min(heard_at + max_wait, self._deadline))
             if before == (waiter.due, waiter.pieces):
                 break
             heard_at = monotonic()
@@ -156,14 +156,14 @@ class Batch(ABC, Generic[AnyMessage]):
 
     async def _finish(self, calls: dict[bytes, RunningCall[AnyMessage]]) -> None:
         """Runs the calls side by side, and removes each when it ends."""
-        waiter, budget, alarms = Waiter(), SharedRetries(self._cluster.budget, len(calls)), self._link.alarms
+        waiter, budget, wakeups = Waiter(), SharedRetries(self._cluster.budget, len(calls)), self._link.wakeups
         for call in calls.values():
             call.budget, call.waiter.wake = budget, waiter.end
         while calls:
             waiter.due, now = 1, monotonic()
-            is_alarm, alarms = alarms != self._link.alarms, self._link.alarms
+            is_woken, wakeups = wakeups != self._link.wakeups, self._link.wakeups
             for key, call in list(calls.items()):
-                if is_alarm or call.waiter.due <= 0 or now >= call.wake_at:
+                if is_woken or call.waiter.due <= 0 or now >= call.wake_at:
                     try:
                         if (response := call.advance()) is None:
                             continue
@@ -171,7 +171,7 @@ class Batch(ABC, Generic[AnyMessage]):
                     except ShardKVError as error:
                         self.failures[key] = error
                     calls.pop(key).close()
-            if calls and alarms == self._link.alarms:
+            if calls and wakeups == self._link.wakeups:
                 await self._link.wait(waiter, min(call.wake_at for call in calls.values()))
 
 

@@ -117,9 +117,9 @@ class Client:
     ) -> Watch:
         """The changes of a key from now on; with `prefix`, those of all keys that begin with it.
 
-        With `existing`, the values that are there come first. With `after`, the changes since that version do; then
-        all keys must be of one shard. A key's changes come in order and arrive at its newest state, but may skip
-        states between. `timeout` is for this call, which returns when the watch has begun.
+        With `existing`, the existing values come first. With `after`, the changes since that version do; then all keys
+        must belong to one shard. A key's changes come in order and arrive at its newest state, but may skip
+        intermediate states. `timeout` is for this call, which returns when the watch has begun.
         """
         return finish(Watch(self._session, key, prefix, existing, after, timeout).begin())
 
@@ -135,9 +135,9 @@ class Client:
     ) -> Lock:
         """A lock, for `with client.lock("report") as lock`, or for `acquire()` now and `release()` later.
 
-        Waiters get it in the order in which they came, or LockTimeoutError after the time `wait`; None = wait for ever,
-        0 = only try. The lock of a holder that dies is free after `ttl`, and a holder that cannot renew it loses it a
-        tenth of `ttl` earlier. The key's value is `owner` and a slash, if given, and then random digits. So
-        equal names still exclude each other.
+        Waiters get it in the order in which they came, or LockTimeoutError after the time `wait`; None waits
+        indefinitely, and 0 tries once. The lock of a holder that dies is free after `ttl`, and a holder that cannot
+        renew it loses it a tenth of `ttl` earlier. The key's value is `owner` and a slash, if given, and then random
+        digits. So equal names still exclude each other.
         """
         return Lock(self._session, key, ttl, wait, owner, on_lost, durability)

@@ -22,8 +22,9 @@ Result = TypeVar("Result")
 class Calls:
     """Text is taken as UTF-8. A time is a number of seconds, or a `timedelta`.
 
-    A `timeout` includes all retries; None = that of `Options`. A `durability` is "memory", "logged" or "durable";
-    None = that of `Options`. A call raises TypeError if an argument has a wrong type, else ShardKVError.
+    A `timeout` includes all retries, and defaults to that of `Options`. A `durability` is "memory", "logged" or
+    "durable", and defaults to that of `Options`. A call raises TypeError if an argument has a wrong type, else
+    ShardKVError.
     """
 
     def __init__(self, session: Session) -> None:
@@ -71,11 +72,11 @@ class Calls:
         durability: Durability | None = None,
         timeout: Duration | None = None,
     ) -> int | None:
-        """Stores a value on all replicas, for the time `ttl`; None = until it is replaced or deleted.
+        """Stores a value on all replicas, for the time `ttl`, or without expiry if `ttl` is None.
 
         With `keep_ttl`, a key that has a value keeps its time to live. A write may have one of the conditions `if_…`;
-        `if_version=None` raises TypeError. Returns the new entry's version; None = the condition failed, and nothing
-        has changed. A Set that `Options.replicate` applies to returns 0.
+        `if_version=None` raises TypeError. Returns the new entry's version, or None if the condition failed, and
+        nothing has changed. A Set that `Options.replicate` applies to returns 0.
         """
         operation = Do.set(
             key,
@@ -98,7 +99,7 @@ class Calls:
         durability: Durability | None = None,
         timeout: Duration | None = None,
     ) -> int | None:
-        """Stores a value if the key has none. Returns the new entry's version; None = the key has a value."""
+        """Stores a value if the key has none. Returns the new entry's version, or None if the key has a value."""
         return await self._do(Do.set(key, value, ttl=ttl, if_absent=True), durability, timeout)
 
     async def compare_and_set(
@@ -128,7 +129,9 @@ class Calls:
         durability: Durability | None = None,
         timeout: Duration | None = None,
     ) -> bytes | None:
-        """Does what `set` does. Returns the value that the key had, also if the condition fails; None = it had none.
+        """Does what `set` does.
+
+        Returns the value that the key had, also if the condition fails, or None if it had none.
 
         An old value above 1 MiB raises RESOURCE_EXHAUSTED, and nothing changes.
         """
@@ -145,13 +148,13 @@ class Calls:
         durability: Durability | None = None,
         timeout: Duration | None = None,
     ) -> bool:
-        """Removes a key. Returns whether it removed a value: False = there was none, or the condition failed."""
+        """Removes a key. Returns whether it removed a value. It is False if there was none, or the condition failed."""
         return await self._do(Do.delete(key, if_version=if_version, if_value=if_value), durability, timeout)
 
     async def get_and_delete(
         self, key: Key, *, durability: Durability | None = None, timeout: Duration | None = None
     ) -> bytes | None:
-        """Removes a key. Returns the value that it had, of at most 1 MiB; None = it had none."""
+        """Removes a key. Returns the value that it had, of at most 1 MiB, or None if it had none."""
         request = kv_pb2.DeleteRequest(key=arguments.key(key), with_old_value=True)
         return await self._do(Operation(request, value_in), durability, timeout)
 
@@ -165,16 +168,18 @@ class Calls:
         durability: Durability | None = None,
         timeout: Duration | None = None,
     ) -> bool:
-        """Gives a value a new time to live, and so a new version; None = it never expires. It never revives a key.
+        """Gives a value a new time to live, and so a new version.
 
-        Returns whether it did: False = the key has no value, or the condition failed.
+        A `ttl` of None removes the expiry. It never revives a key.
+
+        Returns whether it did. It is False if the key has no value, or the condition failed.
         """
         return await self._do(Do.touch(key, ttl, if_version=if_version, if_value=if_value), durability, timeout)
 
     async def get_and_touch(
         self, key: Key, ttl: Duration | None, *, durability: Durability | None = None, timeout: Duration | None = None
     ) -> bytes | None:
-        """Does what `touch` does. Returns the value, of at most 1 MiB; None = there is none."""
+        """Does what `touch` does. Returns the value, of at most 1 MiB, or None if there is none."""
         request = Do.touch(key, ttl).request
         request.with_value = True
         return await self._do(Operation(request, value_in), durability, timeout)
@@ -210,16 +215,16 @@ class Calls:
         durability: Durability | None = None,
         timeout: Duration | None = None,
     ) -> Outcome:
-        """Runs `then` if all checks hold, else `otherwise`, all as one step. `If` makes checks, `Do` operations.
+        """Runs `then` if all checks hold, else `otherwise`, as one atomic step. `If` makes checks, `Do` operations.
 
-        All keys must be of one shard: give them the same `{tag}`. Each list has at most 128 items. An operation sees
-        what those before it wrote. If one is an error, the call raises it, and nothing changes.
+        All keys must belong to one shard: give them the same `{tag}`. Each list has at most 128 items. An operation
+        sees what those before it wrote. If one is an error, the call raises it, and nothing changes.
         """
         key, operation = transaction(checks, then, otherwise)
         return operation.result(await self._write(key, operation.request, durability, timeout))
 
     async def get_many(self, keys: Iterable[Key], *, timeout: Duration | None = None) -> dict[bytes, bytes]:
-        """The values of those keys that have one, in the order of the keys. Each key is read by itself.
+        """The values of those keys that have one, in the order of the keys. Each key is read independently.
 
         If some fail, raises BatchError, which holds the other values.
         """
@@ -242,7 +247,7 @@ class Calls:
         durability: Durability | None = None,
         timeout: Duration | None = None,
     ) -> None:
-        """Stores values, each by itself. Raises BatchError if some keys fail; the others are stored."""
+        """Stores values, each independently. Raises BatchError if some keys fail; the others are stored."""
         ttl_ms, level = arguments.ttl_ms(ttl), self.options.level_of(durability)
         requests = {
             key: kv_pb2.SetRequest(key=key, value=value, ttl_ms=ttl_ms, durability=level)
@@ -253,7 +258,7 @@ class Calls:
     async def delete_many(
         self, keys: Iterable[Key], *, durability: Durability | None = None, timeout: Duration | None = None
     ) -> int:
-        """Removes keys, each by itself. Returns how many had a value. Raises BatchError if some fail."""
+        """Removes keys, each independently. Returns how many had a value. Raises BatchError if some fail."""
         level = self.options.level_of(durability)
         requests = {key: kv_pb2.DeleteRequest(key=key, durability=level) for key in arguments.keys(keys)}
         return sum(response.was_found for response in await self._write_each(requests, timeout))

@@ -43,7 +43,7 @@ class AsyncClient(Calls):
         await self.close()
 
     async def close(self) -> None:
-        """Fails the calls under way and closes the connections."""
+        """Fails the calls in flight and closes the connections."""
         self._session.close()
 
     @property

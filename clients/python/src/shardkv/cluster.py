@@ -12,7 +12,7 @@ from .credentials import Credentials
 from .errors import ShardKVError
 from .fallback import Fallback
 from .health import NodeHealth
-from .identity import ClusterIdentity
+from .identity import ServerVerifier
 from .options import Options
 from .replicated_sets import ReplicatedSets
 from .retries import RetryBudget
@@ -31,16 +31,16 @@ class Cluster:
         self.options = options
         self.credentials = credentials or Credentials(options)
         self.fallback = Fallback({}, is_forced=False)
-        self.identity = ClusterIdentity()
+        self.identity = ServerVerifier()
         self.health = NodeHealth()
         self.budget = RetryBudget(options.retry_ratio, options.retry_floor)
         self.spare_series: dict[int, list[CallSeries]] = {}
         """By shard: series without an open call, for locks."""
         self.last_change = object()
-        """Another object after each change of a route or an address."""
+        """A sentinel that is replaced whenever a route or an address changes."""
         self.is_closed = False
         self.servers_map: ShardMap | None = None
-        """A map that a server told. It shows how the servers find a key's shard."""
+        """A map that a server reported. It shows how the servers find a key's shard."""
         self.ask_for_map_at = 0.0
         """When a replicating client may ask for `servers_map` again."""
         self.replicated_sets = ReplicatedSets()
@@ -88,7 +88,7 @@ class Cluster:
         self.last_change = object()
 
     def learn(self, view: kv_pb2.View) -> None:
-        """Takes in a view that a server told, and where its replicas are."""
+        """Stores a view (a shard's current replicas) that a server reported, with the replicas' addresses."""
         for member in (*view.members, *view.joining):
             address = address_of(member.address, member.port)
             if address.host and address.port and self._learned.get(member.node) != address:
@@ -97,8 +97,8 @@ class Cluster:
         if self.routing.learn(view):
             self.last_change = object()
 
-    def dial_failed(self, node: str, address: Address, is_stranger: bool = False) -> None:
-        if self.fallback.failed(node, address, is_stranger):
+    def dial_failed(self, node: str, address: Address, is_wrong_peer: bool = False) -> None:
+        if self.fallback.failed(node, address, is_wrong_peer):
             self.last_change = object()
 
     def reached(self, node: str) -> None:
@@ -106,12 +106,12 @@ class Cluster:
             self.last_change = object()
 
     def address(self, node: str) -> Address | None:
-        """The shard map's addresses win over those that servers told."""
+        """The shard map's addresses win over those that servers reported."""
         mapped = self._routing.map.nodes.get(node) if self._routing else None
         return mapped or self._learned.get(node) or self.fallback.seeds.get(node)
 
     def look_up(self, address: Address) -> LookUp:
-        """At most one is under way for each address."""
+        """At most one is in flight for each address."""
         look_up = self._look_ups.get(address)
         if look_up is None or look_up.outcome is not None:
             self._look_ups[address] = look_up = LookUp(address)

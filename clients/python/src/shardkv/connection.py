@@ -64,7 +64,7 @@ class Answer:
         return self.request_id != 0
 
     def payload(self) -> bytes:
-        """Of an answer that has ended. Raises ReplicaError."""
+        """Returns the payload of a completed request. Raises ReplicaError."""
         if isinstance(self.outcome, bytes):
             return self.outcome
         assert self.outcome
@@ -97,7 +97,7 @@ class Connection:
         self.node, self.address = node, address
         self.is_greeted = self.is_closed = False
         self.end: ReplicaError | None = None
-        """Why it takes no more requests."""
+        """The reason why the connection accepts no more requests, if any."""
         self.dialled_at = monotonic()
         self._is_seed = node in cluster.fallback.seeds
         self._cluster = cluster
@@ -185,7 +185,7 @@ class Connection:
         self._close_if_done()
 
     def close(self, error: ReplicaError) -> None:
-        """Fails what is under way."""
+        """Fails all pending requests."""
         if self.is_closed:
             return
         self.is_closed, self.end = True, self.end or error

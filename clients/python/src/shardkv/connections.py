@@ -14,7 +14,7 @@ from .replica_errors import ReplicaError
 from .status import Reason, StatusCode
 
 FIRST_PAUSE, LAST_PAUSE = 0.020, 1.0
-"""A node that cannot be reached is not tried anew for 20 ms, doubling up to 1 s."""
+"""A node that cannot be reached is not retried for 20 ms, doubling up to 1 s."""
 CLOSED = ReplicaError(StatusCode.CANCELLED, "the client was closed")
 
 
@@ -61,7 +61,7 @@ class NodeConnections:
                 self._pauses.pop(node, None)
 
     def close(self) -> None:
-        """Fails what is under way, and all that comes."""
+        """Fails all pending and future requests."""
         self.is_closed = True
         for connection in list(self._all):
             connection.close(CLOSED)

@@ -40,7 +40,10 @@ class Credentials:
             self._seed_context.check_hostname = False
 
     def tls_session(self, host: str, is_seed: bool) -> TLSSession | None:
-        """For a new connection; None = no TLS. A seed's host may be a forwarder's, which no certificate names."""
+        """Returns a new connection's TLS session, or None if TLS is off.
+
+        A seed's host may be a forwarder's, which no certificate names.
+        """
         if is_seed and self._seed_context:
             return TLSSession(self._seed_context, host, accepts_node_name=True)
         return TLSSession(self._context, self._server_name or host) if self._context else None

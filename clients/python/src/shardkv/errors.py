@@ -18,12 +18,15 @@ _PASSING = (
 
 
 class ShardKVError(Exception):
-    """A call failed. `replica_failures` tells each replica's own story."""
+    """A call failed. `replica_failures` has each replica's own error."""
 
     is_indeterminate = False
-    """A write may have happened all the same."""
+    """Whether a write may have taken effect despite the error."""
     is_wrong_cluster = False
-    """Only strangers answer, as after the cluster was created again. Waiting does not help: make a new client."""
+    """Whether only the wrong servers answer, as after the cluster was recreated.
+
+    Waiting does not help: make a new client.
+    """
 
     def __init__(
         self,
@@ -41,7 +44,7 @@ class ShardKVError(Exception):
 
     @property
     def may_pass(self) -> bool:
-        """The trouble is that of a node or the network, so the same call may succeed later."""
+        """Whether a node or the network caused the error, so that a retry may succeed."""
         is_overload = self.reason is Reason.OVERLOADED or isinstance(self, RetryBudgetExhaustedError)
         return (self.code in _PASSING or is_overload) and not self.is_wrong_cluster
 
@@ -49,7 +52,7 @@ class ShardKVError(Exception):
         return f"{self.code.name}: {self.message}"
 
     def __reduce__(self) -> tuple[Any, ...]:
-        """So that it passes between processes, whatever arguments its class takes."""
+        """Makes the error picklable, whatever arguments its class takes."""
         return _restored, (type(self), self.args), self.__dict__
 
 
@@ -82,7 +85,7 @@ class IndeterminateWriteError(ShardKVError):
 
     @staticmethod
     def behind(error: BaseException | None) -> IndeterminateWriteError | None:
-        """The one that a cancellation, or a TimeoutError that came of it, was caused by; None = nothing is in doubt."""
+        """Finds this error among the causes of a cancellation or TimeoutError, or returns None."""
         while error is not None:
             if isinstance(error, IndeterminateWriteError):
                 return error
@@ -91,11 +94,11 @@ class IndeterminateWriteError(ShardKVError):
 
 
 class RetryBudgetExhaustedError(ShardKVError):
-    """A retry was due, but retries already are too large a share of all requests: the cluster is to be spared."""
+    """A retry was skipped to protect the cluster, because too many of the client's requests are already retries."""
 
 
-class _UnrepeatedWriteError(IndeterminateWriteError, RetryBudgetExhaustedError):
-    """Both: the budget forbade to ask a replica again, and another one may have the write."""
+class _UnretriedWriteError(IndeterminateWriteError, RetryBudgetExhaustedError):
+    """The retry budget prevented a retry of a write that may have taken effect."""
 
 
 class LimitError(ShardKVError):
@@ -105,7 +108,7 @@ class LimitError(ShardKVError):
         super().__init__(StatusCode.RESOURCE_EXHAUSTED, f"the counter stays at {counter} (limit {limit})")
         self.counter = counter
         self.ttl = ttl
-        """Seconds until the counter expires; None = never."""
+        """The seconds until the counter expires, or None if it never does."""
 
 
 class LockTimeoutError(ShardKVError):
@@ -126,7 +129,7 @@ class LockLostError(ShardKVError):
 class BeginAgainError(ShardKVError):
     """A watch cannot know what was deleted since its last change. Forget what you know of its keys.
 
-    If you go on iterating, the watch reports the values that are there, and then their changes.
+    If you go on iterating, the watch reports the existing values, and then their changes.
     """
 
     def __init__(self) -> None:
@@ -180,6 +183,6 @@ def failure_of(
         (False, False): ShardKVError,
         (False, True): RetryBudgetExhaustedError,
         (True, False): IndeterminateWriteError,
-        (True, True): _UnrepeatedWriteError,
+        (True, True): _UnretriedWriteError,
     }
     return kinds[is_indeterminate, is_budget_exhausted](code, message, reason=reason, replica_failures=failures)

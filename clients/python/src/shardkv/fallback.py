@@ -32,12 +32,12 @@ class Fallback:
     def is_unreachable(self, name: str) -> bool:
         return name in self._unreachable
 
-    def failed(self, name: str, address: Address, is_stranger: bool) -> bool:
+    def failed(self, name: str, address: Address, is_wrong_peer: bool) -> bool:
         """A new connection has failed, or is late. Returns whether routes may have changed."""
         if not self.seeds:
             return False
         is_new = name not in self._unreachable
-        self._unreachable[name] = None if is_stranger else address
+        self._unreachable[name] = None if is_wrong_peer else address
         return is_new
 
     def reached(self, name: str) -> bool:

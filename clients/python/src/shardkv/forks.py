@@ -13,7 +13,7 @@ from weakref import ref
 
 
 class Forked(Protocol):
-    """Has something of this process's own."""
+    """An object with per-process state, which must be reset after a fork."""
 
     def after_fork(self) -> None:
         """Called in the child, in its only thread: drops what belongs to the parent."""

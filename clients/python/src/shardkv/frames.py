@@ -62,7 +62,7 @@ class Frame(NamedTuple):
 
     @property
     def retry_after_ms(self) -> int:
-        """Of a RESPONSE: how long to wait before asking the same again; 0 = nothing said."""
+        """The delay that a RESPONSE requests before a retry, or 0 if it names none."""
         return self.auxiliary >> 16
 
     def encode(self) -> bytes:
@@ -81,7 +81,7 @@ class FrameParser:
     def __init__(self, max_payload_bytes: int) -> None:
         self.max_payload_bytes = max_payload_bytes
         self.arriving_id = 0
-        """The request id of the frame whose payload is incomplete; 0 = there is none."""
+        """The request id of the frame whose payload is incomplete, or 0 if there is none."""
         self._pieces: list[bytes] = []
         self._missing_bytes = 0
 

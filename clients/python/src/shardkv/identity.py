@@ -1,4 +1,4 @@
-"""Keeps a client from talking to strangers."""
+"""Verifies that a client is connected to the intended node and cluster."""
 
 from __future__ import annotations
 
@@ -7,25 +7,25 @@ from .replica_errors import ReplicaError
 from .status import Reason, StatusCode
 
 
-class ClusterIdentity:
+class ServerVerifier:
     """Each server must be the node that was dialled, and of the cluster that the client heard of first (R1)."""
 
     def __init__(self) -> None:
         self._cluster = ""
         self.addresses: set[str] = set()
-        """Names that stand for addresses, behind which any node may be."""
+        """The bootstrap addresses, at which any node may answer."""
 
     def check(self, name: str, hello: kv_pb2.Hello) -> None:
         """Raises ReplicaError: UNAVAILABLE with the reason WRONG_PEER."""
         if hello.node != name and name not in self.addresses:
-            raise _stranger(f"node {hello.node} answers at the address of {name}: correct the shard map")
+            raise _wrong_peer(f"node {hello.node} answers at the address of {name}: correct the shard map")
         if hello.cluster and self._cluster and hello.cluster != self._cluster:
-            raise _stranger(
+            raise _wrong_peer(
                 f"node {hello.node} is of another cluster, {hello.cluster}, than this client, {self._cluster}: correct"
-                " its address, or open a new client if the cluster was begun anew"
+                " its address, or open a new client if the cluster was recreated"
             )
         self._cluster = self._cluster or hello.cluster
 
 
-def _stranger(message: str) -> ReplicaError:
+def _wrong_peer(message: str) -> ReplicaError:
     return ReplicaError(StatusCode.UNAVAILABLE, message, Reason.WRONG_PEER)

@@ -40,7 +40,7 @@ class Link(ABC):
         self.series: defaultdict[int, CallSeries] = defaultdict(lambda: CallSeries(new_client_number(), lanes=lanes))
         """By shard. Each has a client number of its own: the servers may route by another map."""
         self.views = ViewSearch(self)
-        self.alarms = 0
+        self.wakeups = 0
         """Counts the events that end all waits: a new route, a suspect node, the end of the client."""
         self._waiters: set[Waiter] = set()
         self._is_fetching_map = False
@@ -50,7 +50,7 @@ class Link(ABC):
 
     @abstractmethod
     async def wait(self, waiter: Waiter, until: float) -> None:
-        """Returns when no answer is due, at an alarm, or at the time `until` of `time.monotonic`."""
+        """Returns when no answer is due, at a wake-up of all calls, or at the time `until` of `time.monotonic`."""
 
     @abstractmethod
     def __exit__(
@@ -62,7 +62,7 @@ class Link(ABC):
         return self
 
     async def sleep(self, seconds: float) -> None:
-        """An alarm ends it early."""
+        """Sleeps, but returns early at a wake-up of all calls."""
         await self.wait(Waiter(), monotonic() + seconds)
 
     async def await_map(self, fetch: Callable[[Link, float], Awaitable[None]], deadline: float) -> None:
@@ -77,7 +77,7 @@ class Link(ABC):
                 await fetch(self, deadline)
             finally:
                 self._is_fetching_map = False
-                self._alarm()
+                self._wake_all()
 
     def start(self, node: str, method: Method, request: bytes, timeout: float, waiter: Waiter) -> Answer:
         """Sends a request to a node."""
@@ -129,13 +129,13 @@ class Link(ABC):
         if self._last_change is not self.cluster.last_change:
             self._last_change = self.cluster.last_change
             self.connections.leave_old_addresses()
-            self._alarm()
+            self._wake_all()
 
     def close(self) -> None:
-        """Fails what is under way."""
+        """Fails all pending requests."""
         self._timer.cancel()
         self.connections.close()
-        self._alarm()
+        self._wake_all()
 
     def leave_to_parent(self) -> None:
         """In a forked child: closes its copies of the sockets."""
@@ -153,10 +153,10 @@ class Link(ABC):
             probe, timeout = kv_pb2.GetViewRequest(shard=1).SerializeToString(), self.cluster.options.connect_timeout
             self.ask(node, Method.GET_VIEW, probe, timeout, lambda _: self.cluster.reached(node))
         if self.connections.look():
-            self._alarm()
+            self._wake_all()
         self.notice_changes()
 
-    def _alarm(self) -> None:
-        self.alarms += 1
+    def _wake_all(self) -> None:
+        self.wakeups += 1
         for waiter in list(self._waiters):
             waiter.end()

@@ -7,9 +7,9 @@ import enum
 LOOK_SECONDS = 0.2
 """How often `look` is called while the loop runs."""
 PROBE_AFTER_SECONDS = 1.0
-"""Of silence while an answer is due."""
+"""How long a node may be silent while an answer is due, before it is probed."""
 SILENCE_SECONDS = 2.0
-"""Of silence after the probe: the connection is dead."""
+"""How long a node may be silent after a probe, before the connection counts as dead."""
 IDLE_SECONDS = 30.0
 """An idle connection is probed as often, so that its next call does not find it dead."""
 SUSPECT_AT_LOOK, GIVE_UP_FROM_LOOK = 2, 3
@@ -31,10 +31,10 @@ class Liveness:
     def __init__(self, now: float) -> None:
         self._heard_at = now
         self._waiting_since: float | None = None
-        """For any sign of life."""
+        """When the connection began to wait for a sign of life."""
         self._probed_at: float | None = None
         self._looks = 0
-        """Since the probe."""
+        """The number of checks since the probe was sent."""
         self._sent_bytes = 0
         self._has_backlog = False
 

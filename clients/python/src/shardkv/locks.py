@@ -26,9 +26,12 @@ from .writes import RunningWrite, WriteRequest
 logger = logging.getLogger("shardkv")
 DEFAULT_TTL_SECONDS = 10.0
 FIRST_HOLD_SECONDS, LONGEST_HOLD_SECONDS = 1.0, 10.0
-"""Of one request. The first is short, because only its answer tells the caller's place in the queue."""
+"""How long a server may hold one Lock request.
+
+The first hold is short, because only its answer tells the caller's place in the queue.
+"""
 TRUSTED_SHARE = 0.9
-"""Of the time to live. The rest is the holder's time to stop."""
+"""The share of the time to live on which a holder relies. The remainder gives it time to stop."""
 RENEW_AFTER_SHARE = 1 / 4
 
 
@@ -55,7 +58,7 @@ class _Tenure:
         self._session, self._key, self._ttl_ms, self._level = session, key, ttl_ms, level
         self._process = os.getpid()
         self._series: CallSeries | None = None
-        """None = no request can have been executed, so there is nothing to release."""
+        """The lock's call ids, or None if no request can have been executed, so there is nothing to release."""
         self._spares: list[CallSeries] = []
 
     @property
@@ -230,7 +233,7 @@ class _Lock:
         return self._tenure
 
     def _end(self) -> tuple[_Tenure, bool] | None:
-        """Ends the tenure. Returns it, and whether the lock was held until now; None = it was released before."""
+        """Ends the tenure. Returns it, and whether the lock was held until now, or None if it was released before."""
         tenure = self._begun()
         if tenure.is_over:
             return None

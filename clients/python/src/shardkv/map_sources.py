@@ -215,7 +215,7 @@ class MapServers(MapSource):
 
 
 def map_source(cluster: str | os.PathLike[str] | None, nodes: Sequence[str]) -> MapSource:
-    """Of the arguments of a client. Raises TypeError and InvalidArgumentError."""
+    """Chooses the map's source from a client's arguments. Raises TypeError and InvalidArgumentError."""
     if addresses := arguments.addresses(nodes):
         if cluster is not None:
             raise InvalidArgumentError("give a URL, a shard map's file or addresses of nodes, but only one of them")

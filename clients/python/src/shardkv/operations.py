@@ -18,7 +18,7 @@ _FIELDS = {
     kv_pb2.IncrementRequest: "increment",
     kv_pb2.TouchRequest: "touch",
 }
-"""Of an operation in a transaction."""
+"""The protobuf field that holds each kind of operation in a transaction."""
 
 
 @dataclass(frozen=True)
@@ -27,19 +27,19 @@ class Entry:
 
     value: bytes
     ttl: float | None
-    """Seconds left to live; None = never expires."""
+    """The remaining time to live in seconds, or None if the value never expires."""
     version: int
     """Grows with each write of the key, also after a delete, so it is a fencing token."""
 
 
 @dataclass(frozen=True)
 class Outcome:
-    """Of a transaction. It is true if the checks held."""
+    """The result of a transaction. It is true if the checks held."""
 
     succeeded: bool
     """All checks held, and `then` ran; otherwise `otherwise` ran."""
     results: list[Any]
-    """Of each operation that ran, in order."""
+    """The result of each operation that ran, in order."""
 
     def __bool__(self) -> bool:
         return self.succeeded
@@ -50,7 +50,7 @@ class Operation(NamedTuple, Generic[Result]):
 
     request: Any
     result: Callable[[Any], Result]
-    """Of the response."""
+    """Extracts the operation's result from the response."""
 
 
 class Check(NamedTuple):
@@ -151,7 +151,7 @@ class Do:
 def transaction(
     checks: Iterable[Check], then: Iterable[Operation[Any]], otherwise: Iterable[Operation[Any]]
 ) -> tuple[bytes, Operation[Outcome]]:
-    """With one of its keys, which names the shard."""
+    """Builds a transaction, and returns it with one of its keys, which determines the shard."""
     checks = _list("checks", checks, Check, "If.absent(key)")
     branches = [
         _list(name, each, Operation, "Do.get(key)") for name, each in (("then", then), ("otherwise", otherwise))

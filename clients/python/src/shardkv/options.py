@@ -25,36 +25,44 @@ class Options:
     """How a client behaves. Times are in seconds; a `timedelta` is converted."""
 
     timeout: float = 3.0
-    """Of a whole call, retries included; each call may say otherwise."""
+    """The timeout of a whole call, including retries. Each call can override it."""
     attempt_timeout: float = 0.25
     """How long a call waits for one replica before it turns to others."""
     connect_timeout: float = 1.0
     durability: Durability | None = None
-    """Of all writes that name no level; None = the cluster's level."""
+    """The default durability level of writes, or None for the cluster's level."""
     replicate: bool = False
     """Sends each Set that has no condition and is not durable to all replicas at once, and `set` then returns 0 in
     place of its version. It saves a round trip between replicas in different zones; elsewhere it only costs CPU.
     Durable Sets go through the primary, which the client logs once."""
     hedge_after: float | None = None
-    """When a read also asks the next replica, if the first has not answered; None = never."""
+    """When a read also asks the next replica, if the first has not answered. None disables hedged reads."""
     retry_ratio: float = 0.1
     """How many retries and hedges each request allows."""
     retry_floor: float = 10.0
-    """How many a second are allowed in any case."""
+    """How many retries per second are always allowed."""
     max_concurrent_keys: int = 1024
-    """How many keys of one call with many are under way at once."""
+    """How many keys of one call with many are in flight at once."""
 
     tls: File | SSLContext | Literal[False] | None = None
-    """The PEM file of the servers' CA, or a context of your own. None = the file SHARDKV_TLS_CA, if that variable is
-    set; False = no TLS, whatever the variables say."""
+    """The PEM file of the servers' CA, or a context of your own.
+
+    The default is the file in SHARDKV_TLS_CA, if that variable is set. False disables TLS, whatever the variables say.
+    """
     tls_certificate: File | None = None
-    """The client's PEM certificate, for servers that require one; None = SHARDKV_TLS_CERTIFICATE with SHARDKV_TLS_KEY."""
+    """The client's PEM certificate, for servers that require one.
+
+    The default is SHARDKV_TLS_CERTIFICATE with SHARDKV_TLS_KEY.
+    """
     tls_key: File | None = None
     """The certificate's private key, if it is in a file of its own."""
     tls_server_name: str | None = None
     """The name in the servers' certificates, if it is not the host by which each is reached."""
     token: str | None = field(default=None, repr=False)
-    """As `shardkv token` printed it; whitespace around it is removed. None = SHARDKV_TOKEN; empty = no token."""
+    """A token that `shardkv token` printed; whitespace around it is removed.
+
+    The default is SHARDKV_TOKEN. An empty string sends no token.
+    """
 
     def __post_init__(self) -> None:
         """Raises TypeError and InvalidArgumentError."""

@@ -26,7 +26,7 @@ def get_request(key: bytes) -> bytes:
     return _KEY_PREFIXES[len(key)] + key if len(key) < 128 else kv_pb2.GetRequest(key=key).SerializeToString()
 
 
-def first_patience(options: Options, timeout: float, members: int) -> float:
+def first_wait(options: Options, timeout: float, members: int) -> float:
     """How long a read waits for its first replica alone."""
     return min(options.attempt_timeout, timeout / members, options.hedge_after or timeout)
 
@@ -40,7 +40,7 @@ async def get(link: Link, key: bytes, request: bytes, began: float, timeout: flo
     cluster.budget.deposit()
     answer = link.start(nodes[0], _GET, request, timeout, Waiter())
     try:
-        await link.wait(answer.waiter, now + first_patience(cluster.options, timeout, len(nodes)))
+        await link.wait(answer.waiter, now + first_wait(cluster.options, timeout, len(nodes)))
     except BaseException:
         answer.cancel()
         raise
@@ -59,15 +59,15 @@ async def get(link: Link, key: bytes, request: bytes, began: float, timeout: flo
 @dataclass
 class _Candidate:
     node: str
-    is_under_way: bool = False
+    is_in_flight: bool = False
     failures: int = 0
     ask_at: float | None = 0.0
-    """When it may be asked; None = not any more."""
+    """When the node may be asked, or None if it must not be asked again."""
 
 
 class RunningRead(RunningCall[AnyMessage]):
-    """While a replica has not answered for its share of the deadline, the next one is asked too, and the first answer
-    counts. A hedged read does so earlier. A replica that said that its trouble will pass is asked again later. If no
+    """While a replica has not answered for its share of the deadline, the next one is asked too, and the first
+    answer counts. A hedged read does so earlier. A replica that returned a transient error is retried later. If no
     member can be reached, the other nodes are asked: they tell the newest view.
     """
 
@@ -97,21 +97,21 @@ class RunningRead(RunningCall[AnyMessage]):
         """Goes on after a first attempt at the first of the nodes."""
         self._followed = self._route
         self._add(nodes)
-        patience = self._prepare(self._candidates[0], sent_at)
-        self._add_attempt(nodes[0], answer, sent_at + patience)
+        max_wait = self._prepare(self._candidates[0], sent_at)
+        self._add_attempt(nodes[0], answer, sent_at + max_wait)
 
     def _step(self, now: float) -> Wait | None:
         self._follow()
-        is_waiting = any(candidate.is_under_way for candidate in self._candidates)
+        is_waiting = any(candidate.is_in_flight for candidate in self._candidates)
         if is_waiting:
             last = self._attempts[-1]
-            more_at = max(self._more_at, self._hedge_at if last.is_under_way and not last.is_silent else 0.0)
+            more_at = max(self._more_at, self._hedge_at if last.is_in_flight and not last.is_silent else 0.0)
             if now < more_at:
                 return Wait(more_at)
         times = {
             candidate.ask_at: candidate
             for candidate in reversed(self._candidates)
-            if candidate.ask_at is not None and not candidate.is_under_way
+            if candidate.ask_at is not None and not candidate.is_in_flight
         }
         soonest = min(times, default=self._deadline)
         if soonest >= self._deadline:
@@ -133,12 +133,12 @@ class RunningRead(RunningCall[AnyMessage]):
         return None
 
     def _prepare(self, candidate: _Candidate, now: float) -> float:
-        """For an attempt that begins. Returns its patience."""
+        """Prepares a new attempt, and returns how long to wait for it before asking another node."""
         options = self._cluster.options
-        left = sum(not other.is_under_way and other.ask_at == 0 for other in self._candidates)
+        left = sum(not other.is_in_flight and other.ask_at == 0 for other in self._candidates)
         is_hedged = options.hedge_after and not self._attempts and not self._hold
         self._hedge_at = now + options.hedge_after if is_hedged and options.hedge_after else math.inf
-        candidate.is_under_way = True
+        candidate.is_in_flight = True
         return min(options.attempt_timeout, (self._deadline - now) / max(1, left))
 
     def _pay_for_retry(self, candidate: _Candidate) -> bool:
@@ -159,7 +159,7 @@ class RunningRead(RunningCall[AnyMessage]):
                 may_pass = error.is_transient or error.may_have_executed or error.code is StatusCode.DEADLINE_EXCEEDED
                 # A load balancer may give the next connection to a node that lives.
                 may_pass |= attempt.node in self._cluster.fallback.seeds and error.is_unsent and not error.reason
-                candidate.is_under_way = False
+                candidate.is_in_flight = False
                 candidate.ask_at = now + retry_wait(error, candidate.failures) if may_pass else None
                 candidate.failures += 1
 
@@ -170,7 +170,7 @@ class RunningRead(RunningCall[AnyMessage]):
         self._followed = self._route
         self._has_others = False
         nodes = self._order()
-        self._candidates = [each for each in self._candidates if each.is_under_way or each.node in nodes]
+        self._candidates = [each for each in self._candidates if each.is_in_flight or each.node in nodes]
         self._add(nodes)
 
     def _order(self) -> list[str]:

@@ -58,12 +58,12 @@ class ReplicaError(Exception):
 
     @property
     def is_redirect(self) -> bool:
-        """The shard is served elsewhere, or will be in a moment: what is asked next is no retry."""
+        """The shard is served elsewhere, or will be in a moment: following the redirect is not a retry."""
         return self.reason in (Reason.WRONG_VIEW, Reason.NOT_HOSTED, Reason.NOT_READY)
 
     @property
     def is_transient(self) -> bool:
-        """The node said that it will pass."""
+        """The node reported a temporary failure."""
         return self.is_redirect or self.reason in (Reason.DRAINING, Reason.OVERLOADED) or self.retry_after_ms > 0
 
     @property

@@ -22,12 +22,12 @@ class ReplicatedSets:
 
     def __init__(self) -> None:
         self._next_probe_at: float | None = None
-        """None = the cluster is not known to be durable."""
+        """When to offer a Set to all replicas again, or None if the cluster is not known to be durable."""
         self._reported = threading.Lock()
         """Acquired by the only report, and never released."""
 
     def applies_to(self, request: kv_pb2.SetRequest) -> bool:
-        """Whether the Set would be offered now. Only the primary can judge a condition or tell an old value."""
+        """Whether the Set would be offered now. Only the primary can evaluate a condition or return an old value."""
         if request.HasField("condition") or request.with_old_value or request.keep_ttl:
             return False
         if request.durability == kv_pb2.DURABILITY_DURABLE:

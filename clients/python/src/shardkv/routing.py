@@ -1,4 +1,6 @@
-"""Which nodes a client takes for a shard's replicas: those of the newest view that a server told, or else its map's."""
+"""Which nodes a client takes for a shard's replicas: those of the newest view that a server reported, or else its
+map's.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +25,7 @@ class Route:
     view: int = NO_VIEW
     """The view's number; NO_VIEW = no server has told one."""
     primary_incarnation: int = 0
-    """Tells the primary's processes apart; 0 = unknown."""
+    """A number that changes when the primary restarts, or 0 if it is unknown."""
     joining: tuple[str, ...] = ()
     """The replicas that get writes, and answer no reads yet."""
     is_routed: bool = False
@@ -40,7 +42,7 @@ class Routing:
     def __init__(self, shard_map: ShardMap, epoch: int) -> None:
         self.map = shard_map
         self.epoch = epoch
-        """The map's, given or derived; 0 = unknown."""
+        """The shard map's version number, given or derived, or 0 if it is unknown."""
         self._views: dict[int, Route] = {}
         self._mapped: dict[int, Route] = {}
 
@@ -55,7 +57,7 @@ class Routing:
         self._mapped = {}
 
     def learn(self, view: kv_pb2.View) -> bool:
-        """Takes over a view that a server told, if it is newer than what is known. Returns whether it was."""
+        """Takes over a view that a server reported, if it is newer than what is known. Returns whether it was."""
         if view.epoch < FIRST_VIEW or not view.members or not 1 <= view.shard <= self.map.num_shards:
             return False
         if view.epoch > self.route(view.shard).view:

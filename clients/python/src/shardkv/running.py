@@ -30,15 +30,15 @@ class Attempt:
 
     node: str
     answer: Answer
-    patience_end: float
+    late_at: float
     """When a node that has not answered counts as silent."""
     view: int = NO_VIEW
     incarnation: int = 0
     """Of the primary, by that view."""
-    is_under_way: bool = True
+    is_in_flight: bool = True
     is_silent: bool = False
     is_held: bool = False
-    """It has reached a node that may hold it, and the patience covers that."""
+    """It has reached a node that may hold it, and the attempt's timeout covers that."""
 
 
 class Wait(NamedTuple):
@@ -74,11 +74,11 @@ class RunningCall(ABC, Generic[Response]):
 
     @abstractmethod
     def _step(self, now: float) -> Wait | None:
-        """Does what there is to do now; None = look again. May raise ShardKVError."""
+        """Performs the next step. Returns what to wait for, or None to be called again. May raise ShardKVError."""
 
     @abstractmethod
     def _answered(self, attempt: Attempt, payload: bytes) -> Response | None:
-        """Takes in a response; None = the call goes on. May raise ReplicaError, if the response is none."""
+        """Returns a response's result, or None if the call continues. Raises ReplicaError if it is malformed."""
 
     @abstractmethod
     def _failed(self, attempt: Attempt, error: ReplicaError) -> None:
@@ -101,10 +101,13 @@ class RunningCall(ABC, Generic[Response]):
             self.close()
 
     def advance(self) -> Response | None:
-        """Takes in the answers that have come, and sends what is due. None = the call goes on. Raises ShardKVError."""
+        """Takes in the answers that have come, and sends what is due.
+
+        Returns None while the call continues. Raises ShardKVError.
+        """
         self.waiter.due = 1
         for attempt in self._attempts:
-            has_ended = attempt.is_under_way and attempt.answer.outcome is not None
+            has_ended = attempt.is_in_flight and attempt.answer.outcome is not None
             if has_ended and (response := self._ended(attempt)) is not None:
                 return response
         wait = None
@@ -115,8 +118,8 @@ class RunningCall(ABC, Generic[Response]):
         self._look_for_view(wait.looks_for_view)
         self.wake_at = min(wait.until, self._deadline)
         for attempt in self._attempts:
-            if attempt.is_under_way and not attempt.is_silent:
-                self.wake_at = min(self.wake_at, attempt.patience_end)
+            if attempt.is_in_flight and not attempt.is_silent:
+                self.wake_at = min(self.wake_at, attempt.late_at)
         return None
 
     def doubt(self) -> IndeterminateWriteError | None:
@@ -130,14 +133,14 @@ class RunningCall(ABC, Generic[Response]):
         self._look_for_view(False)
 
     @property
-    def _under_way(self) -> list[Attempt]:
-        return [attempt for attempt in self._attempts if attempt.is_under_way]
+    def _in_flight(self) -> list[Attempt]:
+        return [attempt for attempt in self._attempts if attempt.is_in_flight]
 
     def _look_around(self, now: float) -> None:
         """Takes in what has changed since the last step."""
         self._follow_route()
         for attempt in self._attempts:
-            if attempt.is_under_way and not attempt.is_silent and self._has_fallen_silent(attempt, now):
+            if attempt.is_in_flight and not attempt.is_silent and self._has_fallen_silent(attempt, now):
                 attempt.is_silent = True
                 self._cluster.health.failed(attempt.node)
         if self._cluster.is_closed:
@@ -149,25 +152,25 @@ class RunningCall(ABC, Generic[Response]):
         if self._hold and (connection := attempt.answer.connection):
             if not attempt.is_held:
                 attempt.is_held = True
-                attempt.patience_end += self._hold
+                attempt.late_at += self._hold
             if connection.is_suspect:
                 return True
-        return now >= attempt.patience_end
+        return now >= attempt.late_at
 
     def _follow_route(self) -> None:
         route = self._cluster.current_route(self._route.shard)
         if route.members:  # else the one that was good is kept: the map is only a hint
             self._route = route
 
-    def _send(self, node: str, method: Method, payload: bytes, patience: float) -> Attempt:
+    def _send(self, node: str, method: Method, payload: bytes, max_wait: float) -> Attempt:
         now = monotonic()
         return self._add_attempt(
-            node, self._link.start(node, method, payload, self._deadline - now, self.waiter), now + patience
+            node, self._link.start(node, method, payload, self._deadline - now, self.waiter), now + max_wait
         )
 
-    def _add_attempt(self, node: str, answer: Answer, patience_end: float) -> Attempt:
+    def _add_attempt(self, node: str, answer: Answer, late_at: float) -> Attempt:
         answer.waiter = self.waiter
-        self._attempts.append(Attempt(node, answer, patience_end))
+        self._attempts.append(Attempt(node, answer, late_at))
         return self._attempts[-1]
 
     def _look_for_view(self, is_needed: bool) -> None:
@@ -178,7 +181,7 @@ class RunningCall(ABC, Generic[Response]):
         self._is_looking_for_view = is_needed
 
     def _ended(self, attempt: Attempt) -> Response | None:
-        attempt.is_under_way = False
+        attempt.is_in_flight = False
         try:
             response = self._answered(attempt, attempt.answer.payload())
         except ReplicaError as error:
@@ -196,7 +199,7 @@ class RunningCall(ABC, Generic[Response]):
         """`silence` is what is said of the nodes that have yet to answer."""
         if self._cluster.is_closed and not self._may_have_happened:
             return ClientClosedError("the client was closed")
-        failures = self._failures | {(attempt.node, True): silence for attempt in self._under_way}
+        failures = self._failures | {(attempt.node, True): silence for attempt in self._in_flight}
         failure = failure_of(
             [ReplicaFailure.of(node, error) for (node, _), error in failures.items()],
             is_indeterminate=self._may_have_happened,

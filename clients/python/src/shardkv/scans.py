@@ -29,7 +29,7 @@ class Item:
     value: bytes
     """Empty in a scan without values."""
     ttl: float | None
-    """Seconds left to live; None = never expires."""
+    """The remaining time to live in seconds, or None if the value never expires."""
     version: int
     size: int
     """Of the value, in bytes."""

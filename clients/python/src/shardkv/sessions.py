@@ -107,7 +107,7 @@ class AsyncioSession:
         self.link()
 
     def close(self) -> None:
-        """Fails what is under way."""
+        """Fails all pending requests."""
         link = self._link
         if link and not link.event_loop.is_closed() and link.event_loop is not asyncio.get_running_loop():
             raise ClientClosedError("the client is in use in another event loop: make one client for each event loop")

@@ -31,9 +31,9 @@ class Change:
 
     key: bytes
     value: bytes | None
-    """None = the key was deleted, or it expired."""
+    """The new value, or None if the key was deleted or has expired."""
     ttl: float | None
-    """Seconds left to live; None = never expires."""
+    """The remaining time to live in seconds, or None if the value never expires."""
     version: int
 
 
@@ -130,7 +130,7 @@ class Watch(_Watch):
         return change
 
     def next(self, timeout: Duration | None = None) -> Change | None:
-        """The next change; None = there was none in time. Raises ShardKVError if no node could tell that."""
+        """The next change, or None if there was none in time. Raises ShardKVError if no node could tell that."""
         return finish(self._next(timeout))
 
     def existing(self) -> Iterator[Change]:
@@ -154,7 +154,7 @@ class AsyncWatch(_Watch):
         return change
 
     async def next(self, timeout: Duration | None = None) -> Change | None:
-        """The next change; None = there was none in time. Raises ShardKVError if no node could tell that."""
+        """The next change, or None if there was none in time. Raises ShardKVError if no node could tell that."""
         return await self._next(timeout)
 
     async def existing(self) -> AsyncIterator[Change]:

@@ -1,4 +1,4 @@
-"""Writes: the client sends the same call again until it is answered."""
+"""Writes: the client retries the same call until it is answered."""
 
 from __future__ import annotations
 
@@ -50,8 +50,8 @@ class RunningWrite(RunningCall[kv_pb2.WriteResponse]):
         """Opens the call, unless the request has its id already."""
         super().__init__(link, route, deadline, hold)
         now = monotonic()
-        self._patience = min(link.cluster.options.attempt_timeout, (deadline - now) / 3)
-        self._view_end = now + self._patience
+        self._max_wait = min(link.cluster.options.attempt_timeout, (deadline - now) / 3)
+        self._view_end = now + self._max_wait
         """Until then a write waits for the first view of its shard."""
         self._request = request
         self._series = series
@@ -72,7 +72,7 @@ class RunningWrite(RunningCall[kv_pb2.WriteResponse]):
     def adopt(self, answer: Answer, sent_at: float) -> None:
         """Goes on after a first attempt at the route's primary."""
         node, incarnation = self._target()
-        self._note(self._add_attempt(node, answer, sent_at + self._patience), incarnation)
+        self._note(self._add_attempt(node, answer, sent_at + self._max_wait), incarnation)
 
     def close(self) -> None:
         super().close()
@@ -80,7 +80,7 @@ class RunningWrite(RunningCall[kv_pb2.WriteResponse]):
 
     @property
     def _may_have_happened(self) -> bool:
-        return self._is_in_doubt or any(attempt.answer.has_left for attempt in self._under_way)
+        return self._is_in_doubt or any(attempt.answer.has_left for attempt in self._in_flight)
 
     def _step(self, now: float) -> Wait | None:
         if not self._route.has_view and not self._route.is_routed and now < self._view_end:
@@ -94,7 +94,7 @@ class RunningWrite(RunningCall[kv_pb2.WriteResponse]):
             self._detour_at = now if is_unreachable else math.inf
             return Wait(self._detour_at)
         last = asked[-1]
-        if last.is_under_way:
+        if last.is_in_flight:
             is_silent = last.is_silent
             wait = Wait(looks_for_view=is_silent)
         elif now < self._retry_at or not self._pay_for_retry(now):
@@ -104,7 +104,7 @@ class RunningWrite(RunningCall[kv_pb2.WriteResponse]):
             self._ask(node, incarnation)
             return None
         if is_silent:
-            self._detour_at = min(self._detour_at, now + self._patience)
+            self._detour_at = min(self._detour_at, now + self._max_wait)
         if now >= self._detour_at:
             self._detour(now, is_free=not last.answer.has_left)
         return Wait(min(wait.until, self._detour_at), wait.looks_for_view)
@@ -114,10 +114,10 @@ class RunningWrite(RunningCall[kv_pb2.WriteResponse]):
         if self._route.has_view:
             return self._route.members[0], self._route.primary_incarnation
         nodes = [*self._route.members, *([] if self._route.is_routed else self._cluster.others(self._route))]
-        return nodes[sum(not each.is_under_way and each.node in nodes for each in self._direct) % len(nodes)], 0
+        return nodes[sum(not each.is_in_flight and each.node in nodes for each in self._direct) % len(nodes)], 0
 
     def _ask(self, node: str, incarnation: int) -> None:
-        self._note(self._send(node, self._method, self._payload(self._route.view), self._patience), incarnation)
+        self._note(self._send(node, self._method, self._payload(self._route.view), self._max_wait), incarnation)
 
     def _note(self, attempt: Attempt, incarnation: int) -> None:
         attempt.view, attempt.incarnation = self._route.view, incarnation
@@ -125,12 +125,12 @@ class RunningWrite(RunningCall[kv_pb2.WriteResponse]):
 
     def _detour(self, now: float, *, is_free: bool) -> None:
         """Another member may reach the primary. That is a retry if the primary may have the call already."""
-        self._detour_at = now + self._patience
-        busy = {attempt.node for attempt in self._under_way}
+        self._detour_at = now + self._max_wait
+        busy = {attempt.node for attempt in self._in_flight}
         members = self._cluster.health.order(node for node in self._route.members[1:] if node not in busy)
         members.sort(key=self._cluster.fallback.is_unreachable)
         if members and (is_free or self.budget.withdraw()):
-            self._send(members[0], self._method, self._payload(NO_VIEW), self._patience)
+            self._send(members[0], self._method, self._payload(NO_VIEW), self._max_wait)
 
     def _pay_for_retry(self, now: float) -> bool:
         """Another attempt at the same primary adds load, if it may have executed the last one, or is overloaded."""
@@ -179,9 +179,9 @@ class RunningWrite(RunningCall[kv_pb2.WriteResponse]):
         self._series.adjust(error.server_time_ms, error.call_floor_ms)
         if self._may_have_happened:
             raise self._failure(NO_ANSWER)
-        for attempt in self._under_way:  # they wait for their connections
+        for attempt in self._in_flight:  # they wait for their connections
             attempt.answer.cancel()
-            attempt.is_under_way = False
+            attempt.is_in_flight = False
         self._series.end(self._request.call)
         self._series.begin(self._request.call)
 
@@ -207,8 +207,8 @@ class ReplicatedSet(RunningWrite):
         may_replicate = not self._attempts and self._route.has_view and self._cluster.routes_as_servers
         if may_replicate and self._cluster.health.well(replicas) == replicas:
             payload = self._payload(self._route.view)
-            self._copies = [self._send(node, Method.REPLICATE_SET, payload, self._patience) for node in replicas]
-            self._copies_end = now + self._patience / 5
+            self._copies = [self._send(node, Method.REPLICATE_SET, payload, self._max_wait) for node in replicas]
+            self._copies_end = now + self._max_wait / 5
         return Wait(self._copies_end) if now < self._copies_end else super()._step(now)
 
     def _ask_for_map(self, now: float) -> None:
@@ -216,7 +216,7 @@ class ReplicatedSet(RunningWrite):
         link, cluster = self._link, self._cluster
         if now < cluster.ask_for_map_at:
             return
-        cluster.ask_for_map_at = now + self._patience
+        cluster.ask_for_map_at = now + self._max_wait
 
         def take(payload: bytes) -> None:
             with contextlib.suppress(ShardMapError):
@@ -257,7 +257,7 @@ def is_replicated(link: Link, request: WriteRequest) -> bool:
 
 
 def running_write(link: Link, route: Route, request: WriteRequest, deadline: float) -> RunningWrite:
-    """Of the link's own series."""
+    """Creates a write whose call id comes from the link's own series."""
     cluster = link.cluster
     if cluster.options.replicate and isinstance(request, kv_pb2.SetRequest) and cluster.replicated_sets.admit(request):
         return ReplicatedSet(link, route, request, link.series[route.shard], deadline)
