@@ -14,7 +14,7 @@ final class Recorder: Sendable {
         var notes: [String] = []
         var load = Span(0, 0)
         var doneWrites = 0
-        var judgedSince: UInt64 = 0
+        var checkedSince: UInt64 = 0
         var calls: (count: Int, errors: [String]) = (0, [])
         /// For each key, the value of each version.
         var values: [[UInt8]: [Entry.Version: [UInt8]]] = [:]
@@ -93,16 +93,16 @@ final class Recorder: Sendable {
     func add(call error: ShardKVError?, begunAt begin: UInt64) {
         if let error { note("a call failed: \(error)") }
         state.withLock { state in
-            guard begin >= state.judgedSince else { return }
+            guard begin >= state.checkedSince else { return }
             state.calls.count += 1
             if let error { state.calls.errors.append("\(error)") }
         }
     }
 
     /// Such calls may fail, and are not counted from now on. The history still has them.
-    func excuseCalls(begunBefore time: UInt64) { state.withLock { $0.judgedSince = time } }
+    func excuseCalls(begunBefore time: UInt64) { state.withLock { $0.checkedSince = time } }
 
-    var judgedSince: UInt64 { state.withLock { $0.judgedSince } }
+    var checkedSince: UInt64 { state.withLock { $0.checkedSince } }
 
     /// Returns how many calls have ended since the last time, and the errors of those that failed.
     func takeCalls() -> (count: Int, errors: [String]) { state.withLock { exchange(&$0.calls, with: (0, [])) } }

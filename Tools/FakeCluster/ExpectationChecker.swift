@@ -1,7 +1,7 @@
 import KVCore
 
 /// Compares what the client did during a command with what the scenario expects.
-struct Judge {
+struct ExpectationChecker {
     /// The client's; nil = it said nothing.
     let reply: [UInt8]?
     /// The command's, in the order of their arrival.

@@ -6,7 +6,7 @@ import KVSharding
 struct FakeClusterCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "shardkv-fake-cluster",
-        abstract: "Play a faulty cluster to a client, and judge what the client did.",
+        abstract: "Play a faulty cluster to a client, and check what the client did.",
         discussion: """
             Starts the nodes that SCENARIO describes on free ports of this machine, runs COMMAND with SHARDKV_SHARDMAP set, \
             feeds it the scenario's commands and compares its replies and requests with what is expected. COMMAND reads \

@@ -6,7 +6,7 @@ import NIOCore
 import NIOPosix
 import Synchronization
 
-/// Plays a scenario to a client and judges what it did.
+/// Plays a scenario to a client and checks what it did.
 struct ScenarioRun {
     /// How long a client may take for one command.
     private static let replyLimitMilliseconds: Int32 = 60_000
@@ -88,7 +88,7 @@ struct ScenarioRun {
         }
         // Only now, because a request may arrive after the reply to its command.
         let verdicts =
-            outcomes.flatMap { judge($0) }
+            outcomes.flatMap { evaluate($0) }
             + cluster.state.withLock { state in
                 state.violations.map { Verdict(lineNumber: 0, text: "the protocol", fault: $0) }
             }
@@ -106,14 +106,19 @@ struct ScenarioRun {
         return Outcome(command: command, number: number, reply: reply, store: store, clock: clock)
     }
 
-    private func judge(_ outcome: Outcome) -> [Verdict] {
+    private func evaluate(_ outcome: Outcome) -> [Verdict] {
         let requests = cluster.state.withLock { $0.requests }.filter { $0.command == outcome.number }
-        let judge = Judge(reply: outcome.reply, requests: requests, store: outcome.store, clock: outcome.clock)
+        let checker = ExpectationChecker(
+            reply: outcome.reply,
+            requests: requests,
+            store: outcome.store,
+            clock: outcome.clock
+        )
         return outcome.command.expectations.map { expectation in
             Verdict(
                 lineNumber: expectation.lineNumber,
                 text: expectation.text,
-                fault: judge.fault(expectation.check)
+                fault: checker.fault(expectation.check)
             )
         }
     }

@@ -30,7 +30,7 @@ struct FuzzMemory: Sendable {
 
     /// - Parameters:
     ///   - isCold: the servers' buffers were still growing at the earlier time, so three times as much is allowed.
-    ///   - isSanitized: resident memory is mostly AddressSanitizer's free blocks then, and is not judged.
+    ///   - isSanitized: resident memory is mostly AddressSanitizer's free blocks then, and is not checked.
     func faults(since early: FuzzMemory, isCold: Bool, isSanitized: Bool) -> [String] {
         let factor = isCold ? 3 : 1
         var faults: [String] = []

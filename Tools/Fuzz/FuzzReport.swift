@@ -61,7 +61,7 @@ struct FuzzReport {
         \(row("visitors") { Self.list($0.visitors) })
         \(row("connections that the servers ended") { "\($0.endedConnections)" })
         \(row("heap in use") { Self.memory(\.heap, of: $0) })
-        \(row("resident memory" + (isSanitized ? ", not judged" : "")) { Self.memory(\.resident, of: $0) })
+        \(row("resident memory" + (isSanitized ? ", not checked" : "")) { Self.memory(\.resident, of: $0) })
         \(row("faults") { Self.list($0.faults) })
 
         """

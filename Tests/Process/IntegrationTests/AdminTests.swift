@@ -61,7 +61,7 @@ extension ProcessTests {
             }
         }
 
-        @Test func prometheusTakesItsMetricsAndItsAlarms() async throws {
+        @Test func prometheusTakesItsMetricsAndItsAlerts() async throws {
             let (port, prometheusPort) = (try freePorts(2)[0], try freePorts(2)[1])
             let cluster = try Cluster.minimal(
                 nodes: 1,

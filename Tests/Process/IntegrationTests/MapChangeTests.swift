@@ -46,7 +46,7 @@ extension ProcessTests {
                         while !ledger.hasEnded {
                             let key = "w\(writer)-\(count % 150)"
                             let value = "v\(count)"
-                            // A Set that fails may have happened or not: its key is not judged until the next success.
+                            // A Set that fails may have happened or not: its key is not checked until the next success.
                             do {
                                 try await client.set(key, Array(value.utf8), timeout: .seconds(5))
                                 ledger[key] = value

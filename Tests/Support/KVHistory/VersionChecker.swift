@@ -1,4 +1,4 @@
-/// Judges the versions of one key: each write has one, and they grow in the order of the writes.
+/// Checks the versions of one key: each write has one, and they grow in the order of the writes.
 struct VersionChecker {
     private let operations: [Operation]
     /// When the shard went on with older records. Reads may then see a lower version; no write may get one.

@@ -4,7 +4,7 @@ internal import KVSharding
 internal import KVWire
 
 /// The faults and checkers of copies in one history. The cluster tells it what happens.
-final class CopyJudges {
+final class CopyCheckers {
     private unowned let cluster: SimulatedCluster
     private let sick: SickNode?
     private let person: SimulatedOperator
@@ -16,7 +16,7 @@ final class CopyJudges {
         sick = scenario.sickness.map { SickNode($0, scenario, cluster) }
         person = SimulatedOperator(scenario, cluster)
         checkers = (1...scenario.shardCount).map { ShardChecker(shard: $0, cluster) }
-        cluster.judges = self
+        cluster.copyCheckers = self
     }
 
     subscript(shard: Int) -> ShardChecker { checkers[shard - 1] }
@@ -38,7 +38,7 @@ final class CopyJudges {
 
     func note(_ view: ShardView, of shard: Int, after old: ShardView?) {
         self[shard].note(view)
-        if let old { sick?.judge(shard, from: old, to: view) }
+        if let old { sick?.evaluate(shard, from: old, to: view) }
     }
 
     /// A process has answered a request with success. That is a promise, even if the answer does not arrive.

@@ -263,7 +263,7 @@ final class Faults {
         let shard = random.number(1...scenario.shardCount)
         let request = RecoverRequest(shard: shard, without: node, isConfirmed: true, withoutDisks: node.isEmpty)
         // It takes effect later, perhaps also without an answer.
-        cluster.judges?[shard].giveUp(node)
+        cluster.copyCheckers?[shard].giveUp(node)
         cluster.send(request, from: name, to: name, timeoutMilliseconds: 1000) { [cluster] result in
             cluster.log("recover shard \(shard) without \(node): \(result)")
         }

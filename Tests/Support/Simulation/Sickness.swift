@@ -66,7 +66,7 @@ extension Scenario {
     }
 }
 
-/// Makes a node sick, and judges the copies: the healthy nodes stay members.
+/// Makes a node sick, and checks the copies: the healthy nodes stay members.
 final class SickNode {
     /// One direction of a connection.
     private struct Lane: Hashable {
@@ -101,7 +101,7 @@ final class SickNode {
 
     func stop() { isStopped = true }
 
-    func judge(_ shard: Int, from old: ShardView, to view: ShardView) {
+    func evaluate(_ shard: Int, from old: ShardView, to view: ShardView) {
         let dropped = old.members.filter { !view.members.contains($0) && !faulty.contains($0.node) }.map(\.node)
         if !dropped.isEmpty { failures.append("shard \(shard) drops the healthy \(dropped), with \(sickness)") }
     }

@@ -92,7 +92,7 @@ final class SimulatedCalls {
         return history.violations(losses: cluster.losses) + watchers.flatMap { $0.finish(map) }
     }
 
-    /// What the checker of Sets can judge, beside these operations of the load.
+    /// What the checker of Sets can check, beside these operations of the load.
     func operations(beside load: [Operation]) -> [Operation] {
         // A call that meets a loss may be executed twice, and tells only what its second execution found.
         let own = operations.map { operation in

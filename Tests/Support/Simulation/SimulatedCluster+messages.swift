@@ -65,7 +65,7 @@ extension SimulatedCluster {
                     guard isFirst else { return }
                     observe(request, result)
                     if case .success(let response) = result, Self.writes.contains(Request.method) {
-                        judges?.note(response, to: request, by: connected)
+                        copyCheckers?.note(response, to: request, by: connected)
                     }
                     connected.end(call)
                     transmit(back) { finish(result) }

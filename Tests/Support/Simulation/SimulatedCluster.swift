@@ -82,7 +82,7 @@ package final class SimulatedCluster: @unchecked Sendable {
     /// The map in force.
     package private(set) var map: ShardMap?
     /// Nil = this is a story, which makes its own checks.
-    var judges: CopyJudges?
+    var copyCheckers: CopyCheckers?
     /// All nodes are on one machine: the system knows which processes have ended.
     package let isLocal: Bool
 
@@ -158,7 +158,7 @@ package final class SimulatedCluster: @unchecked Sendable {
     package func stop() {
         agenda = Agenda()
         network = Network()
-        judges = nil
+        copyCheckers = nil
         for process in processes.values { process.forgetWaiting() }
         processes = [:]
         twins = [:]
@@ -204,7 +204,7 @@ package final class SimulatedCluster: @unchecked Sendable {
         let change = RegistryChange(key: "map", expected: current?.revision ?? 0, value: Array(map.json().utf8))
         _ = registry.table.replace([change])
         self.map = map
-        judges?.note(map)
+        copyCheckers?.note(map)
         log("map \(registry.table.revision): \(map.shards.map { map.members(of: $0).joined(separator: ",") })")
         tellNodes()
     }
@@ -220,7 +220,7 @@ package final class SimulatedCluster: @unchecked Sendable {
         for (change, outcome) in zip(changes, outcomes) {
             if case .written = outcome, change.key == "map", let planned = try? ShardMap(json: change.value) {
                 map = planned
-                judges?.note(planned)
+                copyCheckers?.note(planned)
             }
             guard case .written = outcome, change.key.hasPrefix("shard/"), let shard = Int(change.key.dropFirst(6)),
                 let view = try? ShardView(json: change.value)
@@ -395,7 +395,7 @@ package final class SimulatedCluster: @unchecked Sendable {
                 endTwin(member.node)
             }
         }
-        judges?.note(view, of: shard, after: old)
+        copyCheckers?.note(view, of: shard, after: old)
     }
 
     /// A primary has opened the stream of the shard's last recovery.

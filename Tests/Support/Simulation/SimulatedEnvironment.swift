@@ -21,13 +21,13 @@ final class SimulatedEnvironment: NodeEnvironment, StreamObserver, @unchecked Se
     var now: MonotonicTime { MonotonicTime(milliseconds: clock.steady(cluster.now)) }
     var wall: WallTime { WallTime(milliseconds: cluster.wall(name)) }
 
-    var streamObserver: (any StreamObserver)? { cluster.judges == nil ? nil : self }
+    var streamObserver: (any StreamObserver)? { cluster.copyCheckers == nil ? nil : self }
 
     func willOpen(shard: Int, stream: UInt64, after last: Version, values: [ObservedRecord]) {
-        cluster.judges?[shard].willOpen(stream: stream, after: last, values: values, on: name)
+        cluster.copyCheckers?[shard].willOpen(stream: stream, after: last, values: values, on: name)
     }
 
-    func didAppend(_ entry: ObservedEntry, shard: Int) { cluster.judges?[shard].didAppend(entry, by: process) }
+    func didAppend(_ entry: ObservedEntry, shard: Int) { cluster.copyCheckers?[shard].didAppend(entry, by: process) }
 
     /// Runs `body` when the process is awake, if it still lives.
     private func then(_ body: @escaping () -> Void) {

@@ -61,7 +61,7 @@ package struct SimulatedHistory: Sendable {
         (cluster.flushMilliseconds, cluster.slowDisks) = (scenario.flushMilliseconds, scenario.slowDisks)
         cluster.maxCopyPageBytes = scenario.hasSmallPages ? 1 : nil
         for line in scenario.lines { cluster.log(line) }
-        let copies = CopyJudges(scenario, cluster)
+        let copies = CopyCheckers(scenario, cluster)
         let planned = PlannedFaults(scenario, cluster)
         if planned?.beginCluster() == nil {
             cluster.publish(scenario.lastMap)
@@ -106,7 +106,7 @@ package struct SimulatedHistory: Sendable {
         report.failures =
             copies.failures(report.scenario.lastMap, isSettled: report.replicasAfter > 0) + report.failures
         report.recoveries = copies.recoveries
-        judge(cluster, load.operations + calls.operations(beside: load.operations), load, &report)
+        evaluate(cluster, load.operations + calls.operations(beside: load.operations), load, &report)
         return report
     }
 
@@ -211,7 +211,7 @@ package struct SimulatedHistory: Sendable {
         }
     }
 
-    private func judge(
+    private func evaluate(
         _ cluster: SimulatedCluster,
         _ operations: [Operation],
         _ load: SimulatedLoad,

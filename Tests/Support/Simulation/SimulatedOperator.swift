@@ -106,7 +106,7 @@ extension SimulatedCluster {
             [self] result in
             guard let response = try? result.get(), response.applies else { return }
             log("recover shard \(shard) on \(name): \(response.text)")
-            for name in node.isEmpty ? Array(unmounted.keys) : [node] { judges?[shard].giveUp(name) }
+            for name in node.isEmpty ? Array(unmounted.keys) : [node] { copyCheckers?[shard].giveUp(name) }
         }
     }
 }

@@ -4,7 +4,7 @@ import Testing
 @testable import FakeCluster
 
 /// Each check passes for what it asks, and for nothing else.
-@Suite struct JudgeTests {
+@Suite struct ExpectationCheckerTests {
     private func request(
         _ node: String,
         _ event: NodeEvent = .set,
@@ -30,7 +30,9 @@ import Testing
         reply: String? = "OK",
         store: FakeStore = FakeStore()
     ) -> Bool {
-        Judge(reply: reply.map { Array($0.utf8) }, requests: requests, store: store, clock: 1000).fault(check) == nil
+        ExpectationChecker(reply: reply.map { Array($0.utf8) }, requests: requests, store: store, clock: 1000).fault(
+            check
+        ) == nil
     }
 
     @Test func replies() {

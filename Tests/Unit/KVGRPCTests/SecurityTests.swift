@@ -33,7 +33,7 @@ struct SecurityTests {
     }
 
     @Test(arguments: [("once", "16"), ("right", "0")])
-    func aCallThatArrivesSlowlyIsJudgedAgain(token: String, status: String) throws {
+    func aCallThatArrivesSlowlyIsCheckedAgain(token: String, status: String) throws {
         let server = try GRPCTestServer(isGuarded: true)
         let client = try HTTP2Probe(server.address)
         let call = client.call("/kv.Kv/Get", Self.get, [("authorization", "Bearer \(token)"), ("grpc-timeout", "1H")])

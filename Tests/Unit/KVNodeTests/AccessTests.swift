@@ -187,7 +187,7 @@ struct AccessTests {
     }
 
     /// Those that come alone are answered together, from all callers.
-    @Test func requestsOfSeveralConnectionsAreJudgedEachByItsOwn() throws {
+    @Test func requestsOfSeveralConnectionsAreCheckedEachByItsOwn() throws {
         let token = AccessToken.random()
         let guarded = try GuardedServer("web read \(token.digest)")
         let proof = (Method.authenticate, AuthenticateRequest(token: token.text).encoded())
@@ -210,7 +210,7 @@ struct AccessTests {
     }
 
     /// As they come by gRPC, from many callers on one connection.
-    @Test func callsThatBringTheirProofAreJudgedEachByItsOwn() throws {
+    @Test func callsThatBringTheirProofAreCheckedEachByItsOwn() throws {
         let (reader, operatorToken) = (AccessToken.random(), AccessToken.random())
         let guarded = try GuardedServer("web read \(reader.digest)\nops administer \(operatorToken.digest)")
         func code(_ method: Method, _ token: AccessToken? = nil, names: [String] = []) -> StatusCode? {

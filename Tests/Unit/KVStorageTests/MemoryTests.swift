@@ -124,7 +124,7 @@ struct MemoryTests {
 
     /// One of the segments that wait is looked at, which tells that much is due in all.
     @Test
-    func muchThatIsDueIsNoticedBeforePatienceEnds() {
+    func muchThatIsDueIsNoticedBeforeTheLongestWait() {
         let store = ShardStore(pool: MemoryPool(hashSeed: 5), stripeCount: 64)
         for number in 0..<64 * 256 {
             let version = Version(rawValue: 1)

@@ -123,7 +123,7 @@ struct ConformanceTests {
         }
     }
 
-    @Test func lengthsAreJudgedByTheirHeader() throws {
+    @Test func lengthsAreCheckedByTheirHeader() throws {
         let vectors: FrameVectors = try Vectors.load("frames.json")
         let limits = Limits(maxKeyBytes: vectors.limits.maxKeyBytes, maxValueBytes: vectors.limits.maxValueBytes)
         #expect(limits.maxPayloadBytes == vectors.limits.maxPayloadBytes)

@@ -9,7 +9,7 @@ import Testing
     /// - Parameters:
     ///   - hosts: a letter for each of n1, n2, …; `zones` likewise.
     ///   - etcd: a host for each member, in upper case if the member is down; nil = the registry is a directory.
-    private func judge(
+    private func evaluate(
         hosts: String = "abc",
         zones: String = "",
         shards: [[Int]] = [[1, 2, 3]],
@@ -31,13 +31,13 @@ import Testing
     private let quorum = "would cost etcd its quorum, and no shard could fail over"
 
     @Test func threeHostsOrZonesSurviveTheLossOfOne() throws {
-        #expect(try lines(judge()) == ["survives the loss of any host"])
-        #expect(try lines(judge(zones: "xyz")) == ["survives the loss of any host or any zone"])
-        #expect(try lines(judge(zones: "xxx")) == ["survives the loss of any host, but not of its only zone"])
+        #expect(try lines(evaluate()) == ["survives the loss of any host"])
+        #expect(try lines(evaluate(zones: "xyz")) == ["survives the loss of any host or any zone"])
+        #expect(try lines(evaluate(zones: "xxx")) == ["survives the loss of any host, but not of its only zone"])
     }
 
     @Test func twoZonesAreTooFewForShardsAndForEtcd() throws {
-        let found = try lines(judge(hosts: "abcd", zones: "xxyy", shards: [[1, 2, 3], [2, 3, 4], [1, 3]]))
+        let found = try lines(evaluate(hosts: "abcd", zones: "xxyy", shards: [[1, 2, 3], [2, 3, 4], [1, 3]]))
         let expected: [String] = [
             "survives the loss of any host, but not of every zone",
             "the loss of zone x or y would stop writes; 2 of 3 shards are at risk: "
@@ -51,35 +51,35 @@ import Testing
         ("a", false), ("ab", false), ("abC", false), ("aab", false), ("abcD", false), ("abcdE", true), ("def", true),
     ])
     func etcdMustKeepItsQuorum(members: String, survives: Bool) throws {
-        let tolerance = try judge(etcd: members)
+        let tolerance = try evaluate(etcd: members)
         #expect(tolerance.survives(.host) == survives)
         #expect(tolerance.warnings.map(\.severity) == (survives ? [] : [.notice]))
     }
 
     @Test func aMissingReplicaIsNotBlamedOnThePlacement() throws {
-        let found = try lines(judge(down: ["n3"]))
+        let found = try lines(evaluate(down: ["n3"]))
         #expect(found.count == 2 && found[0] == nothing)
         #expect(found[1].hasPrefix("the loss of host a or b would stop writes") && found[1].contains("may-stop"))
     }
 
     @Test func whatHasFailedAlreadyGetsNoWarning() throws {
-        #expect(try lines(judge(down: ["n2", "n3"])) == [nothing])
-        #expect(try lines(judge(etcd: "aBC")) == [nothing])
+        #expect(try lines(evaluate(down: ["n2", "n3"])) == [nothing])
+        #expect(try lines(evaluate(etcd: "aBC")) == [nothing])
     }
 
     @Test func oneHostIsWarnedOnlyAboutEtcdAndItsZones() throws {
         let alone = "survives the loss of any process, but not of its only host"
-        #expect(try lines(judge(hosts: "aaa", etcd: "aaa")) == [alone])
-        #expect(try lines(judge(hosts: "a", shards: [[1]], etcd: nil)) == [nothing])
-        #expect(try lines(judge(hosts: "aaa", down: ["n1"], etcd: nil)) == [nothing])
-        #expect(try judge(hosts: "aaa", etcd: "aaA").warnings.map(\.summary) == ["the loss of one member \(quorum)"])
-        #expect(try judge(hosts: "aaa", zones: "xyz", etcd: "aaa").warnings == [])
-        #expect(try judge(hosts: "aaa", zones: "xxy", etcd: "aaa").warnings.map(\.shards) == [[1]])
+        #expect(try lines(evaluate(hosts: "aaa", etcd: "aaa")) == [alone])
+        #expect(try lines(evaluate(hosts: "a", shards: [[1]], etcd: nil)) == [nothing])
+        #expect(try lines(evaluate(hosts: "aaa", down: ["n1"], etcd: nil)) == [nothing])
+        #expect(try evaluate(hosts: "aaa", etcd: "aaA").warnings.map(\.summary) == ["the loss of one member \(quorum)"])
+        #expect(try evaluate(hosts: "aaa", zones: "xyz", etcd: "aaa").warnings == [])
+        #expect(try evaluate(hosts: "aaa", zones: "xxy", etcd: "aaa").warnings.map(\.shards) == [[1]])
     }
 
     @Test func whatIsUnknownIsNotPromised() throws {
-        #expect(try !judge(etcd: "").survives(.host))
-        #expect(try judge(zones: "xyz", etcd: "def").summary.hasSuffix("(the zones of etcd's members are unknown)"))
+        #expect(try !evaluate(etcd: "").survives(.host))
+        #expect(try evaluate(zones: "xyz", etcd: "def").summary.hasSuffix("(the zones of etcd's members are unknown)"))
     }
 
     @Test func eachNodeNeedsARegistryThatTakesWrites() throws {

@@ -3,7 +3,7 @@ import Testing
 
 @testable import ShardKVCommand
 
-/// Judges by trying: whether some moments for all Sets and for the Get explain the answer.
+/// Checks by trying: whether some moments for all Sets and for the Get explain the answer.
 private struct Oracle {
     struct Write {
         let began: UInt64
@@ -65,9 +65,9 @@ private struct Oracle {
 }
 
 @Suite struct KeyHistoryOracleTests {
-    /// Random histories with Sets and Gets that overlap and fail, each answer judged by both.
+    /// Random histories with Sets and Gets that overlap and fail, each answer checked by both.
     @Test(arguments: 0..<40 as Range<UInt64>)
-    func judgesAsTheOracleDoes(seed: UInt64) {
+    func agreesWithTheOracle(seed: UInt64) {
         var random = SeededRandom(seed: seed)
         var verdicts = [true: 0, false: 0]
         for _ in 0..<100 {

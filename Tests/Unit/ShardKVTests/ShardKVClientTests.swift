@@ -164,7 +164,7 @@ import Testing
         return try ShardKVClient(configuration: configuration)
     }
 
-    /// The server is busy with the first read when the others come. One caller leaves, one has less patience: the
+    /// The server is busy with the first read when the others come. One caller leaves, one has a shorter timeout: the
     /// others wait on.
     @Test func callersThatShareAReadKeepTheirOwnDeadlineAndCancellation() async throws {
         let node = try await TestNode.start("n1")

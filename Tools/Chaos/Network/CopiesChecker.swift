@@ -2,8 +2,8 @@ internal import KVRegistry
 internal import KVSharding
 internal import Synchronization
 
-/// The judge "Copies": while one node is faulty, the healthy ones stay members. It reads the views in the registry.
-final class CopiesJudge: Sendable {
+/// The checker "Copies": while one node is faulty, the healthy ones stay members. It reads the views in the registry.
+final class CopiesChecker: Sendable {
     struct Verdict {
         /// Of all shards and views.
         var fewestHealthyMembers = NetworkPlan.replicaCount
@@ -14,7 +14,7 @@ final class CopiesJudge: Sendable {
     private struct State {
         var members: [Int: [String]] = [:]
         var membersBefore: [Int: [String]] = [:]
-        /// Empty = no run is judged.
+        /// Empty = no run is checked.
         var suspects: [String] = []
         var verdict = Verdict()
     }

@@ -9,7 +9,7 @@ struct NetworkReport {
         let fault: NetworkFault
         /// Of the clients' calls.
         let timeoutSeconds: Int
-        var copies = CopiesJudge.Verdict()
+        var copies = CopiesChecker.Verdict()
         var callCount = 0
         /// The errors of the calls that failed or ended in doubt.
         var failedCalls: [String] = []
@@ -84,7 +84,7 @@ struct NetworkPage {
     /// The figures that must hold.
     var totals: String {
         let single = runs.filter(\.fault.isSingle)
-        let judged = runs.filter(\.fault.isBetweenNodes)
+        let checked = runs.filter(\.fault.isBetweenNodes)
         let rows = [
             ["one faulty node or link, \(single.count) runs: fewest healthy members", Self.fewest(single), "2"],
             ["the same: runs in which a healthy node was dropped", Self.drops(single), "0"],
@@ -92,7 +92,7 @@ struct NetworkPage {
             ["the same where etcd's leader is hit, timeout 10 s", Self.failed(single, timeout: 10), "0"],
             [
                 "faults between nodes: `status` missed the cause, or advised against a healthy node",
-                "\(judged.count { !$0.statusComplaints.isEmpty }) of \(judged.count)", "0",
+                "\(checked.count { !$0.statusComplaints.isEmpty }) of \(checked.count)", "0",
             ],
             [
                 "\(reports.count) machines lost for good, \(sum(\.commandCount)) commands of the operator: "

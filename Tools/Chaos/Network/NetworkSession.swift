@@ -16,7 +16,7 @@ final class NetworkSession: Sendable {
     private let cluster: HostedCluster
     private let recorder: Recorder
     private let person: Operator
-    private let copies: CopiesJudge
+    private let copies: CopiesChecker
     private let sums = Sums()
     private let pauseMilliseconds: Int
 
@@ -26,7 +26,7 @@ final class NetworkSession: Sendable {
         self.cluster = cluster
         self.pauseMilliseconds = pauseMilliseconds
         recorder = Recorder(shardCount: NetworkPlan.shardCount, hasDisks: plan.hasDisks)
-        copies = CopiesJudge(isPlanned: plan.isPlanned)
+        copies = CopiesChecker(isPlanned: plan.isPlanned)
         person = Operator(cluster, recorder)
     }
 
@@ -99,7 +99,7 @@ final class NetworkSession: Sendable {
         for client in clients { await client.close() }
         run.copies = copies.end()
         (run.callCount, run.failedCalls) = recorder.takeCalls()
-        run.longestCallMilliseconds = recorder.history.longestCall(since: max(begin, recorder.judgedSince))
+        run.longestCallMilliseconds = recorder.history.longestCall(since: max(begin, recorder.checkedSince))
         if isLast {
             recorder.note("\(plan.lost) is lost for good")
             await cluster.switchOff(plan.lost)

@@ -41,7 +41,7 @@ struct StatusText {
     }
 }
 
-/// The judge "The operator": a person who does whatever `status` advises, and confirms every question.
+/// The checker "The operator": a person who does whatever `status` advises, and confirms every question.
 final class Operator: Sendable {
     private let cluster: HostedCluster
     private let recorder: Recorder

@@ -40,7 +40,7 @@ import Testing
             )
         }
 
-        /// An attempt whose answer does not come before the patience is over.
+        /// An attempt whose answer does not come before the timeout is over.
         func left(timeout: UInt32 = 30_000) async throws -> Attempt<GetResponse>.Late {
             let attempt = try await attempt(lateAfter: 1, timeout: timeout)
             guard case .late(let follow) = attempt else { throw RPCError(.internal, "answered: \(attempt)") }
@@ -71,9 +71,9 @@ import Testing
         try await server.stop()
     }
 
-    /// The timer that one with much patience has set does not keep one with little waiting, nor does that one end the
-    /// first.
-    @Test func eachHasItsOwnPatience() async throws {
+    /// The timer that one with a long timeout has set does not keep one with a short timeout waiting, nor does that one
+    /// end the first.
+    @Test func eachHasItsOwnTimeout() async throws {
         let server = try await Server()
         try await server.connect()
         let patient = Task { try await server.attempt(lateAfter: lateAfter) }

@@ -21,7 +21,7 @@ import Testing
     }
 
     /// Requests wait longer and longer: the patient are answered longer than the impatient.
-    @Test func inAQueueThatStandsAQuarterOfTheirPatienceIsEnough() {
+    @Test func inAQueueThatStandsAQuarterOfTheirTimeoutIsEnough() {
         var queue = LoadShedder(maxWaitMilliseconds: 100)
         for now: UInt64 in 0...100 { _ = queue.refusedTimeout(waited: 10, now: Self.start + now) }
         let now = Self.start + 101

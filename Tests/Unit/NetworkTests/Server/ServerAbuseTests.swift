@@ -273,7 +273,7 @@ struct ServerAbuseTests {
         let node = try server.client()
         try node.send(introduce)
         #expect(try node.receive()?.header.requestID == 7)
-        // The loop has judged the first request when it answers the second.
+        // The loop has checked the first request when it answers the second.
         try node.get("a", requestID: 8)
         #expect(try node.receive()?.header.requestID == 8)
         #expect(try TestClient(server.address).receive()?.header.type == FrameType.goAway.rawValue)
