@@ -4,7 +4,7 @@
 #
 #   scripts/fuzz.sh [--seconds N] [--seed S] [--report FILE] [--address-sanitizer]
 #
-# Exits 1 if a server ends, a request gets no answer, a value of an honest client is gone, a permission is exceeded, or
+# Exits 1 if a server dies, a request gets no answer, a value of an honest client is gone, a permission is exceeded, or
 # memory grows. The report can stay in docs/results. SHARDKV_BINARY=PROGRAM tests that program instead of building one.
 set -euo pipefail
 

@@ -110,7 +110,7 @@ final class ChaosCluster: Sendable {
     }
 
     /// Waits until every node serves what the map gives it.
-    /// - Returns: why it does not; nil = it does.
+    /// - Returns: the obstacle, or nil if there is none.
     func obstacle(after seconds: Int) async throws -> String? {
         guard skipsFlushes else { return try await status(after: seconds) }
         // A power cut empties disks that never flush, and the shards then wait for an operator.

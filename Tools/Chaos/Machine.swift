@@ -39,7 +39,7 @@ struct Machine {
     }
 
     /// Gives the directory the names, and each file the contents, of its last flush. The server must have ended.
-    /// - Parameter tearing: a seed that chooses sectors that reached the disk all the same; nil = none did.
+    /// - Parameter tearing: a seed that chooses sectors that reached the disk all the same, or nil if none did.
     func dropUnflushed(tearing: UInt64?) throws {
         let files = FileManager.default
         let names = try String(contentsOf: journal.appending(path: "names"), encoding: .utf8)

@@ -57,7 +57,7 @@ final class Proxy: ServerProxy, @unchecked Sendable {
             .bind(host: "127.0.0.1", port: port).map { self.state.value.listener = $0 }.get()
     }
 
-    /// Where connections lead to from now on; nil = they are closed.
+    /// Forwards new connections to this port, or closes them if it is nil.
     func lead(to port: Int?) { loop.execute { self.state.value.targetPort = port } }
 
     func begin(_ trouble: Trouble) {
@@ -117,7 +117,7 @@ final class Relay {
     private let requests: Pipe
     private let answers: Pipe
     private let state: Proxy.State
-    /// The bytes of the first request so far; nil = the source is known.
+    /// The bytes of the first request so far, or nil if the source is known.
     private var beginning: [UInt8]? = []
 
     init(_ accepted: any Channel, number: Int, _ state: Proxy.State) {

@@ -89,7 +89,7 @@ final class Recorder: Sendable {
     func observe(_ change: (inout Observations) -> Void) { state.withLock { change(&$0.observations) } }
 
     /// Counts a call that has ended.
-    /// - Parameter error: nil = it succeeded.
+    /// - Parameter error: the call's error, or nil if it succeeded.
     func add(call error: ShardKVError?, begunAt begin: UInt64) {
         if let error { note("a call failed: \(error)") }
         state.withLock { state in

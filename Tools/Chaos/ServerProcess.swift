@@ -71,7 +71,7 @@ final class ServerProcess: Sendable {
     /// SIGSTOP or SIGCONT.
     func signal(_ number: Int32) { state.withLock { $0.child }?.signal(number) }
 
-    /// - Returns: false = it is left as it was, because the server is down or starts.
+    /// - Returns: false if nothing was changed, because the server is down or starting.
     @discardableResult
     func set(_ setting: Machine.Setting, to value: Int) throws -> Bool {
         try state.withLock { state in

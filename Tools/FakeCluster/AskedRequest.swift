@@ -7,7 +7,7 @@ struct AskedRequest: Equatable {
     let event: NodeEvent
     /// Empty = the request is about a whole shard.
     let key: [UInt8]
-    /// Nil = the key's.
+    /// The shard that the request names, or nil if its key determines the shard.
     private let shard: Int?
     /// Of a write: the number of the view by which it was sent.
     var view = View.Number.none
@@ -19,7 +19,7 @@ struct AskedRequest: Equatable {
     /// Of a Get.
     var withMetadata = false
 
-    /// Nil = another method, or bytes that are no such request.
+    /// Decodes a request. Returns nil for an unsupported method or a malformed payload.
     init?(_ header: FrameHeader, _ payload: [UInt8]) {
         guard let event = NodeEvent(method: header.code) else { return nil }
         self.event = event

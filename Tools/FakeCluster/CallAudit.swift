@@ -8,7 +8,7 @@ struct CallAudit {
     /// The first attempt of each call, by the shard and the number.
     private var calls: [Int: [UInt64: AskedRequest]] = [:]
 
-    /// What is wrong with the id of this write; nil = nothing.
+    /// Returns the violation in this write's call id, or nil if the id is valid.
     mutating func fault(of write: AskedRequest, shard: Int) -> String? {
         let call = write.call
         if call.isNone { return "a write has no call id" }

@@ -61,7 +61,7 @@ final class ClientProcess {
         }
     }
 
-    /// The next line; nil = it ended, or said nothing in time.
+    /// Returns the client's next line, or nil if the client exited or printed nothing in time.
     func reply(withinMilliseconds limit: Int32) -> [UInt8]? {
         while true {
             if let end = printed.firstIndex(of: UInt8(ascii: "\n")) {

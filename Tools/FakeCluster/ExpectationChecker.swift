@@ -2,7 +2,7 @@ import KVCore
 
 /// Compares what the client did during a command with what the scenario expects.
 struct ExpectationChecker {
-    /// The client's; nil = it said nothing.
+    /// The client's reply, or nil if it printed nothing.
     let reply: [UInt8]?
     /// The command's, in the order of their arrival.
     let requests: [FakeCluster.Request]
@@ -10,7 +10,7 @@ struct ExpectationChecker {
     /// The nodes' clock at the reply.
     let clock: UInt64
 
-    /// What is wrong; nil = nothing.
+    /// Returns the violation of an expectation, or nil if it is met.
     func fault(_ check: ClientExpectation.Check) -> String? {
         switch check {
         case .reply(let expected):

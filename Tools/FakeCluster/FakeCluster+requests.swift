@@ -18,7 +18,7 @@ extension FakeCluster {
         var isForPrimary: Bool { view.members.first?.node == node }
     }
 
-    /// A node received a request. Nil = it never answers.
+    /// Returns a node's reaction to a request, or nil if the node never answers.
     func received(_ header: FrameHeader, _ payload: [UInt8], at node: String, now: UInt64, wall: UInt64) -> Reaction? {
         state.withLock { state in
             guard let asked = AskedRequest(header, payload), let view = state.views[node]?[asked.shard(by: map)] else {

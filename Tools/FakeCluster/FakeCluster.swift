@@ -28,7 +28,7 @@ final class FakeCluster: Sendable {
         let node: String
         let event: NodeEvent
         let arrivedAt: UInt64
-        /// When the answer left; nil = none did.
+        /// When the answer left, or nil if none did.
         var answeredAt: UInt64?
         let timeoutMilliseconds: UInt32
         let call: CallID
@@ -96,7 +96,7 @@ final class FakeCluster: Sendable {
         UInt64(Int64(wallMilliseconds) + clockOffsetMilliseconds)
     }
 
-    /// A client connected to a node. Nil = the node says nothing, ever.
+    /// Returns a node's reaction to a new connection, or nil if the node stays silent.
     func connected(to node: String, wall: UInt64) -> Reaction? {
         state.withLock { state in
             state.hasClient = true

@@ -26,7 +26,7 @@ struct FakeStore {
     /// What a client may read at `clock`.
     func value(of key: [UInt8], clock: UInt64) -> [UInt8]? { record(of: key, clock: clock)?.value }
 
-    /// - Parameter value: nil = deletes.
+    /// - Parameter value: the new value, or nil to delete the key.
     mutating func put(_ key: [UInt8], _ value: [UInt8]?, expiresAt: UInt64 = 0) {
         last.rawValue += 1
         records[key] = value.map { Record(version: last, value: $0, expiresAt: expiresAt) }

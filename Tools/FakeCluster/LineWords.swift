@@ -1,7 +1,8 @@
 /// Takes a line apart at spaces and tabs. A word in double quotes may hold anything, with the escapes `\n` `\"` `\\`
 /// `\xNN`.
 enum LineWords {
-    /// Nil = a quote is not closed or not followed by a space, or an escape is unknown.
+    /// Splits a line into words. Returns nil if a quote is not closed or not followed by a space, or an escape is
+    /// unknown.
     static func split(_ line: [UInt8]) -> [[UInt8]]? {
         var words: [[UInt8]] = []
         var rest = line[...]

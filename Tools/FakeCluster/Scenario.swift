@@ -64,7 +64,7 @@ enum NodeSelector: Hashable {
             }
     }
 
-    /// - Parameter first: nil = no node was asked yet.
+    /// - Parameter first: the node that was asked first, or nil if none has been asked yet.
     func contains(_ node: String, first: String?) -> Bool {
         switch self {
         case .any: true
@@ -91,7 +91,7 @@ struct FaultAction {
         case honest
         /// Answers a read with this value, or with none.
         case value([UInt8]?)
-        /// - Parameter view: goes with the error; without members = the node's own, nil = none.
+        /// - Parameter view: the view to send with the error, if any. A view without members stands for the node's own.
         case error(RPCError, view: View?)
         /// Never answers.
         case hang
@@ -139,7 +139,7 @@ struct ClientExpectation {
         case waited(NodeSelector, Set<NodeEvent>, milliseconds: Int64)
         /// Each request told a timeout of at most this.
         case timeout(Set<NodeEvent>, maxMilliseconds: UInt32)
-        /// What the cluster holds; nil = nothing.
+        /// The cluster must hold this value, or no value if it is nil.
         case stored(key: [UInt8], value: [UInt8]?)
     }
 }

@@ -15,7 +15,7 @@ struct ScenarioRun {
         /// The line in the scenario's file. 0 = none.
         let lineNumber: Int
         let text: String
-        /// Nil = as expected.
+        /// The violation, or nil if the expectation was met.
         let fault: String?
     }
 

@@ -25,7 +25,7 @@ final class FuzzCluster: Sendable {
     /// The honest client's.
     private let token: AccessToken?
 
-    /// - Parameter security: TLS, tokens, tight limits and all ports; nil = none of them.
+    /// - Parameter security: TLS, tokens, tight limits and all ports, or nil for none of them.
     init(_ binary: FuzzBinary, seed: UInt64, security: FuzzSecurity? = nil) async throws {
         self.seed = seed
         isSanitized = binary.isSanitized

@@ -51,7 +51,7 @@ final class FuzzConnection {
         return bytes + payload
     }
 
-    /// Sends requests and returns their answers, fewer where some do not come in time; nil = the server ended the
+    /// Sends requests and returns their answers, fewer where some do not come in time, or nil if the server ended the
     /// connection.
     func exchange(_ frames: [[UInt8]]) -> [AnswerReader.Answer]? {
         socket.write(frames.flatMap(\.self))

@@ -21,7 +21,7 @@ final class FuzzSocket {
         unsent += tls?.takeCiphertext() ?? bytes
     }
 
-    /// Sends what the kernel takes. False = the connection has ended.
+    /// Sends what the kernel takes. Returns false if the connection has ended.
     func flush(limit: Int = .max) -> Bool {
         if unsent.isEmpty { return true }
         let sent = unsent.prefix(limit).withUnsafeBytes { send(socket, $0.baseAddress, $0.count, Int32(MSG_NOSIGNAL)) }
@@ -30,7 +30,7 @@ final class FuzzSocket {
         return true
     }
 
-    /// What has arrived, maybe nothing; nil = the connection has ended.
+    /// What has arrived, maybe nothing, or nil if the connection has ended.
     func receive(limit: Int = 1 << 18) -> [UInt8]? {
         var isOpen = true
         let arrived = [UInt8](unsafeUninitializedCapacity: limit) { bytes, count in
@@ -44,7 +44,7 @@ final class FuzzSocket {
         return tls.decrypt(arrived)
     }
 
-    /// Waits until the socket can send or receive. False = a timeout that no working server reaches.
+    /// Waits until the socket can send or receive. Returns false after a timeout that no working server reaches.
     func wait() -> Bool {
         var wanted = pollfd(fd: socket, events: Int16(POLLIN | (unsent.isEmpty ? 0 : POLLOUT)), revents: 0)
         return poll(&wanted, 1, 60_000) > 0

@@ -47,7 +47,7 @@ final class FuzzTLS {
         waiting = []
     }
 
-    /// Nil = the server has ended or broken the session.
+    /// Returns the plaintext, or nil if the server has closed or broken the session.
     func decrypt(_ ciphertext: [UInt8]) -> [UInt8]? {
         BIO_write(input, ciphertext, Int32(ciphertext.count))
         ERR_clear_error()

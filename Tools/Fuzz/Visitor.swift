@@ -19,7 +19,7 @@ final class Visitor {
         var port: Port
         var credential: Credential
         var usesTLS: Bool
-        /// The size of the records into which it cuts its hello; nil = it does not.
+        /// The size of the TLS records into which the client splits its hello, or nil if it does not split it.
         var helloRecordBytes: Int?
         /// It reads nothing, so that its answers pile up.
         var isDeaf: Bool

@@ -106,7 +106,7 @@ struct SimulateCommand: AsyncParsableCommand {
         if !missed.isEmpty { throw ExitCode(1) }
     }
 
-    /// - Parameter take: false = enough.
+    /// - Parameter take: receives each report, and returns false to stop.
     private func forEachHistory(
         without rules: Set<Ablation>,
         _ take: (SimulatedHistory.Report) -> Bool

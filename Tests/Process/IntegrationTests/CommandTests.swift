@@ -132,9 +132,9 @@ extension ProcessTests {
             cluster.server("n2").signal(SIGSTOP)
             defer { cluster.server("n2").signal(SIGCONT) }
             try await eventually("the view is without n2") { try await explain()["view"]?.contains("n2") == false }
-            let troubled = try await explain()
-            #expect(troubled["n2"] == nil, "\(troubled)")
-            #expect(troubled["n1"]?.hasSuffix("healthy") == true && troubled["n3"]?.hasSuffix("healthy") == true)
+            let degraded = try await explain()
+            #expect(degraded["n2"] == nil, "\(degraded)")
+            #expect(degraded["n1"]?.hasSuffix("healthy") == true && degraded["n3"]?.hasSuffix("healthy") == true)
         }
 
         @Test func badInputIsExplained() async throws {

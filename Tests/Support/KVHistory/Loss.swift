@@ -61,7 +61,7 @@ package struct Loss: Sendable, Hashable {
         }
     }
 
-    /// The value that the loss has given a key. Nil = it is not known, or the loss has left the key alone.
+    /// The value that the loss has given a key. It is nil if it is not known, or the loss has left the key alone.
     private func value(of key: [UInt8]) -> [UInt8]?? {
         if case .exactly(let values, _) = remains { values[key] } else { nil }
     }

@@ -1,9 +1,9 @@
 /// What one caller did to a key, and was told.
 package struct Operation: Sendable, Hashable {
     package enum Action: Sendable, Hashable {
-        /// A Get that was answered, or a conditional write that was refused; nil = there was no value.
+        /// A Get that was answered, or a conditional write that was refused, or nil if there was no value.
         case read([UInt8]?)
-        /// A Set; nil = a Delete. No two Sets of a history have the same value.
+        /// A Set, or a Delete if the value is nil. No two Sets of a history have the same value.
         case write([UInt8]?, Condition)
     }
 

@@ -64,7 +64,7 @@ struct OrderSearch {
         fates[value, default: Fate()].vanishesFrom = min(time, fates[value]?.vanishesFrom ?? .max)
     }
 
-    /// - Returns: nil = there is an order.
+    /// - Returns: nil if a linearizable order exists.
     mutating func run() -> Failure? {
         spareRemovals.sort()
         var events: [(time: UInt64, isEnd: Bool, step: Int)] = []

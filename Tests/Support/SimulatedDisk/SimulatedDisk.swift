@@ -62,7 +62,7 @@ package final class SimulatedDisk: Disk {
         }
     }
 
-    /// What a file holds; nil = there is none.
+    /// What a file holds, or nil if there is none.
     package func contents(of name: String) -> [UInt8]? {
         state.withLock { state in state.names.files[name].map { state.inodes[$0]!.bytes } }
     }

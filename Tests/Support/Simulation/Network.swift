@@ -74,7 +74,7 @@ package struct Network {
     package var slow: [Link: ClosedRange<UInt64>] = [:]
     /// On which no connection is accepted.
     package var refused: Set<Link> = []
-    /// Links that are cut, with what they deliver when they are mended; nil = what was sent meanwhile is lost.
+    /// Links that are cut, with what they deliver when they are mended, or nil if what was sent meanwhile is lost.
     private var cuts: [Link: [() -> Void]?] = [:]
 
     package init(_ conditions: Conditions = Conditions()) { self.conditions = conditions }

@@ -12,7 +12,7 @@ final class PlannedFaults {
     private var isStopped = false
     private(set) var counts: [String: Int] = [:]
 
-    /// Nil = the scenario has no planner.
+    /// Returns nil if the scenario has no planner.
     init?(_ scenario: Scenario, _ cluster: SimulatedCluster) {
         guard let planning = scenario.planning else { return nil }
         self.cluster = cluster

@@ -3,7 +3,7 @@ package import KVSharding
 
 extension Scenario {
     /// A cluster whose planner places the shards. Each history draws rates of its own, in milliseconds between two
-    /// events; nil = there are none.
+    /// events, or nil if there are none.
     package struct Planning: Sendable {
         package var policy: ClusterPolicy
         /// Nodes without one are zones of their own.
@@ -21,7 +21,7 @@ extension Scenario {
         /// A node joins, or an operator changes the policy.
         var operation: ClosedRange<Int>?
 
-        /// One history in 25 is planned, and one in 1000 has 30 nodes. Nil = this one is not.
+        /// One history in 25 is planned, and one in 1000 has 30 nodes. Returns nil for a history that is not planned.
         static func nodeCount(seed: UInt64) -> Int? {
             seed % 1000 == 730 ? 30 : seed % 25 == 5 ? 4 + Int(seed / 25 % 4) : nil
         }

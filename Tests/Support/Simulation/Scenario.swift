@@ -5,7 +5,7 @@ package import KVSharding
 /// What a history is about: all of it follows from the seed. Each history draws rates of its own, many of them zero, so
 /// that what only happens where something else does not is found too.
 package struct Scenario: Sendable {
-    /// Milliseconds between two faults of a kind; nil = there are none.
+    /// Milliseconds between two faults of a kind, or nil if there are none.
     package struct Rates: Sendable {
         package var crash: ClosedRange<Int>?
         package var stop: ClosedRange<Int>?
@@ -102,9 +102,9 @@ package struct Scenario: Sendable {
     /// How many event loops each node has.
     package var loopCount = 1
     package var series: MapSeries
-    /// The maps' minimum of members; nil = the default.
+    /// The maps' minimum of members, or nil for the default.
     package var minMembers: Int?
-    /// Nil = the maps of the series place the shards.
+    /// The planner's parameters, or nil if a fixed series of maps places the shards.
     package var planning: Planning?
     package var hashTags = false
     /// The keys belong to a Redis database, and Runs read and write them beside the other calls.

@@ -7,9 +7,9 @@ internal import KVWire
 package struct Sickness: Sendable {
     package enum Kind: Sendable, CaseIterable {
         /// Nothing that the node sends arrives.
-        case unheard
+        case sendsNothing
         /// Nothing arrives at the node.
-        case deaf
+        case receivesNothing
         /// Its requests arrive, and so do those of the others, but their answers to it do not.
         case unanswered
         /// It and one other node do not reach each other. Either may go.
@@ -117,8 +117,8 @@ final class SickNode {
         cluster.log("\(sickness) begins")
         faulty = [node]
         switch sickness.kind {
-        case .unheard: cut(from)
-        case .deaf: cut(to)
+        case .sendsNothing: cut(from)
+        case .receivesNothing: cut(to)
         case .unanswered: cluster.network.holds = { $0.isAnswer && $0.link.to == node }
         case .bridge:
             let other = others.randomElement(using: &random)!

@@ -30,7 +30,7 @@ extension SimulatedCluster {
     // MARK: The registry
 
     /// R12 needs a running server, and that each one has seen something newer than the backup.
-    /// - Returns: false = that is not so, and nothing happened.
+    /// - Returns: false if that condition does not hold, in which case nothing happens.
     package func restoreRegistry(_ backup: RegistryTable) -> Bool {
         guard registry.lost == nil, twins.isEmpty, !processes.isEmpty,
             processes.values.allSatisfy({ hello(of: $0).registryRevision > backup.revision })

@@ -16,7 +16,7 @@ extension SimulatedCluster {
         levelChange?.level ?? (hasDisks ? isDurableByDefault ? .durable : .logged : .memory)
     }
 
-    /// Since when every process has made the writes durable that name no level; nil = one may not.
+    /// Since when every process has made the writes durable that name no level, or nil if one may not.
     var durableSince: UInt64? { durability == .durable ? levelChange.map(\.knownAt) ?? 0 : nil }
 
     /// As `shardkv settings` does it.

@@ -52,9 +52,9 @@ package final class SimulatedCluster: @unchecked Sendable {
     /// The time between two flushes that no write has asked for. 0 = each tick flushes.
     var flushMilliseconds: UInt64 = 0
     var slowDisks: [String: Scenario.SlowDisk] = [:]
-    /// False = a disk gets records only when a write waits for it.
+    /// If false, records are flushed only when a write waits for the disk.
     package var flushesUnasked = true
-    /// Nodes that make checkpoints now and then though nothing needs them; nil = all.
+    /// Nodes that make checkpoints now and then though nothing needs them, or nil for all.
     package var unaskedCheckpoints: Set<String>?
     /// Checkpoints take seconds, so that faults meet them. Otherwise they run without a pause, as in a server.
     var hasSlowUpkeep = true
@@ -62,9 +62,9 @@ package final class SimulatedCluster: @unchecked Sendable {
     package internal(set) var copiedRecords = 0
     /// For how long faults have held up the copies of values with times to live. They end so much later at most.
     var lateValues: [[UInt8]: UInt64] = [:]
-    /// The most that a page of a copy holds; nil = what the node asks for.
+    /// The size limit of a page of a shard copy, or nil to use the size that the node requests.
     package var maxCopyPageBytes: Int?
-    /// How long a node waits for a page of a copy; nil = as long as it says.
+    /// How long a node waits for a page of a copy, or nil for the node's own timeout.
     package var copyTimeoutMilliseconds: UInt64?
     /// The greatest floor that each shard has told a caller.
     var toldFloors: [Int: UInt64] = [:]
@@ -81,7 +81,7 @@ package final class SimulatedCluster: @unchecked Sendable {
     package var hungDisks: Set<String> = []
     /// The map in force.
     package private(set) var map: ShardMap?
-    /// Nil = this is a story, which makes its own checks.
+    /// The checkers of the shards' copies. It is nil in a scripted scenario, which makes its own checks.
     var copyCheckers: CopyCheckers?
     /// All nodes are on one machine: the system knows which processes have ended.
     package let isLocal: Bool

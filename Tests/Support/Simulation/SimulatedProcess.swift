@@ -28,7 +28,7 @@ package final class SimulatedProcess {
     private let output = OutputBuffer()
     private var lastRequest: UInt32 = 0
 
-    /// Nil = it keeps its records in memory only.
+    /// The write-ahead log, or nil if the records are kept in memory only.
     let log: RecordLog?
     /// When it next flushes unasked, and until when its disk is busy, by the cluster's time.
     var nextFlush: UInt64 = 0

@@ -4,7 +4,7 @@ package import KVRegistry
 package struct SimulatedRegistry {
     package var table = RegistryTable()
     package var delayMilliseconds: ClosedRange<UInt64> = 1...5
-    /// Nodes that can't reach it; nil = nobody can.
+    /// The nodes that cannot reach the registry, or nil if no node can.
     package var cutOff: Set<String>? = []
     /// How often the answer to a change is lost after it was made.
     package var lossProbability = 0.0

@@ -11,7 +11,7 @@ struct StoredData {
     let found: FoundRecords
 
     /// - Parameters:
-    ///   - bufferBytes: what may wait for the disk in memory; nil = as in a server.
+    ///   - bufferBytes: how many bytes may wait for the disk in memory, or nil for a server's default.
     ///   - now: the process's steady clock.
     init(
         _ disk: SimulatedDisk,

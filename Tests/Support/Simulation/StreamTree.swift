@@ -68,7 +68,7 @@ struct StreamTree {
 
     // MARK: Growing
 
-    /// - Returns: what is wrong with the entry; nil = nothing.
+    /// - Returns: the violation, or nil if the entry is valid.
     mutating func append(_ observed: ObservedEntry, now: UInt64) -> String? {
         guard let previous = entries[observed.previous] else { return "follows an entry that no primary appended" }
         guard entries[observed.version] == nil else { return "has the version of another entry" }
@@ -116,7 +116,7 @@ struct StreamTree {
 
     // MARK: Copies
 
-    /// The state of a copy with these live records; nil = no entry has written one of them.
+    /// The state of a copy with these live records, or nil if no entry has written one of them.
     func state(of records: [ObservedRecord]) -> State? {
         var state = State()
         for record in records {

@@ -16,7 +16,7 @@ package final class Child: Sendable {
     /// - Parameters:
     ///   - environment: what it gets beside this process's variables.
     ///   - log: the process appends its output to this file.
-    ///   - errors: and its errors to this one; nil = to the log.
+    ///   - errors: the file for standard error, or nil to use the log.
     package init(
         _ arguments: [String],
         environment: [String: String] = [:],
@@ -57,7 +57,7 @@ package final class Child: Sendable {
         String(decoding: ((try? Data(contentsOf: log)) ?? Data()).dropFirst(logBegin), as: UTF8.self)
     }
 
-    /// As a shell tells it: 128 + the number of the signal that ended it. Nil = it still runs.
+    /// The exit code, or 128 plus the number of the signal that killed the process. It is nil while the process runs.
     package var exitCode: Int32? {
         status.withLock { status in
             var code: Int32 = 0

@@ -45,15 +45,16 @@ package final class Cluster: Sendable {
         /// TLS, also to etcd, and tokens.
         package var isSecure = true
         package var serverOptions: [String] = []
-        /// Each node runs on the machine of its name; nil = all listen on 127.0.0.1.
+        /// Each node runs on the machine of its name. If this is nil, all listen on 127.0.0.1.
         package var hosts: Hosts?
-        /// The nodes' ports on 127.0.0.1; nil = free ones.
+        /// The nodes' ports on 127.0.0.1, or nil for free ones.
         package var ports: [Int]?
-        /// Makes the proxy through which all others reach a node, given the node's own port; nil = no proxies.
+        /// Makes the proxy through which all others reach a node, given the node's own port. If this is nil, there are
+        /// no proxies.
         package var proxy: (@Sendable (_ node: String, _ port: Int) throws -> any ServerProxy)?
         package var launcher: Launcher = { _ in [] }
         package var binary = Binary.path
-        /// For all files and logs, which the caller removes; nil = a temporary directory.
+        /// The directory for all files and logs, which the caller removes, or nil for a temporary directory.
         package var directory: URL?
 
         package init() {}
@@ -77,9 +78,9 @@ package final class Cluster: Sendable {
     package let nodes: [String]
     package let proxies: [String: any ServerProxy]
     package let etcd: Etcd?
-    /// Those of the nodes, and that of `operator` for etcd; nil = the cluster is not secure.
+    /// Those of the nodes, and that of `operator` for etcd, or nil if the cluster is not secure.
     package let certificates: TestCertificates?
-    /// A token with all permissions; nil = the cluster is not secure.
+    /// A token with all permissions, or nil if the cluster is not secure.
     package let token: String?
     private let ports: [String: Int]
     private let folder: Folder
@@ -180,7 +181,7 @@ package final class Cluster: Sendable {
     package var environment: [String: String] { ["XDG_STATE_HOME": directory.path] }
     package var url: String { "shardkv://" + nodes.map(address).joined(separator: ",") }
 
-    /// The value of `--registry`; nil = the servers get none.
+    /// The value of `--registry`, or nil if the servers get none.
     package var registry: String? {
         if case .directory = options.registry { directory.appending(path: "registry").path } else { etcd?.location }
     }

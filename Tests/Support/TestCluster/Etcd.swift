@@ -25,10 +25,10 @@ package final class Etcd: Sendable {
 
     /// Chooses the ports, and starts nothing.
     /// - Parameters:
-    ///   - hosts: each member runs on the machine of its name; nil = all listen on free ports of 127.0.0.1.
-    ///   - certificates: each member shows the certificate of its name, and requires one of clients; nil = no TLS.
+    ///   - hosts: each member runs on the machine of its name. With nil, all listen on free ports of 127.0.0.1.
+    ///   - certificates: each member shows the certificate of its name, and requires one of clients. Nil disables TLS.
     ///   - options: more options of etcd.
-    ///   - directory: for data and logs; nil = a temporary one.
+    ///   - directory: for data and logs, or nil for a temporary one.
     package init(
         members names: [String] = ["etcd"],
         hosts: Hosts? = nil,
@@ -130,7 +130,7 @@ package final class Etcd: Sendable {
     package func signal(_ number: Int32) { for process in processes.withLock({ $0 }).values { process.signal(number) } }
 
     /// Returns when the members have exited.
-    /// - Parameter member: nil = all of them.
+    /// - Parameter member: the member to stop, or nil for all members.
     package func stop(_ member: String? = nil, by signal: Int32 = SIGKILL) async {
         for name in member.map({ [$0] }) ?? names {
             let process = processes.withLock { $0.removeValue(forKey: name) }
@@ -159,7 +159,7 @@ package final class Etcd: Sendable {
     }
 
     /// Discards all revisions but the newest, so that a watch that is behind cannot continue.
-    /// - Returns: false = etcd refused, as it does if nothing was written since the last compaction.
+    /// - Returns: false if etcd refused, as it does if nothing was written since the last compaction.
     package func compact() async -> Bool {
         guard let revision = await status(of: members[0])?.header.revision else { return false }
         return await call("kv/compaction", #"{"revision": "\#(revision)"}"#, at: members[0]) != nil

@@ -61,7 +61,7 @@ package final class Hosts: Sendable {
         try await run(["nft '\(script.joined(separator: "; "))'"], on: "switch")
     }
 
-    /// From now on these machines reach a port nowhere, not even on themselves; nil = they reach all.
+    /// Blocks these machines' connections to a port, even on themselves. A nil port removes the block.
     package func block(port: Int?, on names: [String]) async throws {
         let rules = port.map {
             [

@@ -52,7 +52,7 @@ final class Folder: Sendable {
     let url: URL
     private let isTemporary: Bool
 
-    /// - Parameter url: nil = a temporary folder, which is removed with this object.
+    /// - Parameter url: the folder, or nil for a temporary folder, which is removed with this object.
     init(_ url: URL? = nil) throws {
         isTemporary = url == nil
         self.url = url ?? FileManager.default.temporaryDirectory.appending(path: "shardkv-\(UUID().uuidString)")

@@ -17,7 +17,7 @@ package final class RunningProcess: Sendable {
 
     /// - Parameters:
     ///   - launcher: a command that runs the executable, such as `env` or `nsenter` with its options.
-    ///   - log: a new file for both standard output and standard error; nil = two temporary files.
+    ///   - log: a new file for both standard output and standard error, or nil for two temporary files.
     package init(
         _ arguments: [String],
         executable: String = Binary.path,

@@ -28,7 +28,7 @@ package func boundSocket() throws -> (socket: Int32, port: Int) {
 
 /// Makes an HTTP request without TLS. Each step of it may take five seconds.
 /// - Parameter request: the method and the path.
-/// - Returns: the response with its header; nil = there was none, or its status was not 200.
+/// - Returns: the response with its header, or nil if there was none, or its status was not 200.
 package func http(_ request: String, body: String = "", host: String = "127.0.0.1", port: Int) async -> String? {
     let text = "\(request) HTTP/1.0\r\nHost: \(host)\r\nContent-Length: \(body.utf8.count)\r\n\r\n\(body)"
     let response: String = await withCheckedContinuation { continuation in

@@ -32,7 +32,7 @@ final class OverloadSimulation: Sendable {
     var attempts: Int { servers.requestCount }
     var callCount: Int { reads.withLock { $0.count } }
 
-    /// - Parameter isProtected: false = without bounded queues, deadlines, budget and balancing.
+    /// - Parameter isProtected: false disables bounded queues, deadlines, budget and balancing.
     init(isProtected: Bool, phases: [Phase], seed: UInt64) throws {
         self.phases = phases
         random = Mutex(SeededRandom(seed: seed))

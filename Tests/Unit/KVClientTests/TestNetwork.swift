@@ -33,7 +33,7 @@ final class TestNetwork: ClusterSender {
 
     struct Record: Sendable, Hashable {
         var version: Version
-        /// Nil = a tombstone.
+        /// The value, or nil for a tombstone.
         var value: [UInt8]?
     }
 

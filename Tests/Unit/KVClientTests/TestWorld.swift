@@ -45,7 +45,7 @@ final class TestWorld: ClientTime {
     }
 
     /// Lets events happen until `isDone`.
-    /// - Returns: false = there are no more events before.
+    /// - Returns: false if the events ran out before `isDone` became true.
     @discardableResult
     func run(until isDone: () -> Bool = { false }) -> Bool {
         while !isDone() { if !step() { return false } }

@@ -67,7 +67,7 @@ final class EchoHandler: RequestHandler {
         return answered
     }
 
-    /// Nil = the answer comes late.
+    /// Returns the value to answer with, or nil if the answer is deferred.
     private func value(for request: RequestFrame) throws(RPCError) -> [UInt8]? {
         guard request.isRouted else { throw RPCError(.internal, "not routed") }
         if let authenticator, !authenticator.isKnown(request.connection) {

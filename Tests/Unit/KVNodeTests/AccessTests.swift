@@ -20,7 +20,7 @@ private final class GuardedServer {
         server = Server(shardCount: 1, rules: rules)
     }
 
-    /// The status of the answers to requests that arrive together on one connection; nil = it is not `StatusCode`'s.
+    /// The status of the answers to requests that arrive together on one connection. An unknown code is nil.
     func send(_ requests: [(method: Method, payload: [UInt8])], connection: UInt64) -> [StatusCode?] {
         let bytes = requests.enumerated().flatMap { Server.frame($1.method, UInt32($0), $1.payload, flags: flags) }
         var state = ServerConnection(limits: server.limits, number: connection)

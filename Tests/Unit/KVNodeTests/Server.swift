@@ -133,7 +133,7 @@ final class Server {
         return Pending(server: self, requestID: lastRequestID)
     }
 
-    /// Nil = it has not come yet.
+    /// Returns a request's answer, or nil if it has not arrived yet.
     func answer(to requestID: UInt32) -> Frame? {
         run()
         return answers[requestID]

@@ -4,7 +4,7 @@ import TestCluster
 
 /// A client and a server that hand each other what they send.
 final class TLSPair {
-    /// How each side sees the end of TLS; nil = it has not ended.
+    /// How each side sees the end of TLS, or nil if it has not ended.
     struct Outcome: Equatable {
         var client: String?
         var server: String?

@@ -4,7 +4,7 @@ import KVWire
 
 /// Our messages, made from the fields that a vector names.
 enum VectorMessages {
-    /// nil = the vectors have a message that is not known here.
+    /// Builds a message of the vectors, or returns nil if its name is unknown.
     static func make(_ name: String, _ fields: MessageFields) -> (any Message)? {
         switch name {
         case "GetRequest":

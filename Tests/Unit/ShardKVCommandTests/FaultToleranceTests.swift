@@ -8,7 +8,7 @@ import Testing
 
     /// - Parameters:
     ///   - hosts: a letter for each of n1, n2, …; `zones` likewise.
-    ///   - etcd: a host for each member, in upper case if the member is down; nil = the registry is a directory.
+    ///   - etcd: a host for each member, in upper case if the member is down, or nil if the registry is a directory.
     private func evaluate(
         hosts: String = "abc",
         zones: String = "",

@@ -28,7 +28,7 @@ private struct Oracle {
         }
     }
 
-    /// The moments at which a Set may take effect; nil = it need not.
+    /// The moments at which a Set may take effect, and whether it must.
     private func moments(_ write: Write) -> (possible: [UInt64], isForced: Bool) {
         switch write.outcome {
         case .refused: ([], false)

@@ -10,7 +10,7 @@ import Synchronization
 final class TestNode: Sendable {
     struct Record: Sendable {
         var version = Version.none
-        /// Nil = a tombstone.
+        /// The value, or nil for a tombstone.
         var value: [UInt8]?
         var ttlMilliseconds: Int64
     }

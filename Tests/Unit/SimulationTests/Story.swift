@@ -92,7 +92,7 @@ struct Story {
         return answer
     }
 
-    /// - Returns: the value or "nothing"; nil = the node does not answer at once.
+    /// - Returns: the value or "nothing", or nil if the node does not answer at once.
     func peek(_ key: String, on name: String) -> String? {
         ask(GetRequest(key: Array(key.utf8)), name).response.map {
             $0.wasFound ? String(decoding: $0.value, as: UTF8.self) : "nothing"

@@ -28,7 +28,7 @@ struct ControlGroup {
 
     func add(_ process: pid_t) throws { try Self.write("\(process)", to: "\(path)/cgroup.procs") }
 
-    /// - Parameter cores: at least 0.01; nil = no limit.
+    /// - Parameter cores: at least 0.01, or nil for no limit.
     func limit(cores: Double?) throws {
         let quota = cores.map { "\(Int($0 * Double(Self.periodMicroseconds)))" }
         if Self.isUnified {

@@ -68,7 +68,7 @@ final class HostedCluster: Sendable {
 
     func signal(_ number: Int32, to node: String) { cluster.servers[node]?.signal(number) }
 
-    /// - Parameter cores: nil = no limit of its own.
+    /// - Parameter cores: the node's CPU limit, or nil for no limit of its own.
     func limit(_ node: String, cores: Double?) throws { try ControlGroup("\(plan.seed)", node).limit(cores: cores) }
 
     func close() async { for node in plan.nodes + [Self.spare] { await switchOff(node) } }

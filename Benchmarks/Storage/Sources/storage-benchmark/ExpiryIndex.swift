@@ -5,8 +5,8 @@ protocol ExpiryIndex {
     init(keyCount: Int)
     func free()
     mutating func set(_ key: Int, deadline: UInt64)
-    /// Does one step of expiry, as small as the structure allows. Calls `expire` for each key found; false = nothing is
-    /// due any more.
+    /// Does one step of expiry, as small as the structure allows. Calls `expire` for each key found. Returns false if
+    /// nothing is due any more.
     mutating func step(now: UInt64, _ expire: (Int) -> Void) -> Bool
 }
 

@@ -42,7 +42,7 @@ final class ScriptedServer: Sendable {
 
     var port: Int { channel.localAddress!.port! }
 
-    /// - Parameter hello: nil = says none.
+    /// - Parameter hello: the HELLO to send, or nil to send none.
     static func start(hello: Hello? = defaultHello, port: Int = 0, _ script: @escaping Script) async throws
         -> ScriptedServer
     {

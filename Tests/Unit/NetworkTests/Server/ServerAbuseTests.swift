@@ -162,7 +162,7 @@ struct ServerAbuseTests {
             $0.frameTimeoutMilliseconds = 100
             $0.sendTimeoutMilliseconds = 100
         }
-        let mute = try TestClient(server.address)
+        let silentClient = try TestClient(server.address)
         let halfway = try TestClient(server.address)
         try halfway.send(Array(Preface.bytes.prefix(3)))
         let idle = try server.client()
@@ -171,7 +171,7 @@ struct ServerAbuseTests {
         let neverReads = try TestClient(server.address, receiveBufferBytes: 4096)
         try neverReads.send(Preface.bytes + (0..<200).flatMap { TestClient.get("big100000", requestID: $0) })
 
-        #expect(try mute.receive() == nil)
+        #expect(try silentClient.receive() == nil)
         #expect(try halfway.receive() == nil)
         #expect(try stuck.receive() == nil)
         try eventually("only the idle one is left") { server.server.connectionCount == 1 }

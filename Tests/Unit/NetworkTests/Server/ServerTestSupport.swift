@@ -317,7 +317,7 @@ final class TestClient {
 
     func get(_ key: String, requestID: UInt32) throws { try send(Self.get(key, requestID: requestID)) }
 
-    /// The next frame; nil = the server closed the connection.
+    /// The next frame, or nil if the server closed the connection.
     func receive() throws -> Frame? {
         guard let bytes = try receive(FrameHeader.byteCount) else { return nil }
         let header = bytes.withUnsafeBytes { FrameHeader(reading: $0.baseAddress!) }

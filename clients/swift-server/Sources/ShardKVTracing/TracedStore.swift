@@ -11,7 +11,7 @@ public struct TracedStore: KeyValueStore {
 
     /// - Parameters:
     ///   - store: executes the calls.
-    ///   - tracer: nil = that of the `InstrumentationSystem`.
+    ///   - tracer: the tracer to use, or nil for that of the `InstrumentationSystem`.
     ///   - recordsKeys: also record the first 256 bytes of a single key, and error messages, which may quote keys. Keys
     ///     are often secrets, such as session ids.
     public init(_ store: any KeyValueStore, tracer: (any Tracer)? = nil, recordsKeys: Bool = false) {
