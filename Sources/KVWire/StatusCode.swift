@@ -77,4 +77,6 @@ package enum Reason: UInt8, Sendable, CaseIterable {
     case idReused = 16
     /// FAILED_PRECONDITION: the Run names no partition, but its Redis database is sharded. Nothing was written.
     case shardedDatabase = 17
+    /// UNAVAILABLE, only between nodes: a forwarded Lock is still waiting. The forwarding node resends it at once.
+    case lockIsHeld = 18
 }

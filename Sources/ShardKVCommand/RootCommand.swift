@@ -76,7 +76,7 @@ struct RootCommand: AsyncParsableCommand {
             Glibc.exit(2)
         case .validationFailure:
             let message = fullMessage(for: error)
-            let advice = message.contains("Did you mean") ? nil : UsageAdvice.dash(in: words)
+            let advice = UsageAdvice.dash(in: words)
             StandardStream.note([message, advice, variables?.advice].compactMap(\.self).joined(separator: "\n"))
             Glibc.exit(ExitCode.validationFailure.rawValue)
         default:

@@ -137,7 +137,7 @@ final class Forwarder: Sendable {
                     return end(caller, directory.notReady(caller.shard))
                 }
                 return end(caller, response)
-            case .failure(let error) where write.waitEnd != nil && error.message == RPCError.lockIsHeld.message:
+            case .failure(let error) where write.waitEnd != nil && error.reason == .lockIsHeld:
                 var caller = caller
                 caller.attempts = 0
                 return attempt(write, caller)

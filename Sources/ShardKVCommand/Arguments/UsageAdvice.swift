@@ -34,9 +34,10 @@ enum UsageAdvice {
         guard let command = commands.first(where: { $0._commandName == words.first }), !words.contains("--") else {
             return nil
         }
-        let options = Set(options(of: command))
+        let options = options(of: command)
         let isMeant = words.dropFirst().contains { word in
-            word.hasPrefix("-") && word != "-" && !options.contains(String(word.prefix { $0 != "=" }))
+            // An option, even a misspelled one, is not meant as a key.
+            word.hasPrefix("-") && word != "-" && nearest(to: String(word.prefix { $0 != "=" }), in: options) == nil
         }
         let example = "shardkv \(command._commandName) -- KEY" + (command == SetCommand.self ? " VALUE" : "")
         return isMeant ? "A key or value that begins with a dash goes after --: \(example)" : nil

@@ -83,7 +83,7 @@ struct ClientOptions: ParsableArguments {
             }
             result = .success(try await body(client))
         } catch {
-            let isLost = error.message.hasPrefix("UNAVAILABLE") && client.shardMap == nil && (try? namedSource) == nil
+            let isLost = error.isUnavailable && client.shardMap == nil && (try? namedSource) == nil
             let advice = "; start a server, or name the cluster with --url, SHARDKV_URL or SHARDKV_SHARDMAP"
             result = .failure(isLost ? CommandFailure(error.message + advice) : error)
         }

@@ -110,5 +110,6 @@ extension CommandFailure {
             self.init("\(error.code): \(error.message)")
         }
         isTransient = error.isRetryable
+        isUnavailable = error.code == .unavailable
     }
 }

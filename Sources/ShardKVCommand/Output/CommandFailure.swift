@@ -8,6 +8,8 @@ struct CommandFailure: Error, CustomStringConvertible {
     let message: String
     /// The same call may succeed later.
     var isTransient = false
+    /// The cause is a call that failed with the status UNAVAILABLE.
+    var isUnavailable = false
 
     init(_ message: String, exitCode: Int32 = 2) {
         self.message = message

@@ -77,7 +77,9 @@ typedef enum {
     /* This machine's clock is ahead of the cluster's. */
     SHARDKV_REASON_WRONG_CLOCK = 15,
     /* Another request had the same id. */
-    SHARDKV_REASON_ID_REUSED = 16
+    SHARDKV_REASON_ID_REUSED = 16,
+    SHARDKV_REASON_SHARDED_DATABASE = 17,
+    SHARDKV_REASON_LOCK_IS_HELD = 18
 } shardkv_reason;
 
 /* How a call ended. Numbers that this release does not know became UNKNOWN and NONE. */

@@ -14,6 +14,7 @@ REASONS = [
     ("memoryFull", 8, "RESOURCE_EXHAUSTED"), ("draining", 9, "UNAVAILABLE"), ("tooLarge", 10, "RESOURCE_EXHAUSTED"),
     ("overloaded", 11, "RESOURCE_EXHAUSTED"), ("stalePage", 12, "FAILED_PRECONDITION"), ("refused", 13, "UNAVAILABLE"),
     ("wrongPeer", 14, "UNAVAILABLE"), ("wrongClock", 15, "FAILED_PRECONDITION"), ("idReused", 16, "INVALID_ARGUMENT"),
+    ("shardedDatabase", 17, "FAILED_PRECONDITION"), ("lockIsHeld", 18, "UNAVAILABLE"),
 ]  # fmt: skip
 
 

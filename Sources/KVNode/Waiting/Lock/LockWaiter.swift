@@ -121,7 +121,7 @@ final class ForwardedLock: Waiter {
 
 extension RPCError {
     /// L3: the primary's answer to another node, before that node's request times out. The node asks again at once.
-    static let lockIsHeld = RPCError(.unavailable, "the lock has another owner: ask again", reason: .notReady)
+    static let lockIsHeld = RPCError(.unavailable, "the lock has another owner: ask again", reason: .lockIsHeld)
 }
 
 extension Node {

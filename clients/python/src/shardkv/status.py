@@ -49,6 +49,8 @@ class Reason(enum.IntEnum):
     WRONG_PEER = 14
     WRONG_CLOCK = 15
     ID_REUSED = 16
+    SHARDED_DATABASE = 17
+    LOCK_IS_HELD = 18
 
     @classmethod
     def _missing_(cls, value: object) -> Reason:
