@@ -2,7 +2,7 @@ import Glibc
 import Synchronization
 
 extension Allocator {
-    /// Whether `relocate` has something to do.
+    /// Whether any slab is to be emptied, so that `relocate` may move blocks.
     var isCompacting: Bool { state.pointee.isCompacting.load(ordering: .relaxed) }
 
     /// Checks how well each size class uses its slabs, and decides which classes should release some.

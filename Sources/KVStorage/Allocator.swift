@@ -9,16 +9,16 @@ enum Headroom {
     /// The limit plus a sixteenth. A full node must still store tombstones of absent keys, and smaller values that
     /// replace larger ones. The old value's memory is released only with its whole slab.
     case limited
-    /// Any amount: for allocations that free more than they take.
+    /// Ignores the limit. It is meant for allocations that free more memory than they take.
     case unlimited
 }
 
-/// What the allocator of one node keeps. Its address is stable: tables refer to it by a raw pointer, without counting.
+/// The state of a node's allocator. Its address is stable, so tables use a raw pointer and avoid reference counting.
 struct AllocatorState: ~Copyable {
     let keyHash: KeyHash
     let allocatedBytes = Atomic<Int>(0)
     let limitBytes: Atomic<Int>
-    /// About what the tombstones of all tables take of `allocatedBytes`.
+    /// An estimate of the part of `allocatedBytes` that tombstones (the records of deleted keys) occupy.
     let tombstoneBytes = Atomic<Int>(0)
     let isCompacting = Atomic<Bool>(false)
     var smallSlabs = SlabSource(slabBytes: SlabSource.smallSlabBytes)
@@ -26,8 +26,8 @@ struct AllocatorState: ~Copyable {
     let lists: UnsafeMutablePointer<SlabList>
 }
 
-/// Blocks of any size out of size-class slabs or pages. Thread-safe, with a lock per size class. A block's owner knows
-/// its size, so blocks have no header.
+/// Allocates small blocks from slabs of fixed size classes, and large blocks as whole pages. Thread-safe, with a lock
+/// per size class. A block's owner knows its size, so blocks have no header.
 struct Allocator {
     let state: UnsafeMutablePointer<AllocatorState>
 
@@ -118,7 +118,7 @@ struct Allocator {
         state.pointee.allocatedBytes.subtract(slabBytes(sizeClass), ordering: .relaxed)
     }
 
-    /// Counts `bytes` as taken, unless that passes the limit even without the kept empty slabs.
+    /// Charges `bytes` against the limit, releasing cached empty slabs if necessary. Returns false if they do not fit.
     private func reserve(_ bytes: Int, _ headroom: Headroom) -> Bool {
         if tryReserve(bytes, headroom) { return true }
         for index in 0..<SizeClass.count {

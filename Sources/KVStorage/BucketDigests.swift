@@ -3,15 +3,16 @@ import Glibc
 import KVCore
 import Synchronization
 
-/// For each bucket of a store (`BucketLayout`) a word, the XOR of a hash of each live record in it: replicas that hold
-/// the same have the same words, and every write changes one of them. Stripes and buckets are chosen by different
-/// hashes, so words belong to no stripe's lock: they are atomic.
+/// A 64-bit digest for each bucket of a store's keys (`BucketLayout`): the XOR of the hashes of its live records.
+/// Replicas with the same records have the same digests. The words are atomic, because a bucket's keys are spread over
+/// several separately locked stripes.
 ///
-/// A trivial reference in 8 bytes, for the stripes' cache lines: bits 63…56 logarithm of the buckets | 55…0 address.
+/// The struct is an unmanaged reference of 8 bytes, so that it fits in a stripe's cache line. Bits 63…56 hold log2 of
+/// the bucket count, and bits 55…0 the address.
 struct BucketDigests {
     private let bits: UInt64
 
-    /// Zeroed words. A large array costs no physical memory until it is touched.
+    /// Allocates zeroed digests. A large array costs no physical memory until it is touched.
     init(_ layout: BucketLayout) {
         guard let address = calloc(layout.bucketCount, MemoryLayout<UInt64>.stride) else {
             preconditionFailure("no memory for the digests of a shard")
@@ -29,7 +30,7 @@ struct BucketDigests {
         unsafe UnsafeMutablePointer(bitPattern: UInt(bits & (1 << 56 - 1))).unsafelyUnwrapped
     }
 
-    /// The current words. Each word is read at a different moment.
+    /// Returns a copy of all digests. It is not an atomic snapshot.
     func read() -> [UInt64] {
         [UInt64](unsafeUninitializedCapacity: layout.bucketCount) { copy, count in
             count = layout.bucketCount
@@ -46,17 +47,17 @@ struct BucketDigests {
         }
     }
 
-    /// Starts loading the word of a record.
+    /// Prefetches the digest of the bucket that a key's fingerprint selects.
     @inline(__always)
     func prefetch(_ fingerprint: UInt64) { linux_prefetch(words + layout.bucket(fingerprint)) }
 
-    /// Adds a record, or takes it out. Only live ones count.
+    /// Adds a record to its bucket's digest, or removes it; with XOR these are the same. Tombstones are ignored.
     @inline(__always)
     func toggle(_ header: StoredRecordHeader, _ fingerprint: UInt64) {
         if header.isLive { change(fingerprint, by: Self.element(header.version, fingerprint)) }
     }
 
-    /// A record has taken the place of another one of its key.
+    /// Updates the digest after a key's record was overwritten.
     @inline(always)
     func replace(_ old: StoredRecordHeader, with new: StoredRecordHeader, _ fingerprint: UInt64) {
         let oldElement = old.isLive ? Self.element(old.version, fingerprint) : 0
@@ -69,8 +70,8 @@ struct BucketDigests {
         words[layout.bucket(fingerprint)].bitwiseXor(bits, ordering: .relaxed)
     }
 
-    /// A version identifies one value of one key. The key counts too, in case one write gave several keys its version;
-    /// and all 64 bits of it, since two such keys of one routing hash would cancel each other out.
+    /// Hashes a record by its version, which identifies the value, and its key. A transaction gives several keys the
+    /// same version, so all 64 bits of the fingerprint are used to keep their hashes from cancelling out.
     @inline(__always)
     private static func element(_ version: Version, _ fingerprint: UInt64) -> UInt64 {
         let key = fingerprint &* 0x9E37_79B9_7F4A_7C15

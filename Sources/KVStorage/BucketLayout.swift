@@ -1,4 +1,4 @@
-/// Which bucket of a store's digests a key belongs to: the same on every node, whatever the seed of its tables.
+/// Assigns keys to the buckets whose digests replicas compare. The assignment is the same on every node.
 package struct BucketLayout: Equatable {
     let bucketCountLog2: UInt64
 
@@ -11,8 +11,8 @@ package struct BucketLayout: Equatable {
 
     init(bucketCountLog2: UInt64) { self.bucketCountLog2 = bucketCountLog2 }
 
-    /// The `bucketCount` of a store, which all replicas must derive the same: its words take half a megabyte for all
-    /// shards together, unless these are very many.
+    /// Returns the number of buckets per shard, on which all replicas must agree. The digests of all shards take 0.5 to
+    /// 1 MiB together, unless there are very many shards.
     package static func bucketCount(shardCount: Int) -> Int {
         var count = 16
         while count * shardCount < 65_536 { count *= 2 }
@@ -24,7 +24,8 @@ package struct BucketLayout: Equatable {
     /// The bucket of the key with this `RoutingHash.fingerprint`.
     @inline(__always)
     func bucket(_ fingerprint: UInt64) -> Int {
-        // The routing hashes of one shard share a remainder, which may be that of their lowest bits. So they are mixed.
+        // The hashes of a shard's keys are equal modulo the shard count, so their low bits may be equal. Mix them
+        // first.
         let mixed = UInt64(UInt32(truncatingIfNeeded: fingerprint)) &* 0x9E37_79B9_7F4A_7C15
         return Int(truncatingIfNeeded: mixed &>> (64 &- bucketCountLog2))
     }

@@ -3,12 +3,14 @@ import Glibc
 package import KVCore
 
 /// Replays many records into stores that no other thread knows yet. The last record of a key wins, whatever its
-/// version. A tombstone removes its key and raises the store's horizon, so dead keys take no memory.
+/// version. A tombstone removes its key and raises the store's horizon (the version of its newest removed tombstone),
+/// so dead keys take no memory.
 ///
 /// A full node must be able to start. So the pool's limit bounds only the values, with an eighth to spare.
 ///
-/// A record first waits in the bin of its stripe. A full bin is merged at once, so its records meet one table while
-/// that is in the cache. They also lie side by side in memory afterwards, which makes the table cheaper to grow.
+/// A record first waits in the bin (a staging buffer) of its stripe, one of the store's hash tables. A full bin is
+/// merged at once, so its records meet one table while that is in the cache. They also lie side by side in memory
+/// afterwards, which makes the table cheaper to grow.
 package struct BulkLoader: ~Copyable {
     /// The header that precedes the key and the value in a bin.
     private struct Header {
@@ -24,12 +26,13 @@ package struct BulkLoader: ~Copyable {
     package private(set) var stores: [ShardStore]
     private let pool: MemoryPool
     private let keyHash: KeyHash
-    /// Only the used part costs memory. Nil = there is no room for them, and records are merged at once.
+    /// The staging buffers. Only touched pages cost memory. If memory is short, this is nil and records are merged at
+    /// once.
     private var bins = Pages.map(bytes: allBinsBytes)
-    /// What was added since the last look at the limit.
+    /// The bytes added since the memory limit was last checked.
     private var uncheckedBytes = 0
     private var usedBytes = [Int](repeating: 0, count: binCount)
-    /// False = the system had no memory for a record.
+    /// False if a record was lost because the system ran out of memory.
     package private(set) var isComplete = true
     /// The values have passed the pool's limit. Later records are ignored.
     package private(set) var isOverLimit = false
@@ -39,16 +42,17 @@ package struct BulkLoader: ~Copyable {
     private static let binBytes = 192 << 10 + 320
     private static let allBinsBytes = Pages.roundedUp(binCount * binBytes)
     private static let checkIntervalBytes = 1 << 20
-    /// A pass empties only the slabs that are sparser than the average, so it takes several.
+    /// The maximum number of compaction passes. Several are needed, as each empties only slabs sparser than the
+    /// average.
     private static let maxCompactions = 4
-    /// Copying a larger record costs more than its cache misses.
+    /// Larger records bypass the bins, because copying them costs more than the cache misses that it saves.
     private static let maxRecordBytes = 512
     /// The number of records whose cache misses overlap.
     private static let prefetchCount = 32
-    /// How far ahead a bin is loaded while it is emptied.
+    /// The prefetch distance while a bin is emptied.
     private static let aheadBytes = 4096
 
-    /// - Parameter stores: of all shards, in order.
+    /// - Parameter stores: the store of each shard, in shard order.
     package init(stores: [ShardStore], pool: MemoryPool) {
         self.stores = stores
         self.pool = pool
@@ -57,7 +61,7 @@ package struct BulkLoader: ~Copyable {
 
     deinit { if let bins { Pages.unmap(bins, bytes: Self.allBinsBytes) } }
 
-    /// The record has taken effect in the store with that index after `finish`.
+    /// Adds a record to the store at `index`. It may not be visible there until `finish` is called.
     package mutating func add(
         to index: Int,
         key: UnsafeRawBufferPointer,
@@ -82,7 +86,7 @@ package struct BulkLoader: ~Copyable {
         let header = Header(entry: entry, stripe: stripe, hash: hash, fingerprint: fingerprint)
         let bin = Self.bin(stripe, hash)
         guard let bins, header.bytes <= Self.maxRecordBytes else {
-            // An earlier record of the key may wait there.
+            // Empty the bin first, because it may hold an earlier record of this key.
             empty(bin)
             return merge(header, key: key, value: value)
         }
@@ -115,7 +119,7 @@ package struct BulkLoader: ~Copyable {
         stores[index] = store
     }
 
-    /// Merges the records that still wait, and gives back the memory of records that are gone or never came.
+    /// Merges the records that are still in the bins, then shrinks and compacts the tables.
     package mutating func finish() {
         emptyAll()
         for store in stores { store.forEachStripe { $0.shrinkAll() } }
@@ -146,7 +150,7 @@ package struct BulkLoader: ~Copyable {
         isOverLimit = leastBytes > limit
     }
 
-    /// Stripes lie in a row, and the leading bits of the hash choose a quarter of one.
+    /// Returns a record's bin. Each stripe uses four bins, and the top two bits of the hash choose among them.
     private static func bin(_ stripe: Stripe, _ hash: UInt64) -> Int {
         (Int(bitPattern: stripe.state) / StripeState.bytes * 4 + Int(hash >> 62)) % binCount
     }

@@ -1,4 +1,4 @@
-/// Finds the earliest of some slots' times of one kind, relative to a given time.
+/// Finds the earliest of the coarse timestamps (`SlotTime`) in a run of hash table slots.
 ///
 /// Units are 16 bits wide and `add` has no branches. So a loop over slots is vectorized, and has no mispredictions.
 struct EarliestTime {
@@ -9,9 +9,9 @@ struct EarliestTime {
 
     init(now: UInt64) { firstUnit = SlotTime.unit(of: now) &- UInt64(SlotTime.pastUnits - 1) }
 
-    /// Times that are long past (see `SlotTime.isLongPast`) are taken for ones to come, later ones than 2 hours for
-    /// earlier ones.
-    /// - Parameter kindBit: 1 if the time is of the kind that this looks at, or else 0.
+    /// Includes a slot's time in the minimum. Slot times wrap around, so a time that is long past (see
+    /// `SlotTime.isLongPast`) looks like a future one, and a time more than 2 hours ahead looks earlier than it is.
+    /// - Parameter kindBit: 1 if the time is of the kind being searched for, and 0 to ignore it.
     @inline(__always)
     mutating func add(_ time: SlotTime, kindBit: UInt16) {
         units = min(units, units(of: time, kindBit: kindBit))
@@ -25,7 +25,7 @@ struct EarliestTime {
         units(of: time, kindBit: kindBit) < SlotTime.pastUnits
     }
 
-    /// When the unit of the earliest time begins; nil = there is none, or none within 2 hours.
+    /// The earliest time, rounded down to its unit, or nil if no time of this kind was added.
     var milliseconds: UInt64? {
         if units == .max { return nil }
         return min(firstUnit &+ UInt64(units), UInt64.max >> SlotTime.unitShift) << SlotTime.unitShift
@@ -38,11 +38,11 @@ struct EarliestTime {
     }
 }
 
-/// The earliest deadline and the earliest birth of some slots.
+/// The earliest expiry deadline, and the earliest creation time (birth) of a tombstone, in a run of slots.
 struct EarliestTimes {
     private(set) var deadline: EarliestTime
     private(set) var birth: EarliestTime
-    /// 0 = tombstones must stay, so their births are ignored.
+    /// It is 0 if no tombstone may be removed, so that their creation times are ignored, and 1 otherwise.
     private let birthMask: UInt16
 
     init(now: UInt64, dropBefore: UInt64) {

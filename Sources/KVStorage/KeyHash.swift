@@ -4,7 +4,7 @@
 struct KeyHash: Sendable {
     @usableFromInline let first: UInt64
     @usableFromInline let second: UInt64
-    /// All ones, except in tests that need crowded tables: the bits of a hash that may be set.
+    /// A mask applied to every hash. It is all ones, except in tests that force collisions.
     @usableFromInline let mask: UInt64
 
     init(seed: UInt64, mask: UInt64 = .max) {

@@ -13,6 +13,6 @@ enum MaintenanceCost {
     /// Replacing, moving or removing a record: the caches hold neither it, nor its neighbours, nor its slab's header.
     static let change = 250
 
-    /// Giving memory back to the system, or copying so much of it.
+    /// The cost of returning this many bytes to the system, or of copying them.
     static func memory(bytes: Int) -> Int { max(0, bytes) >> 4 }
 }

@@ -9,7 +9,7 @@ enum Pages {
         (bytes + pageBytes - 1) & ~(pageBytes - 1)
     }
 
-    /// `bytes` (a multiple of the page size) of zeroed memory, or nil.
+    /// Maps zeroed memory, or returns nil on failure. `bytes` must be a multiple of the page size.
     static func map(bytes: Int) -> UnsafeMutableRawPointer? {
         let flags = MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE
         let address = mmap(nil, bytes, PROT_READ | PROT_WRITE, flags, -1, 0)

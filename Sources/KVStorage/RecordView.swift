@@ -1,14 +1,15 @@
 public import KVCore
 
-/// A borrowed view of a record. It is valid while its stripe is locked and not written to.
+/// A borrowed view of a record. It is valid while its hash table (`Stripe`) is locked and not written to.
 public struct RecordView {
     /// The record's own copy of the key.
     public let key: UnsafeRawBufferPointer
-    /// Empty for tombstones.
+    /// The value's bytes. A tombstone, the record of a deleted key, has none.
     public let value: UnsafeRawBufferPointer
     /// The version of the write that made the record.
     public let version: Version
-    /// The deadline in milliseconds, by the clock of `merge` and `sweep`; 0 = never, and for tombstones.
+    /// The expiry time in milliseconds, on the clock passed to `merge` and `sweep`. It is 0 for tombstones and for
+    /// values that never expire.
     public let expiresAt: UInt64
     /// The record is live until a write replaces it, even after its deadline.
     public let kind: RecordKind
@@ -31,12 +32,12 @@ public struct RecordView {
 
 /// The result of merging a record into a table.
 public enum MergeOutcome: Equatable, Sendable {
-    /// It is in place now.
+    /// The record was stored.
     case stored
     /// A record of the same version is there already: this was a retry.
     case unchanged
-    /// A greater version is in place and stays.
+    /// The table already has this greater version of the key, and keeps it.
     case superseded(Version)
-    /// There is no memory for it: what was in place stays.
+    /// There is no memory for the record. The key keeps its previous state.
     case outOfMemory
 }

@@ -10,7 +10,8 @@ package struct RootDigest {
 
     package init() {}
 
-    /// Adds the next buckets, and subtracts the work from `budget` (see `MaintenanceCost`). True = all are added.
+    /// Adds the next buckets, and subtracts the work from `budget` (see `MaintenanceCost`). Returns true once all
+    /// buckets are added.
     package mutating func add(_ store: ShardStore, budget: inout Int) -> Bool {
         let layout = store.digests.layout
         let buckets =

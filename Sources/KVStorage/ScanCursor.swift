@@ -2,11 +2,11 @@
 /// and not a slot. It can be sent to another process and back.
 package struct ScanCursor: Hashable, Sendable {
     package var stripe: UInt32
-    /// The least hash, within the stripe, that was not visited.
+    /// The lowest hash that has not been visited in the current stripe (one of the store's hash tables).
     package var position: UInt64
 
     package static let start = ScanCursor(stripe: 0, position: 0)
-    /// Behind every record.
+    /// The position after the last record.
     package static let end = ScanCursor(stripe: .max, position: .max)
 
     package init(stripe: UInt32, position: UInt64) {

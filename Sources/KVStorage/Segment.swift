@@ -1,14 +1,14 @@
 import CLinux
 import KVCore
 
-/// What a segment keeps in front of its slots.
+/// The metadata that precedes a segment's slots in memory.
 struct SegmentHeader {
     var count = 0
-    /// At most the earliest deadline of a live record: until then, a sweep has nothing to report here.
+    /// A lower bound on the deadlines of the live records. Until that time, the expiry sweep finds nothing here.
     var earliestDeadline = UInt64.max
-    /// At most the earliest birth of a tombstone.
+    /// A lower bound on the creation times of the segment's tombstones.
     var earliestBirth = UInt64.max
-    /// At least the greatest version of its records. A scan for newer ones skips the segment.
+    /// An upper bound on the versions of the segment's records. A scan for newer records skips the segment.
     var newest = Version.none
 
     static let bytes = 32
@@ -97,7 +97,7 @@ struct Segment {
         header.pointee.count -= 1
     }
 
-    /// Calls `body` with every entry. Entries lie scattered in memory: the loop asks for them some slots ahead.
+    /// Calls `body` with every entry. Entries lie scattered in memory: the loop prefetches them a few slots ahead.
     @inline(__always)
     func forEach(_ body: (StoredRecord) -> Void) {
         for index in 0..<capacity {
@@ -117,7 +117,7 @@ struct Segment {
     @inline(__always)
     func next(_ index: Int) -> Int { index + 1 == capacity ? 0 : index + 1 }
 
-    /// The steps that a search takes from one slot to another, around the end.
+    /// The number of probe steps from one slot to another, wrapping around at the end.
     @inline(__always)
     private func distance(from start: Int, to end: Int) -> Int {
         end >= start ? end - start : end - start + capacity
@@ -127,7 +127,7 @@ struct Segment {
         SegmentHeader.bytes + capacity * MemoryLayout<Slot>.stride
     }
 
-    /// A load of 13/16: above it, searches for missing keys grow long.
+    /// The most entries that a segment may hold. Above a load factor of 13/16, searches for missing keys get slow.
     static func maxCount(capacity: Int) -> Int { (capacity * 13) >> 4 }
 
     /// The smallest size that holds `count` entries and leaves room to grow by a fifth.
@@ -139,7 +139,8 @@ struct Segment {
         return code
     }
 
-    /// 1,024 slots. Larger segments split, so that a single insert never moves more entries than this one holds.
+    /// The size code for 1,024 slots. Larger segments split, so that a single insert never moves more entries than this
+    /// one holds.
     static let largestSizeCode = 14
     static var largestCount: Int { maxCount(capacity: SegmentReference.capacity(sizeCode: largestSizeCode)) }
     /// The prefetch distance, in slots.

@@ -27,7 +27,7 @@ struct SegmentReference: Equatable {
     @inlinable
     var capacity: Int { Self.capacity(sizeCode: sizeCode) }
 
-    /// 8, 12, 16, 24, 32, 48 … slots.
+    /// Returns the number of slots for a size code: 8, 12, 16, 24, 32, 48 and so on.
     @inlinable @inline(__always)
     static func capacity(sizeCode: Int) -> Int {
         (2 | sizeCode & 1) &<< (sizeCode &>> 1 &+ 2)

@@ -1,18 +1,19 @@
 import CLinux
 import KVCore
 
-/// One call's part of a sweep, segment by segment.
+/// One time slice of a sweep: the background pass over a store's hash table segments that reports expired values,
+/// removes old tombstones and compacts memory.
 struct SegmentSweep {
     let now: UInt64
-    /// Tombstones born before this are dropped.
+    /// Tombstones created before this time are removed.
     let dropBefore: UInt64
     /// Only tombstones up to this version are dropped.
     let removable: Version
-    /// See `ShardStore.sweep`.
+    /// How long expired records may wait, so that one visit to their segment handles several of them.
     let maxExpiryLagMilliseconds: UInt64
-    /// The part ends once this much was done.
+    /// The work allowed for this slice, in estimated nanoseconds.
     let budget: Int
-    /// See `ShardStore.sweep`.
+    /// Receives the key of each expired value, and returns whether it accepted the key for deletion.
     let expired: (_ key: UnsafeRawBufferPointer) -> Bool
     var position: SweepPosition
     var result = SweepResult()
@@ -44,8 +45,8 @@ struct SegmentSweep {
         }
     }
 
-    /// Sweeps the records from `hash` on of the segment that it belongs to, and returns the last hash up to which all
-    /// are done: in the middle of the segment, if the budget is spent. The stripe is locked.
+    /// Sweeps the segment that contains `hash`, starting there, and returns the last hash that is done. It stops within
+    /// the segment if the budget runs out. The stripe is locked.
     ///
     /// During a partial sweep, the segment's header has only the times of the swept part. No code reads these times
     /// before the sweep has continued and finished the segment.
@@ -64,7 +65,7 @@ struct SegmentSweep {
         return last
     }
 
-    /// Whether there is something to do in a segment.
+    /// Returns whether a segment needs sweeping, and if so resets its earliest times for the sweep to recompute.
     private mutating func begin(_ segment: Segment, isCompacting: Bool) -> Bool {
         let header = segment.header.pointee
         position.looksAtAll =
@@ -72,7 +73,7 @@ struct SegmentSweep {
             || SlotTime.isLongPast(header.earliestBirth, now: dropBefore)
         guard position.looksAtAll || isDue(header) else { return false }
         segment.header.pointee.forgetTimes()
-        // A sweep that may drop no tombstone does not look at their births, so it must not forget them.
+        // A sweep that may drop no tombstone does not look at their creation times, so it must not forget them.
         if dropBefore == 0 { segment.header.pointee.note(birth: header.earliestBirth) }
         return true
     }
@@ -147,7 +148,7 @@ struct SegmentSweep {
         return found
     }
 
-    /// Processes a record that is due. True = it was removed, and another record may be in its slot.
+    /// Processes a record that is due. Returns true if it was removed, in which case another record may be in its slot.
     private mutating func remove(_ index: Int, _ segment: Segment, _ stripe: Stripe) -> Bool {
         let slot = segment.slots + index
         result.cost += MaintenanceCost.record

@@ -1,6 +1,6 @@
 package import KVCore
 
-/// Some buckets of a store's digests (`BucketLayout`), a bit for each.
+/// A set of digest buckets (see `BucketLayout`), stored as a bitmap.
 package struct BucketSet: Sendable, Hashable {
     package private(set) var bits: [UInt8]
 
@@ -16,9 +16,9 @@ package struct BucketSet: Sendable, Hashable {
     }
 }
 
-/// How a replica that has kept most of its records learns what it lacks.
+/// Digest comparison, by which a returning replica finds the keys in which it differs from another replica.
 extension ShardStore {
-    /// The words of all buckets. They depend only on the keys and versions of the live records.
+    /// The digests of all buckets. They depend only on the keys and versions of the live records.
     package var allDigests: [UInt64] { digests.read() }
 
     /// The buckets in which this store has other records than a replica with these digests.
@@ -43,7 +43,7 @@ extension ShardStore {
 
 extension Stripe {
     /// Takes a record out of its table, as if it had never been there.
-    /// - Returns: its version; nil = there was none.
+    /// - Returns: the record's version, or nil if the key had no record.
     @discardableResult
     package func remove(_ key: UnsafeRawBufferPointer, hash: UInt64) -> Version? {
         guard let slot = slot(key, hash: hash), let segment = Segment(reference(hash)) else { return nil }

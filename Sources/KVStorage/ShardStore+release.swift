@@ -29,8 +29,8 @@ extension ShardStore {
 }
 
 extension Stripe {
-    /// Frees a segment with its entries; once `cost` reaches `budget`, only a part of the entries (one at least): then
-    /// false, and searches in it are no longer valid. Adds the work to `cost`.
+    /// Frees a segment and its entries, and adds the work to `cost`.
+    /// - Returns: false if `cost` reached `budget` first. The segment is then partly freed, and must not be searched.
     func removeAll(_ segment: Segment, near hash: UInt64, budget: Int, _ cost: inout Int) -> Bool {
         cost += segment.capacity * MaintenanceCost.slot
         for index in 0..<segment.capacity where !segment.slots[index].isEmpty {
@@ -43,7 +43,7 @@ extension Stripe {
             allocator.free(entry.address, bytes: entry.bytes)
             cost += MaintenanceCost.free
             cost += MaintenanceCost.memory(bytes: allocatedBytes - allocator.allocatedBytes)
-            // Only here, so that each call frees something, whatever it is given.
+            // Check the budget only after freeing an entry, so that every call makes progress.
             if cost >= budget { return false }
         }
         removeEmpty(segment, near: hash)

@@ -2,12 +2,12 @@ import Glibc
 package import KVCore
 
 extension ShardStore {
-    /// Visits a page of records, tombstones too, and returns where the next page begins; nil = the end. A record that
-    /// exists from the first page to the last is visited at least once, whatever is written meanwhile.
+    /// Visits a page of records, tombstones too, and returns where the next page begins, or nil after the last page. A
+    /// record that exists from the first page to the last is visited at least once, whatever is written meanwhile.
     ///
     /// A page ends after the record with which its records reach `maxBytes`, or once it did `budget` nanoseconds of
-    /// work by estimate (see `MaintenanceCost`): it may be empty. `visit` runs under a stripe's lock: it copies what
-    /// it needs, and calls nothing of this store. It returns whether it took the record: only then its bytes count.
+    /// work by estimate (see `MaintenanceCost`): it may be empty. `visit` runs under a stripe's lock: it copies what it
+    /// needs, and calls nothing of this store. It returns whether it took the record: only then its bytes count.
     ///
     /// The scan skips the segments without a record above `since`, so its time follows the number of changes. It still
     /// visits the older records of the other segments.
@@ -48,14 +48,15 @@ struct ScanPage: ~Copyable {
     private let budget: Int
     private var bytes = 0
     private var cost = 0
-    /// The bytes at which the step under way ends.
+    /// The value of `bytes` at which the current step ends.
     private var stepEnd = 0
-    /// The records of one cluster.
+    /// The records of one cluster, which is a run of consecutive occupied slots.
     private var candidates: UnsafeMutablePointer<Candidate>
     private var candidateCount = 0
     private var candidateCapacity = 256
 
-    /// A step lets the stripe's lock go after so many bytes, so that writers wait for a page's copying only in parts.
+    /// A step releases the table's lock after this many bytes, so that writers never wait for a whole page to be
+    /// copied.
     private static let stepBytes = 128 << 10
 
     init(maxBytes: Int, budget: Int) {

@@ -3,9 +3,9 @@ import Synchronization
 
 /// What one call of `ShardStore.sweep` did.
 package struct SweepResult: Hashable, Sendable {
-    /// The work done, in nanoseconds or nearly so; see `MaintenanceCost`.
+    /// The work done, in estimated nanoseconds; see `MaintenanceCost`.
     package var cost = 0
-    /// Values past their deadline whose keys the caller took.
+    /// The number of expired values whose keys the `expired` callback accepted.
     package var expired = 0
     /// Tombstones that were dropped.
     package var dropped = 0
@@ -17,12 +17,13 @@ package struct SweepResult: Hashable, Sendable {
     package init() {}
 }
 
-/// Where a sweep of a store is.
+/// The progress of a store's sweep, kept between calls.
 struct SweepPosition {
     var cursor = ScanCursor.start
-    /// In the segment that is being swept, slots do not tell which records are due: all are looked at.
+    /// Whether every record of the current segment must be read, because the slots' timestamps cannot tell which are
+    /// due.
     var looksAtAll = false
-    /// How many segments were found in which something was due, and left for later.
+    /// The number of segments that had due records but were postponed.
     var waitingCount = 0
 }
 

@@ -2,7 +2,7 @@ import Glibc
 public import KVCore
 public import Synchronization
 
-/// The records of one shard, in stripes that are locked one by one.
+/// The in-memory records of one shard. They are divided among stripes: hash tables that each have their own lock.
 public final class ShardStore: Sendable {
     package let pool: MemoryPool
     @usableFromInline package let stripeCount: Int
@@ -86,7 +86,7 @@ public final class ShardStore: Sendable {
     }
 }
 
-/// What a store holds.
+/// The counts and sizes of a store's records.
 package struct ShardStatistics: Hashable, Sendable {
     /// Live records, also those whose deadline has passed.
     package var liveCount = 0

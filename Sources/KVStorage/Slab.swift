@@ -7,7 +7,7 @@ struct Slab {
     /// Blocks from this index on were never used: their pages need not be touched to link them.
     var freshIndex: Int32
     var usedCount: Int32
-    /// Its blocks are being moved to other slabs; none is taken from it.
+    /// Whether compaction is moving this slab's blocks elsewhere. No new blocks are allocated from such a slab.
     var isEvacuating = false
     var next: UnsafeMutablePointer<Slab>?
     var previous: UnsafeMutablePointer<Slab>?
@@ -27,7 +27,7 @@ struct SlabList: ~Copyable {
     let isCompacting = Atomic<Bool>(false)
     /// How many slabs may yet be chosen to be emptied.
     var evacuationQuota = 0
-    /// The slabs that hold blocks, and those blocks.
+    /// The number of slabs in use, and the number of allocated blocks in them.
     private(set) var slabCount = 0
     private(set) var usedCount = 0
     private(set) var partial: UnsafeMutablePointer<Slab>?
@@ -92,7 +92,7 @@ struct SlabList: ~Copyable {
         link(slab)
     }
 
-    /// From now on no block is taken from a slab that has free ones, until it is reinstated.
+    /// Marks a partly used slab to be emptied. No block is allocated from it until it is reinstated.
     mutating func evacuate(_ slab: UnsafeMutablePointer<Slab>) {
         unlink(slab)
         slab.pointee.isEvacuating = true
@@ -111,7 +111,7 @@ struct SlabList: ~Copyable {
         if let kept = takeSpare() { add(kept) } else { reinstate() }
     }
 
-    /// The kept empty slab, which this list forgets.
+    /// Removes and returns the cached empty slab, if there is one.
     mutating func takeSpare() -> UnsafeMutablePointer<Slab>? {
         defer { spare = nil }
         return spare

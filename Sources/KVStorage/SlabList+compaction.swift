@@ -1,10 +1,10 @@
 import Synchronization
 
 /// Compaction: when too many blocks of a class are free, its sparsest slabs are chosen to be emptied. Their blocks move
-/// to free blocks of the other slabs, one by one, when a sweep meets what lies in them; empty slabs go back to the
+/// to free blocks of the other slabs, one by one, when a sweep reaches their records; empty slabs go back to the
 /// system.
 extension SlabList {
-    /// Decides how many slabs should go: all that the blocks do not need, once an eighth of the blocks are free.
+    /// Decides how many slabs to empty: once more than an eighth of the blocks are free, all slabs that are not needed.
     /// Returns whether there is something to move. The caller holds the lock.
     mutating func planCompaction() -> Bool {
         let capacity = slabCount * Int(blocksPerSlab)
@@ -20,7 +20,7 @@ extension SlabList {
         return hasWork
     }
 
-    /// A block to move another one to that lies in `slab`, or nil when that should stay. The caller holds the lock.
+    /// Allocates a new home for a block in `slab`, or returns nil if the block should stay. The caller holds the lock.
     mutating func takeBetterBlock(than slab: UnsafeMutablePointer<Slab>) -> UnsafeMutableRawPointer? {
         if !slab.pointee.isEvacuating {
             guard evacuationQuota > 0, isSparse(slab) else { return nil }
@@ -28,7 +28,7 @@ extension SlabList {
             evacuationQuota -= 1
         }
         if partial == nil {
-            // Others took the free blocks meanwhile: fewer slabs can go.
+            // Other allocations have used up the free blocks, so fewer slabs can be emptied than planned.
             evacuationQuota = 0
             reinstate()
             if !slab.pointee.isEvacuating { return nil }

@@ -1,5 +1,5 @@
-/// A slot of a segment, in 8 bytes: empty (0), or a record's address with a part of its hash and its time. The hash
-/// avoids most reads of other keys' records. The time avoids most reads of records in a sweep.
+/// A slot of a segment, in 8 bytes: empty (0), or a record's address with a part of its hash and its approximate expiry
+/// time. The hash avoids most reads of other keys' records. The time avoids most reads of records in the expiry sweep.
 ///
 ///     bits 63…56 tag | 55…44 time | 43…0 address / 8
 @usableFromInline
@@ -20,13 +20,14 @@ struct Slot {
 
     var time: SlotTime { SlotTime(bits: UInt16(truncatingIfNeeded: bits >> 44) & 0xFFF) }
 
-    /// Meaningless in an empty slot.
+    /// The record that the slot points to. The slot must not be empty.
     @inlinable
     var entry: StoredRecord {
         unsafe StoredRecord(UnsafeMutableRawPointer(bitPattern: UInt((bits &<< 20) &>> 17)).unsafelyUnwrapped)
     }
 
-    /// Bits of the hash that neither the stripe (the lowest), nor the directory and the home slot (the highest) use.
+    /// Returns the 8 hash bits that a slot stores. They are taken from the middle, because the lowest bits already
+    /// select the table, and the highest bits the position in it.
     @inlinable
     static func tag(_ hash: UInt64) -> UInt64 { hash >> 12 & 0xFF }
 }

@@ -1,9 +1,9 @@
 import KVCore
 
-/// What a slot tells of its record's times, in 12 bits, so that a sweep need not load records that are not due:
-/// whether there is a deadline, or a tombstone with its birth, and roughly when.
+/// A coarse 12-bit timestamp in a hash table slot, which lets the expiry sweep skip records without loading them. It is
+/// a value's deadline, or a tombstone's creation time (its birth).
 ///
-///     bits 11…10 kind: 0 neither, 1 a deadline, 2 a birth | 9…0 the time in units of 8.192 s, modulo 1,024 (2.3 hours)
+///     bits 11…10 kind: 0 none, 1 deadline, 2 birth | 9…0 the time in units of 8.192 s, modulo 1,024 (2.3 hours)
 @usableFromInline
 struct SlotTime: Equatable, Sendable {
     @usableFromInline let bits: UInt16
@@ -26,14 +26,14 @@ struct SlotTime: Equatable, Sendable {
         }
     }
 
-    /// 1 if it stands for a deadline, or else 0.
+    /// 1 if the timestamp is a value's deadline, otherwise 0.
     var deadlineBit: UInt16 { bits >> 10 & 1 }
-    /// 1 if it stands for a birth, or else 0.
+    /// 1 if the timestamp is a tombstone's creation time, otherwise 0.
     var birthBit: UInt16 { bits >> 11 }
 
     static func unit(of time: UInt64) -> UInt64 { time >> unitShift }
 
-    /// Whether slots can no longer tell that `time` has passed.
+    /// Whether `time` is so far in the past that its wrapped slot timestamp could look like a future time.
     static func isLongPast(_ time: UInt64, now: UInt64) -> Bool {
         time < now && (now >> unitShift) - (time >> unitShift) >= UInt64(pastUnits)
     }

@@ -26,7 +26,7 @@ struct SpinLock: ~Copyable {
     borrowing func wait() {
         var turns = 0
         repeat {
-            // Looks without writing, so that the waiting cores share the line until it is free.
+            // Spin on a plain load, so that waiting cores can share the cache line until the lock is free.
             while state.load(ordering: .relaxed) != 0 {
                 turns += 1
                 if turns < Self.turnsBeforeYielding { linux_spin_hint() } else { sched_yield() }

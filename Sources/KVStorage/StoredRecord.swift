@@ -5,9 +5,10 @@ public import KVCore
 @usableFromInline
 struct StoredRecordHeader {
     @usableFromInline var version: Version
-    /// Live records: the deadline, 0 = never. Tombstones: when this node stored it. Milliseconds.
+    /// A time in milliseconds: a live record's expiry (0 for never), or the moment at which this node stored a
+    /// tombstone.
     @usableFromInline var deadline: UInt64
-    /// bit 31 kind | 30…0 bytes of the key
+    /// Bit 31 holds the record's kind, and bits 30…0 the key's length in bytes.
     @usableFromInline var kindAndKeyCount: UInt32
     @usableFromInline var valueCount: UInt32
 

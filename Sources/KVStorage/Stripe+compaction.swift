@@ -1,5 +1,6 @@
 extension Stripe {
-    /// Moves a record out of a slab that is to be emptied. Returns what it cost, or nil where the record stays.
+    /// Moves a record out of a slab that is to be emptied. Returns the estimated cost in nanoseconds, or nil if the
+    /// record stays.
     func relocate(_ slot: UnsafeMutablePointer<Slot>) -> Int? {
         let allocatedBytes = allocator.allocatedBytes
         let bytes = slot.pointee.entry.bytes
@@ -9,7 +10,7 @@ extension Stripe {
         return MaintenanceCost.change + MaintenanceCost.memory(bytes: bytes + max(0, releasedBytes))
     }
 
-    /// Moves a segment out of a slab that is to be emptied, and the directory with the last one.
+    /// Moves a segment out of a slab that is to be emptied. After the table's last segment, it moves the directory too.
     func relocate(_ segment: Segment, near hash: UInt64) {
         guard allocator.isCompacting else { return }
         let bytes = Segment.bytes(capacity: segment.capacity)
@@ -21,7 +22,8 @@ extension Stripe {
         if old.lastHash(hash) == .max { relocateDirectory() }
     }
 
-    /// A directory of depth 0 is not a block.
+    /// Moves the directory out of a slab that is to be emptied. A directory of depth 0 is stored inline, and never
+    /// moves.
     private func relocateDirectory() {
         let depth = Int(state.pointee.directoryDepth)
         guard depth > 0 else { return }

@@ -37,8 +37,7 @@ extension Stripe {
         state.pointee.directory.update(repeating: planned, count: 1 << depth)
     }
 
-    /// Starts loading the headers of the segment of `hash` and the next ones, at every eighth reference of the
-    /// directory: together, so that their addresses are translated side by side.
+    /// At every eighth directory entry, prefetches the next eight segment headers, so that their TLB misses overlap.
     func loadHeaders(from hash: UInt64) {
         let first = directoryIndex(hash)
         guard first & 7 == 0 else { return }
@@ -60,7 +59,8 @@ extension Stripe {
         return true
     }
 
-    /// Gives back a segment's memory once less than three eighths of it are used: then it is another segment, or none.
+    /// Replaces a segment that is less than three eighths full with a smaller one, or frees it if it is empty. Returns
+    /// true if `segment` is no longer valid.
     @discardableResult
     func shrink(_ segment: Segment, near hash: UInt64) -> Bool {
         let count = segment.header.pointee.count
@@ -73,7 +73,7 @@ extension Stripe {
         return resize(segment, sizeCode: Segment.sizeCode(fitting: count), near: hash, headroom: .unlimited)
     }
 
-    /// Takes back what `expect` planned for records that did not come.
+    /// Shrinks all segments, releasing the capacity that `expect` planned for records that never arrived.
     func shrinkAll() {
         var next: UInt64? = 0
         while let hash = next {

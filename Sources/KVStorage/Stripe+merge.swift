@@ -50,7 +50,8 @@ extension Stripe {
         return .stored
     }
 
-    /// Stores a value in the place of whatever the key has, at any limit. False = the system has no memory.
+    /// Stores a value regardless of the key's current version and of the pool's limit. Returns false if the system is
+    /// out of memory.
     func overwrite(
         _ header: StoredRecordHeader,
         key: UnsafeRawBufferPointer,

@@ -1,7 +1,7 @@
 public import CLinux
 import KVCore
 
-/// What a stripe keeps: lock, directory, counters and the way to the digests in one cache line.
+/// The state of a stripe. Its lock, directory pointer, counters and digest reference share one cache line.
 @usableFromInline
 struct StripeState: ~Copyable {
     @usableFromInline let lock = SpinLock()
@@ -16,8 +16,8 @@ struct StripeState: ~Copyable {
     /// Key and value bytes of the live records.
     @usableFromInline var liveBytes = 0
 
-    /// One cache line. Its last word is the directory of depth 0: a small table needs no memory but that and one
-    /// segment.
+    /// The size of a stripe: one cache line. Its last word holds the directory of depth 0, so a small table needs only
+    /// this line and one segment.
     @inlinable static var bytes: Int { 64 }
     static let onlyReferenceOffset = 56
 }
@@ -25,7 +25,7 @@ struct StripeState: ~Copyable {
 /// One of a store's tables, an extendible hash table: a directory of segments. Splitting a full segment moves only its
 /// own records, so that no insert waits for a whole table to be rehashed.
 ///
-/// A trivial reference: use it only while its store lives. Everything but `lock` needs the lock held.
+/// The struct is an unmanaged reference: use it only while its store lives. Everything but `lock` needs the lock held.
 public struct Stripe {
     @usableFromInline let state: UnsafeMutablePointer<StripeState>
 
@@ -42,7 +42,7 @@ public struct Stripe {
     @inlinable
     public func unlock() { state.pointee.lock.unlock() }
 
-    /// Starts loading what the lock guards.
+    /// Prefetches the cache line with the stripe's lock and state.
     @inlinable
     public func prefetch() { linux_prefetch(state) }
 
@@ -79,8 +79,8 @@ public struct Stripe {
     /// Keys and values up to this size need no more than the first lines prefetched.
     @inlinable static var smallBytes: Int { 128 }
 
-    /// Starts loading as much of a record as the average one takes, up to about a kilobyte: its own size is not in the
-    /// cache yet.
+    /// Prefetches as many bytes as an average record has, up to about 1 KiB. The record's real size is not in the cache
+    /// yet.
     @usableFromInline @inline(never)
     func prefetchRest(_ address: UnsafeMutableRawPointer) {
         let bytes = min(state.pointee.liveBytes / Int(state.pointee.liveCount), 1088)
@@ -89,7 +89,7 @@ public struct Stripe {
         }
     }
 
-    /// Starts loading what a new key needs beside its first slot: the counters, and the next slots.
+    /// Prefetches the segment's header and the slots after the home slot, which an insertion needs.
     func prefetchSegment(_ hash: UInt64) {
         guard let segment = Segment(reference(hash)) else { return }
         linux_prefetch(segment.header)
@@ -104,7 +104,7 @@ public struct Stripe {
     /// Starts loading the digest that a write changes.
     public func prefetchDigest(_ fingerprint: UInt64) { state.pointee.digests.prefetch(fingerprint) }
 
-    /// The record of `key`, a tombstone too, or nil. Deadlines are not looked at: a value may be past its own.
+    /// Returns the record of `key`, or nil. The record may be a tombstone, or a value that has expired.
     @inlinable @inline(__always)
     public func find(_ key: UnsafeRawBufferPointer, hash: UInt64) -> RecordView? {
         slot(key, hash: hash)?.pointee.entry.view
