@@ -6,22 +6,24 @@ struct Catalog: Sendable {
     let segmentBytes: Int
     private let reservedSegments: Int
     let ablations: LogAblations
-    /// What the next manifest says. The one on the disk may be older until `commit` returns.
+    /// The manifest in memory. The one on disk may be older until `commit` returns.
     var manifest: Manifest {
         didSet { isCommitted = false }
     }
     /// Obsolete files, in the order of their deletion.
     private(set) var dropped: [String]
-    /// Reused log files come first, and the log takes those, because a flush is faster if it allocates no block.
+    /// The preallocated files. Recycled log files come first, and the log takes those, because a flush is faster if it
+    /// allocates no block.
     private(set) var spares: [String]
-    /// Room for the checkpoint under way, which the log must not take: only a checkpoint makes the log shorter.
+    /// The files reserved for the running checkpoint. The log must not take them, since only a checkpoint can shorten
+    /// it.
     private var checkpointSpares: [String] = []
     private var nextNumber: UInt64
     /// Whether `manifest` is the one on the disk.
     private(set) var isCommitted = false
     private var lastStep: Int
     private var hasManifestRoom = false
-    /// Why the disk had no room for another file, the last time; nil = it had.
+    /// The out-of-space error from the last attempt to create a file, or nil if there was room.
     private(set) var fullness: DiskError?
 
     /// With this many spare files, an old log file is deleted and not reused.
@@ -38,7 +40,7 @@ struct Catalog: Sendable {
         let files = names.compactMap(FileName.init)
         nextNumber = ((files.map(\.number) + manifest.files.map(\.number)).max() ?? 0) + 1
         lastStep = manifest.step
-        // A power cut may have taken the room of a spare file.
+        // A power cut may have undone a spare file's preallocation, so allocate its space again.
         let isSpare = { (file: FileName) in file.kind == nil && (try? disk.open(file.name, room: segmentBytes)) != nil }
         spares = files.filter(isSpare).map(\.name)
         let known = Set(manifest.files.map(\.name) + spares)
@@ -80,17 +82,17 @@ struct Catalog: Sendable {
         hasManifestRoom = true
     }
 
-    /// A file may go only when no manifest on the disk names it: so a tombstone goes together with every older record
-    /// of its key.
+    /// Writes any pending manifest change. A file may be deleted only when no manifest on disk lists it, so that a
+    /// tombstone disappears atomically with all older records of its key.
     mutating func commitBeforeDeletion() throws(DiskError) {
         if !isCommitted, !ablations.contains(.manifestFirst) { try commit() }
     }
 
     /// A new file for records, which no manifest names yet.
     /// - Parameters:
-    ///   - notes: what it begins with.
-    ///   - first: what must fit into it, however large it is.
-    ///   - usesReserve: whether it may take what is set aside on a full disk.
+    ///   - notes: the frame of metadata to write at its start.
+    ///   - first: a frame that must fit into the file, even if it exceeds the usual size.
+    ///   - usesReserve: whether to use the spare files that are reserved for a full disk.
     mutating func makeSegment(
         _ kind: SegmentKind,
         notes: Frame?,
@@ -116,7 +118,7 @@ struct Catalog: Sendable {
             try disk.flushNames()
             return segment
         } catch {
-            // If this fails too, the next start finds what is left.
+            // If the cleanup fails too, the next start finds the leftover files.
             try? disk.remove(spare)
             try? disk.remove(name)
             throw error
@@ -134,8 +136,8 @@ struct Catalog: Sendable {
     /// Ends the checkpoint. Removes these files, and releases its unused space.
     mutating func endCheckpoint(dropping names: [String]) { dropped += names + exchange(&checkpointSpares, with: []) }
 
-    /// The disk is full, and a checkpoint of this size frees more than it takes. It fits into the reserve, beside one
-    /// file for the log.
+    /// Whether the disk is full, and a checkpoint of this size would free more space than it takes. The checkpoint must
+    /// fit into the spare files, leaving one for the log.
     func gainsRoom(byCheckpointOf bytes: Int) -> Bool {
         let freed = manifest.files.reduce(0) { $0 + ($1.end ?? segmentBytes) }
         return fullness != nil && bytes < (spares.count - 1) * segmentBytes && freed > bytes + segmentBytes
@@ -145,7 +147,7 @@ struct Catalog: Sendable {
         if spares.count <= reservedSegments {
             let known = fullness
             do { try makeSpare() } catch {
-                // The log still has room in its own file.
+                // A checkpoint that lacks space does not mark the disk as full: the log still has room in its own file.
                 if kind == .checkpoint { fullness = known }
                 if spares.isEmpty || error.isFull && !usesReserve { throw error }
             }
@@ -175,7 +177,7 @@ struct Catalog: Sendable {
 
     mutating func drop(_ names: [String]) { dropped += names }
 
-    /// One step: deletes a file that does not count any more, or sets room aside.
+    /// Does one step of cleanup: deletes or recycles an obsolete file, or preallocates spare files.
     /// - Returns: Whether there is more to do.
     mutating func tidy() throws(DiskError) -> Bool {
         try commitBeforeDeletion()

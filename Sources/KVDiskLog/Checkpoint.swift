@@ -1,10 +1,10 @@
 import Synchronization
 
-/// Copies of all records that the tables hold, written while requests go on. Once it is complete it replaces the log
-/// before its beginning.
+/// A snapshot of all records in memory, written while requests continue. Once complete, it replaces the part of the
+/// write-ahead log from before its start.
 ///
-/// The sweeps of the tables append to it, each shard by one appender, every record at least once.
-/// Meanwhile one thread calls `write` whenever something waits, and in the end `finish`.
+/// Scans of the tables append every record at least once, using one appender for each shard. Meanwhile one thread calls
+/// `write` whenever data is buffered, and finally `finish`.
 package final class Checkpoint: Sendable {
     private struct Files: Sendable {
         var segment: Segment?
@@ -17,12 +17,12 @@ package final class Checkpoint: Sendable {
     private let appenders = Mutex<[LogAppender]>([])
     private let files = Mutex(Files())
 
-    /// What may wait for the disk, in bytes.
+    /// The maximum number of bytes that may be buffered for the disk.
     private static let maxWaitingBytes = 8 << 20
 
     init(log: RecordLog, frameBytes: Int, start: CheckpointStart) {
         self.log = log
-        // New memory would cost page faults while a stripe is locked.
+        // Reuse all frames, because fresh memory would cause page faults while a table is locked.
         signals = LogSignals(maxBufferedBytes: .max, frameBytes: frameBytes, maxSpareFrames: .max)
         self.start = start
     }
@@ -33,12 +33,12 @@ package final class Checkpoint: Sendable {
         return appender
     }
 
-    /// False = too much data waits for the disk. Sweeps pause until it is true again.
+    /// Whether the buffer can take more records. The table scans pause while it is false.
     package var hasRoom: Bool { signals.bufferedBytes.load(ordering: .relaxed) < Self.maxWaitingBytes }
 
     /// Writes and flushes what was appended. It may run beside `RecordLog.flush`, on another thread.
-    /// - Throws: The disk's reason, or that the log has dropped records. The checkpoint is of no use any more: cancel
-    ///   it, and begin another one later.
+    /// - Throws: if the disk fails or the log has dropped records. The checkpoint is then useless: cancel it, and begin
+    ///   another one later.
     package func write() throws(DiskError) {
         try log.checkForLoss()
         let appenders = appenders.withLock { $0 }
@@ -58,8 +58,8 @@ package final class Checkpoint: Sendable {
         }
     }
 
-    /// Call it when every sweep has appended all it has. Writes the rest; the checkpoint counts from now on.
-    /// - Throws: As `write`.
+    /// Writes the remaining records and installs the checkpoint. Call it when all table scans are complete.
+    /// - Throws: the same errors as `write`.
     package func finish() throws(DiskError) {
         try write()
         let sealed = files.withLock { files in

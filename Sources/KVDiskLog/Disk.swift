@@ -1,23 +1,22 @@
 /// A directory on a disk, as the log uses it: a few files, no folders below. Tests put a simulated one in its place.
 ///
-/// All functions may be called by several threads. None ends the process, whatever the disk does.
+/// All functions may be called by several threads. None terminates the process, whatever the disk does.
 package protocol Disk: Sendable {
     /// The names of all files, in any order.
     func names() throws(DiskError) -> [String]
 
     /// Opens a file.
-    /// - Parameter room: nil = for reading; the file must exist. Otherwise for writing too: it is created if it is
-    ///   missing, and the disk
-    ///   keeps at least so many bytes for it from then on.
+    /// - Parameter room: the number of bytes to preallocate; the file is opened for writing, and created if it is
+    ///   missing. With nil, an existing file is opened for reading only.
     func open(_ name: String, room: Int?) throws(DiskError) -> any DiskFile
 
-    /// Replaces the file that has the new name, if there is one.
+    /// Renames a file, replacing any file that already has the new name.
     func rename(_ name: String, to newName: String) throws(DiskError)
 
-    /// Succeeds if there is no such file.
+    /// Deletes a file. A missing file is not an error.
     func remove(_ name: String) throws(DiskError)
 
-    /// Returns once a power cut cannot undo what was done to names before.
+    /// Makes all earlier creations, renames and deletions durable, like an fsync of the directory.
     func flushNames() throws(DiskError)
 }
 
@@ -28,7 +27,7 @@ package protocol DiskFile: Sendable {
     /// Reads until the buffer is full or the file ends, and returns the number of bytes.
     func read(into buffer: UnsafeMutableRawBufferPointer, at position: Int) throws(DiskError) -> Int
 
-    /// Writes the parts one behind the other.
+    /// Writes the parts consecutively, starting at `position`.
     func write(_ parts: [UnsafeRawBufferPointer], at position: Int) throws(DiskError)
 
     /// Cuts the file's end off.
@@ -44,7 +43,7 @@ extension DiskFile {
         try bytes.span.bytes.withUnsafeBytes { (buffer) throws(DiskError) in try write([buffer], at: position) }
     }
 
-    /// Brings bytes that can be read to the disk. A flush alone skips those whose earlier flush has failed.
+    /// Reads a range, rewrites it and flushes it. A flush alone would skip pages whose earlier flush failed.
     func writeAgain(_ range: Range<Int>) throws(DiskError) {
         let buffer = UnsafeMutableRawBufferPointer.allocate(byteCount: range.count, alignment: 1)
         defer { buffer.deallocate() }
@@ -56,13 +55,13 @@ extension DiskFile {
     }
 }
 
-/// What a disk refused to do.
+/// A failed disk operation.
 package struct DiskError: Error, Hashable, CustomStringConvertible {
-    /// What was tried, with the file's name: `write log-7`.
+    /// The operation and its file, such as `write log-7`.
     package var action: String
     /// The system's error message.
     package var reason: String
-    /// There is no room, or a limit is reached. Otherwise the disk fails.
+    /// Whether the cause is a lack of space or a quota, as opposed to a failing disk.
     package var isFull: Bool
 
     package init(_ action: String, _ reason: String, isFull: Bool = false) {

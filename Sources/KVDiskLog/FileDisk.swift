@@ -1,6 +1,6 @@
 import Glibc
 
-/// A directory of the file system. One process at a time has it.
+/// A `Disk` backed by a real directory. A file lock keeps other processes out.
 package final class FileDisk: Disk {
     private let path: String
     private let directory: Int32
@@ -9,7 +9,7 @@ package final class FileDisk: Disk {
     /// - Throws: the system's reason, or that another process uses the directory.
     package init(path: String, creates: Bool) throws(DiskError) {
         self.path = path
-        // A limit on the size of files is an error of the write. By default it would end the process.
+        // Make a write beyond the file size limit return an error. By default, SIGXFSZ would kill the process.
         signal(SIGXFSZ, SIG_IGN)
         if creates { try Self.create(path) }
         directory = Glibc.open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
@@ -32,7 +32,7 @@ package final class FileDisk: Disk {
         }
         if code == EEXIST { return }
         if code != 0 { throw DiskError(code, "create \(path)") }
-        // A power cut could take a new directory with all that is in it.
+        // Sync the parent, or a power cut could lose the new directory and everything in it.
         let folder = Glibc.open(path + "/..", O_RDONLY | O_DIRECTORY | O_CLOEXEC)
         defer { close(folder) }
         if folder < 0 || fsync(folder) != 0 { throw DiskError(errno, "flush the folder of \(path)") }
@@ -148,12 +148,12 @@ private final class SystemFile: DiskFile {
         if fstat(descriptor, &status) == 0, status.st_nlink == 0 { throw DiskError("flush \(name)", "it was removed") }
     }
 
-    /// What one call takes (`IOV_MAX`).
+    /// The maximum number of buffers in one `pwritev` call (`IOV_MAX`).
     private static let maxVectors = 1024
 }
 
 extension DiskError {
-    /// With the system's words for an error's number.
+    /// Creates an error from an `errno` value.
     fileprivate init(_ code: Int32, _ action: String) {
         self.init(action, String(cString: strerror(code)), isFull: [ENOSPC, EDQUOT, EFBIG].contains(code))
     }

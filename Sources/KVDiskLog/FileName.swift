@@ -1,6 +1,6 @@
 /// A file's name in a data directory: `log-12`.
 struct FileName {
-    /// Nil = a spare file.
+    /// The kind of records in the file, or nil for a preallocated spare file.
     var kind: SegmentKind?
     var number: UInt64
     var name: String

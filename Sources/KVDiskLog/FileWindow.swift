@@ -1,4 +1,4 @@
-/// A file's bytes, read in large pieces. What the disk cannot read counts as zeros, which no checksum accepts.
+/// A buffered reader for a file. Unreadable pages are returned as zeros, so that they fail their checksums.
 struct FileWindow: ~Copyable {
     private let file: any DiskFile
     /// The size of the file, in bytes.
@@ -18,7 +18,7 @@ struct FileWindow: ~Copyable {
 
     deinit { buffer.deallocate() }
 
-    /// Valid until the next call. Nil = the file ends before.
+    /// Returns a range of the file, or nil if it extends past the end. The bytes are valid until the next call.
     mutating func bytes(at position: Int, count: Int) -> UnsafeRawBufferPointer? {
         guard position <= size, count <= size - position else { return nil }
         if position < present.lowerBound || position + count > present.upperBound { read(position, count) }

@@ -4,14 +4,15 @@ import CLinux
 ///
 /// One thread at a time uses a frame: the one that appends, then the one that writes.
 final class Frame: @unchecked Sendable {
-    /// The appender of these records. Nil = the writer's own notes. The appender outlives the frame.
+    /// The appender that filled the frame, or nil for a frame of the log's own metadata. The appender outlives the
+    /// frame.
     unowned let owner: LogAppender?
     private let bytes: UnsafeMutableRawBufferPointer
     private struct Content {
         var end = FrameHeader.size
         var last = RecordHeader()
     }
-    /// Changed with each record, by one thread at a time.
+    /// The fill state. Only one thread at a time changes it, so Swift's exclusivity checks are turned off.
     @exclusivity(unchecked) private var content = Content()
 
     init(capacity: Int, owner: LogAppender?) {
@@ -21,11 +22,11 @@ final class Frame: @unchecked Sendable {
 
     deinit { bytes.deallocate() }
 
-    /// With the padding by which the next frame begins at a multiple of 8.
+    /// The frame's size in bytes, padded so that the next frame begins at a multiple of 8.
     var size: Int { (content.end + 7) & ~7 }
     var capacity: Int { bytes.count }
 
-    /// - Returns: false = there is no room for it.
+    /// Appends a record. Returns false if it does not fit.
     @discardableResult @inline(always)
     func append(_ header: RecordHeader, key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer) -> Bool {
         guard bytes.count - size >= header.maxRecordBytes else { return false }
@@ -38,8 +39,8 @@ final class Frame: @unchecked Sendable {
         return true
     }
 
-    /// As it stands in a file from now on.
-    /// - Parameters: see `FrameHeader`.
+    /// Fills in the header for this position in a file, and returns the bytes to write. `FrameHeader` explains the
+    /// parameters.
     func placed(at position: Int, flushed: Int, in id: UInt64) -> UnsafeRawBufferPointer {
         bytes[content.end..<size].initializeMemory(as: UInt8.self, repeating: 0)
         let header = FrameHeader(
@@ -52,11 +53,11 @@ final class Frame: @unchecked Sendable {
         return UnsafeRawBufferPointer(rebasing: bytes[..<size])
     }
 
-    /// Empties it for other records.
+    /// Empties the frame for reuse.
     func reset() { content = Content() }
 }
 
-/// What stands before the records of a frame. Shape: 32 bytes.
+/// The 32-byte header that precedes the records of a frame.
 struct FrameHeader {
     var payloadBytes: Int
     /// The offset of the frame in its file, in bytes.
@@ -77,7 +78,7 @@ struct FrameHeader {
         self.payloadChecksum = payloadChecksum
     }
 
-    /// Reads 32 bytes. Nil = no frame of the segment `id` begins here.
+    /// Parses 32 bytes. Returns nil unless they are a valid header for this position of the file with this `id`.
     init?(_ bytes: UnsafeRawPointer, at position: Int, in id: UInt64) {
         guard bytes.half(at: 0) == Self.magic, bytes.word(at: 8) == UInt64(position),
             bytes.half(at: 28) == Self.checksum(bytes, in: id)
@@ -88,7 +89,7 @@ struct FrameHeader {
         payloadChecksum = bytes.half(at: 24)
     }
 
-    /// - Parameter id: of the segment (`SegmentHeader.id`).
+    /// - Parameter id: the random id of the frame's file (`SegmentHeader.id`).
     func write(to bytes: UnsafeMutableRawPointer, in id: UInt64) {
         bytes.set(Self.magic, at: 0)
         bytes.set(UInt32(payloadBytes), at: 4)

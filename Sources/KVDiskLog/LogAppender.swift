@@ -1,10 +1,10 @@
 import KVCore
 import Synchronization
 
-/// One way into the log: a buffer that shares no lock with the others. The thread that flushes takes what is in it.
+/// An input buffer of the write-ahead log. Each appender has its own lock, and the flushing thread drains them all.
 ///
-/// The disk has a prefix of what an appender was given, in that order. So all entries of a shard must go through one
-/// appender.
+/// The disk always holds a prefix of an appender's entries, in order. There is no order between appenders, so all
+/// entries of a shard must use the same one.
 package final class LogAppender: Sendable {
     private struct Queue {
         /// The frame that is being filled.
@@ -37,12 +37,12 @@ package final class LogAppender: Sendable {
         append(together: CollectionOfOne(.shard(shard, event)))
     }
 
-    /// Unlike the generic function, it costs another module no look-ups of types.
+    /// Appends one entry. This non-generic form saves callers in other modules the lookup of type metadata.
     package func append(entry: LogEntry) { append(together: CollectionOfOne(entry)) }
 
     /// Copies entries into one frame, so that the disk has all of them or none. Otherwise as `append`.
     package func append(together entries: some Collection<LogEntry>) {
-        // A frame counts its padding before each record.
+        // Allow 8 extra bytes for each record, because a frame includes its padding when it checks for room.
         let bytes = entries.reduce(0) { $0 + $1.withParts { header, _, _ in header.maxRecordBytes + 8 } }
         queue.withLock { queue in
             let room = queue.current.map { $0.capacity - $0.size } ?? 0
@@ -52,9 +52,9 @@ package final class LogAppender: Sendable {
         }
     }
 
-    /// - Returns: false = too much waits for the disk, and the log is interrupted.
+    /// Starts a new frame. If too much data is already buffered, it interrupts the log and returns false.
     private func beginFrame(_ queue: inout Queue, for bytes: Int) -> Bool {
-        // Compared before the present frame is added: one record may be larger than the limit.
+        // Check the limit before counting the current frame, because a single record may be larger than the limit.
         if signals.bufferedBytes.load(ordering: .relaxed) > signals.maxBufferedBytes {
             signals.interrupt()
             return false
@@ -78,7 +78,7 @@ package final class LogAppender: Sendable {
 
     // MARK: For the thread that writes
 
-    /// All that was appended, in order.
+    /// Removes and returns all buffered frames, in order.
     func take() -> [Frame] {
         queue.withLock { queue in
             closeFrame(&queue)
@@ -105,12 +105,13 @@ final class LogSignals: Sendable {
         case complete
         /// A record was dropped. All later ones are dropped too, so that the disk stays a prefix of what happened.
         case interrupted
-        /// A checkpoint has begun since. Records go to files that count only together with it.
+        /// A checkpoint has started since the interruption. New records go to files that become valid only with that
+        /// checkpoint.
         case provisional
     }
 
     let mode = Atomic(Mode.complete)
-    /// In frames that are full or being written.
+    /// The bytes in frames that are full or being written.
     let bufferedBytes = Atomic(0)
     let limit: Atomic<Int>
     /// The usual size of a frame.
@@ -138,7 +139,7 @@ final class LogSignals: Sendable {
 
     func interrupt() { mode.store(.interrupted, ordering: .releasing) }
 
-    /// A checkpoint may hold records that are newer than an interrupted log.
+    /// Throws if the log has dropped records, because the checkpoint may then hold records that are newer than the log.
     func checkForLoss() throws(DiskError) {
         guard isInterrupted, !ablations.contains(.checkpointLoss) else { return }
         throw DiskError("finish the checkpoint", "the log has dropped records")

@@ -1,12 +1,13 @@
 package import KVCore
 
-/// What a log holds. Entries are replayed in the order in which they were appended, and the last one of a key wins.
+/// An entry of the write-ahead log. Entries are replayed in the order in which they were appended, and the last one of
+/// a key wins.
 package enum LogEntry {
     case record(LogRecord)
     case renewal(LogRenewal)
     case shard(Int, ShardEvent)
 
-    /// `.none` for the erasure of a shard.
+    /// The entry's version, or `.none` if the entry erases a shard.
     package var version: Version {
         switch self {
         case .record(let record): record.version
@@ -24,7 +25,7 @@ package struct LogRenewal {
     /// one, and a damaged file an older one.
     package var previous: Version
     package var version: Version
-    /// In milliseconds since 1970; 0 = never.
+    /// The new expiry time in milliseconds since 1970, or 0 for no expiry.
     package var deadline: UInt64
 
     package init(key: UnsafeRawBufferPointer, previous: Version, version: Version, deadline: UInt64) {
@@ -35,11 +36,11 @@ package struct LogRenewal {
     }
 }
 
-/// What happens to a node's copy of a shard, apart from its records.
+/// A change to the state of a node's copy of a shard, as opposed to a change of one record.
 package enum ShardEvent: Sendable, Hashable {
-    /// The copy is exactly the shard after this entry of its stream. Each later record advances that position.
+    /// The copy is exactly the state of the shard at this version. Each later record advances that position.
     case isAt(Version)
-    /// The copy was at this position, and takes records in any order from here on.
+    /// The copy was at this version and is now catching up, so the following records may come in any order.
     case isMixed(Version)
     /// The node has no copy any more.
     case isErased
@@ -57,7 +58,7 @@ extension LogEntry {
         static let valueBytes = 9
     }
 
-    /// Nil = a note, or a control record that this format does not have.
+    /// Decodes an entry. Returns nil for a note (the log's own metadata) and for an unknown control record.
     @inline(always)
     init?(_ header: RecordHeader, key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer) {
         let (version, deadline) = (header.version, header.deadline)

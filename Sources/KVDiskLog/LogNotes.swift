@@ -1,12 +1,12 @@
 import KVCore
 import Synchronization
 
-/// Small facts that the log keeps beside the records, by name. The newest of a name counts.
+/// Small named metadata values that the write-ahead log stores beside the records. The newest value of a name wins.
 ///
-/// Each segment of the log begins with all of them, so older segments may go.
+/// Each log file begins with all notes, so that older files can be deleted.
 final class LogNotes: Sendable {
     struct Note {
-        /// Greater than those of all notes before it.
+        /// A sequence number, greater than that of every earlier note.
         var number: UInt64
         var bytes: [UInt8]
     }
@@ -33,7 +33,7 @@ final class LogNotes: Sendable {
         }
     }
 
-    /// All notes, or those that were set since the last call; nil = there is none.
+    /// Returns a frame with all notes, or with only those set since the last call. Returns nil if there are none.
     func takeFrame(all: Bool) -> Frame? {
         state.withLock { state in
             let names = all ? Array(state.notes.keys) : Array(state.unwritten)
@@ -53,7 +53,7 @@ final class LogNotes: Sendable {
         }
     }
 
-    /// The last frame was not written: the next one has all.
+    /// Marks all notes as unwritten, after the frame from `takeFrame` could not be written.
     func putBack() { state.withLock { $0.unwritten = Set($0.notes.keys) } }
 
     private static func header(_ name: String, _ note: Note) -> RecordHeader {

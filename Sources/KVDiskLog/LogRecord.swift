@@ -2,12 +2,12 @@ package import KVCore
 
 /// A record on its way to the log or back. It borrows its bytes: they are valid during the call that it is passed to.
 package struct LogRecord {
-    /// At most 2^30 bytes.
+    /// The key, of at most 2^30 bytes.
     package var key: UnsafeRawBufferPointer
-    /// At most 2^30 bytes; empty for tombstones.
+    /// The value, of at most 2^30 bytes. It is empty for a tombstone.
     package var value: UnsafeRawBufferPointer
     package var version: Version
-    /// In milliseconds since 1970; 0 = never, and for tombstones.
+    /// The expiry time in milliseconds since 1970. It is 0 for tombstones and for values that never expire.
     package var deadline: UInt64
     package var kind: RecordKind
 
@@ -26,7 +26,7 @@ package struct LogRecord {
     }
 }
 
-/// Numbers in files have their least significant byte first.
+/// Accessors for the little-endian integers in log files.
 extension UnsafeRawPointer {
     func word(at offset: Int) -> UInt64 { UInt64(littleEndian: loadUnaligned(fromByteOffset: offset, as: UInt64.self)) }
     func half(at offset: Int) -> UInt32 { UInt32(littleEndian: loadUnaligned(fromByteOffset: offset, as: UInt32.self)) }

@@ -1,15 +1,15 @@
 /// The current state of the disk. The reasons are messages for operators.
 package enum LogState: Sendable, Hashable {
-    /// What is appended is on the disk with the next flush.
+    /// Appended records reach the disk with the next flush.
     case healthy
     /// Records were dropped, or a file is damaged. The disk stays as it was then until the next checkpoint is complete.
     case incomplete(reason: String)
     /// There is no room for another file. Records are dropped once the present one is full.
     case full(reason: String)
-    /// Nothing is written. The log tries again with each flush.
+    /// Writes to the disk fail. The log retries with each flush.
     case failed(reason: String)
 
-    /// Nil = all is well.
+    /// The description of the problem, or nil if the log is healthy.
     package var reason: String? {
         switch self {
         case .healthy: nil

@@ -6,15 +6,15 @@ struct LogWriter: Sendable {
     var catalog: Catalog
     private let notes: LogNotes
     let signals: LogSignals
-    /// Where the next frames go; nil = a new one is needed.
+    /// The open log file, or nil if the next write must create one.
     private(set) var segment: Segment?
-    /// Taken from the appenders, and not on the disk yet.
+    /// The frames that were taken from the appenders, but are not on disk yet.
     private var pending: [Frame] = []
-    /// Why the last flush failed; nil = it succeeded.
+    /// Why the last flush failed, or nil if it succeeded.
     private var failure: DiskError?
-    /// Why records are missing; nil = the disk did not keep up.
+    /// Why the log is missing records. If it is nil despite a gap, the disk was too slow.
     private var reasonForGap: String?
-    /// New log files count only together with the checkpoint under way.
+    /// Whether new log files follow dropped records, and so become valid only with the running checkpoint.
     private var isProvisional = false
 
     /// Begins the log's next segment.
@@ -32,9 +32,9 @@ struct LogWriter: Sendable {
 
     // MARK: Writing
 
-    /// One write and one flush for all that was appended before.
-    /// - Throws: Why not all of it is on the disk. What is not is kept for the next time, as long as it does not take
-    ///   too much memory.
+    /// Writes and flushes all appended records as one group commit.
+    /// - Throws: if the disk fails. Unwritten records are kept for the next attempt, unless they exceed the buffer
+    ///   limit.
     mutating func flush(_ appenders: [LogAppender]) throws(DiskError) {
         if let changes = notes.takeFrame(all: false) { pending.append(changes) }
         for appender in appenders { pending += appender.take() }
@@ -42,7 +42,7 @@ struct LogWriter: Sendable {
             do {
                 try writePending(appenders)
             } catch {
-                // The kernel counts pages as written even if that failed, so this file is not trusted any more.
+                // After a failed flush the kernel may mark the pages as clean, so retry in a new file.
                 closeSegment()
                 try writePending(appenders)
             }
@@ -67,7 +67,8 @@ struct LogWriter: Sendable {
                 do {
                     try openSegment(usesReserve: false)
                 } catch let error where error.isFull {
-                    // The reserve is for a checkpoint that frees the disk. The notes begin the next file anyway.
+                    // Leave the reserved space for a checkpoint, which can free the disk. No notes are lost, because
+                    // the next file begins with all of them.
                     dropRecords(appenders, because: error)
                     return
                 }
@@ -121,7 +122,7 @@ struct LogWriter: Sendable {
         segment = next
     }
 
-    /// Nothing is added to the present segment any more; what counts of it is what was flushed.
+    /// Seals the current log file, and records its flushed length in the manifest.
     private mutating func closeSegment() {
         guard let last = segment else { return }
         catalog.manifest.files[catalog.manifest.files.count - 1].end = last.end
@@ -173,7 +174,7 @@ struct LogWriter: Sendable {
     }
 }
 
-/// Where the log was when a checkpoint began. What was appended before is before this place, or was dropped.
+/// The log's position when a checkpoint began. All records appended earlier precede it, or were dropped.
 struct CheckpointStart: Sendable {
     var segment: UInt64
     var position: Int
@@ -181,7 +182,8 @@ struct CheckpointStart: Sendable {
 
 // MARK: Checkpoints
 extension LogWriter {
-    /// An interrupted log takes records again from here on, in a new file.
+    /// Flushes the log and returns the checkpoint's start position. A log that was dropping records resumes in a new
+    /// file.
     mutating func beginCheckpoint(_ appenders: [LogAppender], usesReserve: Bool) throws(DiskError) -> CheckpointStart {
         try flush(appenders)
         if signals.isInterrupted {
@@ -193,11 +195,11 @@ extension LogWriter {
         return CheckpointStart(segment: segment!.header.number, position: segment!.end)
     }
 
-    /// The files of a checkpoint count from now on, instead of the older ones.
+    /// Makes a checkpoint's files valid in place of the older files.
     ///
-    /// What was appended until now is flushed first. The checkpoint saw each record at another moment, and only the
-    /// log behind it makes one moment of them.
-    /// - Throws: The disk's reason, or that the log has dropped records. Nothing has changed.
+    /// The log is flushed first. The checkpoint saw each record at a different moment, and is consistent only when the
+    /// log since its start is replayed over it.
+    /// - Throws: if the disk fails or the log has dropped records. The old files then stay valid.
     mutating func install(
         _ files: [Manifest.File],
         from start: CheckpointStart,
@@ -221,7 +223,7 @@ extension LogWriter {
         }
         (isProvisional, reasonForGap) = (false, nil)
         _ = signals.mode.compareExchange(expected: .provisional, desired: .complete, ordering: .releasing)
-        // The old checkpoint, then the log from its beginning.
+        // Delete the old checkpoint first, and then the old log files, oldest first.
         catalog.endCheckpoint(dropping: known.files.filter { !isKept($0) }.map(\.name))
     }
 

@@ -1,15 +1,18 @@
 import CLinux
 
-/// Which files hold a node's records: the one place that says so. A text, replaced as a whole with each change.
+/// The authoritative list of the files that hold a node's records. It is a text file that each change replaces as a
+/// whole.
 struct Manifest: Sendable {
     struct File: Sendable {
         var kind: SegmentKind
         var number: UInt64
-        /// `SegmentHeader.id`
+        /// The file's random id, which must match `SegmentHeader.id`.
         var id: UInt64
-        /// Records before this byte do not count, because a checkpoint replaces them. Notes do.
+        /// Records before this offset are skipped, because a checkpoint replaces them. Metadata notes there are still
+        /// read.
         var start = SegmentHeader.size
-        /// What counts of the file, in bytes; nil = it was still being written, and its frames tell.
+        /// The length of the file's valid part, in bytes. It is nil for a file still being written, whose frames show
+        /// the end.
         var end: Int?
         /// The size of a file that is still being written. It never shrinks before the manifest has its `end`.
         var room = 0
@@ -20,14 +23,14 @@ struct Manifest: Sendable {
     }
 
     var identity: LogIdentity
-    /// The oldest first: the checkpoint's, then the log's.
+    /// The valid files in replay order: those of the checkpoint, then those of the log.
     var files: [File] = []
     /// A file was found damaged or missing, and no checkpoint has replaced it yet.
     var isDamaged = false
     /// The log was closed cleanly: it has all that the process had in memory.
     var isClosed = false
 
-    /// Grows with each change.
+    /// A counter that grows with each change. It identifies the newer of the manifest's two copies.
     var step = 0
 
     /// Two files with the same content, so that damage to one of them does no harm.
@@ -53,8 +56,8 @@ struct Manifest: Sendable {
         return text + "crc32c \(Self.hex(Self.checksum(text)))\n"
     }
 
-    /// The number of its format, and its lines without the first and the last one; nil = it is damaged. All formats
-    /// begin and end alike.
+    /// Verifies a manifest's checksum, and returns its format number and body lines, or nil if it is damaged. The first
+    /// and the last line have the same form in all formats.
     static func parts(of text: String) -> (format: Int, lines: [Substring])? {
         var lines = text.split(separator: "\n", omittingEmptySubsequences: false)
         guard lines.count > 2, lines.removeLast().isEmpty, let last = lines.popLast() else { return nil }
@@ -67,7 +70,7 @@ struct Manifest: Sendable {
         return (format, lines)
     }
 
-    /// Nil = a line that this format does not have.
+    /// Parses the body of a manifest. Returns nil if a line is malformed.
     init?(lines: [Substring]) {
         guard lines.count >= 3, lines[0].hasPrefix("cluster "), lines[1].hasPrefix("node ") else { return nil }
         identity = LogIdentity(cluster: String(lines[0].dropFirst(8)), node: String(lines[1].dropFirst(5)))
@@ -82,7 +85,7 @@ struct Manifest: Sendable {
         }
     }
 
-    /// All digits of the type.
+    /// Formats a number in hexadecimal, padded with zeros to the width of its type.
     private static func hex(_ number: some FixedWidthInteger) -> String {
         let digits = String(number, radix: 16)
         return String(repeating: "0", count: number.bitWidth / 4 - digits.count) + digits
@@ -110,7 +113,7 @@ extension Manifest.File {
 }
 
 extension Manifest {
-    /// Reads the newer of the two copies that are whole. Nil = the directory is new.
+    /// Reads the newest intact copy of the manifest. Returns nil if the directory is new.
     init?(_ disk: any Disk) throws(LogError) {
         var newest: Manifest?
         for name in Self.names {
@@ -133,7 +136,7 @@ extension Manifest {
 }
 
 extension Manifest.File {
-    /// What the file begins with.
+    /// Returns the header that the file is expected to begin with.
     func header(of identity: LogIdentity) -> SegmentHeader {
         SegmentHeader(kind: kind, number: number, id: id, identity: identity)
     }

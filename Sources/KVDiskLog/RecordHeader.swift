@@ -1,16 +1,16 @@
 import KVCore
 
-/// What stands before a record's key and value in a file. Shape: four varints (docs/log.md).
+/// The header before a record's key and value in a log file. It consists of four varints (see docs/log.md).
 ///
-/// Neighbours in a frame mostly share the upper bits of their versions and deadlines, so only the bits that differ
-/// from the previous header are written.
+/// Neighbours in a frame mostly share the upper bits of their versions and deadlines, so these fields are stored XORed
+/// with those of the previous header.
 struct RecordHeader {
     enum Kind: UInt64 {
         case live = 0
         case deleted = 1
-        /// A note: the key is its name, the version its number.
+        /// A metadata note of the log. The key is its name, and the version is its sequence number.
         case note = 2
-        /// A renewal, or an event of a shard (`LogEntry`).
+        /// A new deadline for an existing value, or a change of a shard's state (see `LogEntry`).
         case control = 3
     }
 
@@ -20,13 +20,13 @@ struct RecordHeader {
     var keyBytes = 0
     var valueBytes = 0
 
-    /// Two lengths of 5 bytes, and two numbers of 10, rounded up.
+    /// The maximum encoded size: two lengths of 5 bytes and two numbers of 10 bytes, rounded up.
     private static let maxBytes = 32
 
     /// The room that the record needs in a frame. A multiple of 8, so the frame's padding fits too.
     var maxRecordBytes: Int { Self.maxBytes + (keyBytes + valueBytes + 7) & ~7 }
 
-    /// - Returns: where the key goes.
+    /// Encodes the header, and returns the address after it, where the key goes.
     @inline(__always)
     func write(to start: UnsafeMutableRawPointer, after previous: RecordHeader) -> UnsafeMutableRawPointer {
         var next = start
@@ -50,7 +50,7 @@ extension RecordHeader {
         )
     }
 
-    /// Takes a header from the start of `bytes`. Nil = they end before the record does.
+    /// Takes a header from the start of `bytes`. Returns nil if the record is truncated.
     @inline(__always)
     init?(taking bytes: inout UnsafeRawBufferPointer, after previous: RecordHeader) {
         guard let first = bytes.takeVarint(), let value = bytes.takeVarint(), let version = bytes.takeVarint(),

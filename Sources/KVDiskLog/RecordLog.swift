@@ -1,21 +1,20 @@
 import Synchronization
 
-/// A node's records on disk: a log of all that is written, and checkpoints that keep it short. docs/log.md
-/// describes it.
+/// A node's records on disk: a write-ahead log, and checkpoints that keep it short. docs/log.md describes it.
 ///
-/// It has no thread and reads no clock. Event loops append, and never wait for the disk.
-/// One thread calls `flush`, at least once a second, and `tidy` when it has time.
+/// It has no thread and reads no clock. Event loops append, and never wait for the disk. One thread calls `flush`, at
+/// least once a second, and `tidy` when it has time.
 package final class RecordLog: Sendable {
     package struct Configuration: Sendable {
         /// The size of the files.
         package var segmentBytes = 64 << 20
         /// How many bytes of records share a checksum. It is small, so that damage on the disk loses few records.
         package var frameBytes = 64 << 10
-        /// What may wait for the disk in memory. What exceeds it is dropped (`hasGap`).
+        /// The maximum number of bytes buffered for the disk. Beyond it, records are dropped (see `hasGap`).
         package var maxBufferedBytes = 256 << 20
-        /// So many files are kept for a start, or a checkpoint, on a full disk.
+        /// The number of preallocated files, which allow a restart or a checkpoint on a full disk.
         package var reservedSegments = 2
-        /// Rules left out, to prove that the tests would notice.
+        /// The safety rules that a mutation test has disabled.
         package var ablations: LogAblations = []
 
         package init() {}
@@ -23,19 +22,19 @@ package final class RecordLog: Sendable {
 
     /// How far the disk is behind.
     package struct Backlog: Sendable, Hashable {
-        /// What waits to be written, without the last 64 KiB of each appender.
+        /// The bytes waiting to be written, excluding the frame (usually 64 KiB) that each appender is still filling.
         package var bytes: Int
-        /// How old the oldest record may be that is not on the disk.
+        /// An upper bound on the age of the oldest record that is not on disk.
         package var milliseconds: UInt64
     }
 
-    /// A sixteenth of the buffer waits for the disk.
+    /// Whether more than a sixteenth of the buffer is waiting for the disk.
     package var isBusy: Bool { signals.bufferedBytes.load(ordering: .relaxed) > signals.maxBufferedBytes / 16 }
 
-    /// `Backlog.bytes`.
+    /// The bytes waiting to be written, as in `Backlog.bytes`.
     package var bufferedBytes: Int { signals.bufferedBytes.load(ordering: .relaxed) }
 
-    /// Lets less wait for the disk than `Configuration.maxBufferedBytes`, from now on.
+    /// Sets the buffer limit, which is capped at `Configuration.maxBufferedBytes`.
     package func limitBuffer(to bytes: Int) { signals.limit.store(min(maxBufferedBytes, bytes), ordering: .relaxed) }
 
     private let maxBufferedBytes: Int
@@ -62,14 +61,14 @@ package final class RecordLog: Sendable {
 
     // MARK: For event loops
 
-    /// It lives as long as the log.
+    /// Creates a buffer for appending records. The log retains it for its own lifetime.
     package func makeAppender() -> LogAppender {
         let appender = LogAppender(signals: signals)
         appenders.withLock { $0.append(appender) }
         return appender
     }
 
-    /// What the server shows. It never waits for the disk.
+    /// The log's health, for status reports. Reading it never waits for the disk.
     package var state: LogState {
         let state = lastState.withLock { $0 }
         return state == .healthy && hasGap ? .incomplete(reason: LogWriter.slowDiskReason) : state
@@ -79,23 +78,23 @@ package final class RecordLog: Sendable {
     /// flush makes nothing durable. If this is false after a successful flush, the disk has all that came before it.
     package var hasGap: Bool { signals.hasGap }
 
-    /// - Parameter now: by the clock that `flush` is given.
+    /// - Parameter now: the time in milliseconds, on the same clock as for `flush`.
     package func backlog(now: UInt64) -> Backlog {
         let flushed = flushedAt.load(ordering: .relaxed)
         return Backlog(bytes: signals.bufferedBytes.load(ordering: .relaxed), milliseconds: now - min(now, flushed))
     }
 
-    /// Keeps a small fact beside the records, like their number. The newest of a name counts.
-    /// It is on the disk after the next flush that succeeds.
+    /// Stores a small named metadata value, such as the record count, replacing any earlier value of that name. It is
+    /// durable after the next successful flush.
     package func setNote(_ name: String, to bytes: [UInt8]) { notes.set(name, to: bytes) }
 
     package func note(_ name: String) -> [UInt8]? { notes[name] }
 
     // MARK: For the thread that writes
 
-    /// Brings to the disk all that was appended before the call, in one write and one flush; but see `hasGap`.
+    /// Persists all records appended before the call, in one write and one flush; but see `hasGap`.
     /// - Parameter now: in milliseconds, by any clock that does not go back.
-    /// - Returns: False = the disk failed (`state` has the reason). The next call tries again.
+    /// - Returns: false if the disk failed (`state` has the reason). The next call tries again.
     @discardableResult
     package func flush(now: UInt64) -> Bool {
         do {
@@ -110,7 +109,8 @@ package final class RecordLog: Sendable {
     /// One step of background work: deletes an old file, or reserves space.
     /// - Returns: Whether there is more to do now.
     package func tidy() -> Bool {
-        // The system frees a file when it is closed, which takes long. Flushes do not wait for that.
+        // Freeing a deleted file is slow, and happens at its last close. Keep it open until the writer's lock is
+        // released, so that flushes do not wait.
         let (hasMore, old) = write { (writer, _) in
             let old = writer.catalog.dropped.first.flatMap { try? writer.catalog.disk.open($0, room: nil) }
             return (writer.tidy(), old)
@@ -118,12 +118,12 @@ package final class RecordLog: Sendable {
         return withExtendedLifetime(old) { hasMore }
     }
 
-    /// Flushes, and notes whether nothing is missing. Nothing may be appended any more.
+    /// Flushes the log, and marks it as closed cleanly if no record was dropped. Nothing may be appended afterwards.
     package func close() throws(DiskError) {
         try write { (writer, appenders) throws(DiskError) in try writer.close(appenders) }
     }
 
-    /// Gives back the room that was set aside: call it after `close`, where nothing will ever be added.
+    /// Deletes the preallocated spare files. Call it after `close` for a log that will never be appended to again.
     package func giveBackRoom() { write { (writer, _) in writer.catalog.giveBackRoom() } }
 
     private func write<Result: Sendable, Failure>(
@@ -145,8 +145,8 @@ package final class RecordLog: Sendable {
 // MARK: Checkpoints
 extension RecordLog {
     /// Whether the log is worth replacing by a checkpoint, or has to be, because records are missing in it.
-    /// - Parameter liveBytes: what the tables hold. So the disk takes about three times as much, and each byte is
-    ///   written about twice.
+    /// - Parameter liveBytes: the size of the records in memory. Disk usage peaks at about three times this size, and
+    ///   each byte is written about twice.
     package func wantsCheckpoint(liveBytes: Int) -> Bool {
         let limit = max(liveBytes, segmentBytes)
         return switch state {
@@ -159,13 +159,13 @@ extension RecordLog {
         }
     }
 
-    /// Begins a checkpoint; one at a time. It flushes, so the thread that writes calls it. Sweeps that begin afterwards
-    /// append to it what they see.
-    /// - Parameter bytes: about what it will take. That room is set aside.
-    /// - Throws: The disk's reason; `isFull` = the checkpoint does not fit, and the log keeps the room that is left.
+    /// Begins a checkpoint, to which table scans then append their records. Only one may run at a time. The call
+    /// flushes, so it belongs on the writing thread.
+    /// - Parameter bytes: the checkpoint's estimated size, which is preallocated.
+    /// - Throws: if the disk fails. With `isFull`, the checkpoint does not fit, and the log keeps the remaining space.
     package func beginCheckpoint(bytes: Int) throws(DiskError) -> Checkpoint {
         let usesReserve = writer.withLock { $0.catalog.gainsRoom(byCheckpointOf: bytes) }
-        // Flushes go on between two files.
+        // Reserve one file at a time, so that flushes can take the lock in between.
         for _ in stride(from: 0, to: bytes, by: segmentBytes) {
             try write { (writer, _) throws(DiskError) in
                 try writer.catalog.reserveForCheckpoint(usesReserve: usesReserve)

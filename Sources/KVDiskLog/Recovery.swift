@@ -1,6 +1,6 @@
 import Synchronization
 
-/// Reads a data directory, then begins the log that goes on there.
+/// Replays a data directory at startup, and then reopens its write-ahead log.
 ///
 /// The checkpoint comes first, and then the log since its start. The last entry of a key wins, whatever its version.
 /// Keep values that are past their deadline, because a later entry may renew them.
@@ -23,8 +23,8 @@ package final class Recovery: Sendable {
     private let configuration: RecordLog.Configuration
     private let state: Mutex<State>
 
-    /// Reads what the directory says of itself, and changes nothing.
-    /// - Parameter identity: whose data it must hold, or will; nil = anyone's.
+    /// Reads the directory's manifest, without changing anything.
+    /// - Parameter identity: the cluster and node that must own the data, or nil to accept any owner.
     package init(
         disk: any Disk,
         identity: LogIdentity?,
@@ -47,10 +47,11 @@ package final class Recovery: Sendable {
         )
     }
 
-    /// About how much there is to read.
+    /// An estimate of the number of bytes to read.
     package var bytes: Int { manifest.files.count * configuration.segmentBytes }
 
-    /// A note as it was when the newest file began, without loading anything. It may be out of date, or missing.
+    /// Reads a metadata note from the start of the newest file, without loading any records. It may be stale or
+    /// missing.
     package func hint(_ name: String) -> [UInt8]? {
         guard let file = manifest.files.last, let opened = try? disk.open(file.name, room: nil) else { return nil }
         do {
@@ -59,8 +60,7 @@ package final class Recovery: Sendable {
         } catch { return nil }
     }
 
-    /// Reads one more file.
-    /// - Returns: False = there was none left.
+    /// Reads the next file, and passes its entries to `body`. Returns false if no file was left.
     package func loadNext(_ body: (LogEntry) -> Void) -> Bool {
         let index = state.withLock { state in
             defer { state.next += 1 }
@@ -93,7 +93,7 @@ package final class Recovery: Sendable {
         return true
     }
 
-    /// What was found. Complete once `loadNext` has returned false.
+    /// The files and faults found so far. The report is complete once `loadNext` has returned false.
     package var report: RecoveryReport {
         state.withLock { state in
             var report = RecoveryReport(identity: manifest.identity, faults: state.faults, wasClosed: manifest.isClosed)
@@ -115,13 +115,14 @@ package final class Recovery: Sendable {
     /// Notes by name, as `RecordLog.setNote` set them last.
     package var notes: [String: [UInt8]] { state.withLock { $0.notes.mapValues(\.bytes) } }
 
-    /// Begins the log that goes on where the files end. Everything must have been loaded.
-    /// - Parameter now: by the clock that `RecordLog.flush` is given.
-    /// - Throws: The disk's reason: nothing can be written there, or a file that is there could not be opened.
+    /// Opens the write-ahead log for appending. All files must have been loaded.
+    /// - Parameter now: the time in milliseconds, on the same clock as for `RecordLog.flush`.
+    /// - Throws: if the directory is not writable, or an existing file could not be opened.
     package func start(now: UInt64) throws(DiskError) -> RecordLog {
         let names = try disk.names()
         var manifest = manifest
-        // The file may be intact, and the next checkpoint would delete it.
+        // Refuse to start if an existing file could not be opened. It may be intact, and the next checkpoint would
+        // delete it.
         for case (let file, nil) in zip(manifest.files, state.withLock { $0.outcomes }) where names.contains(file.name)
         {
             throw DiskError("read \(file.name)", "check its owner and mode, or move it away to go on without it")

@@ -1,10 +1,10 @@
 /// Data that is missing from a data directory.
 package enum LogFault: Sendable, Hashable, CustomStringConvertible {
-    /// An earlier process found a file damaged or missing, and ended before a checkpoint replaced it.
+    /// An earlier process found a file damaged or missing, and exited before a checkpoint replaced it.
     case earlierDamage
     /// `shardkv backup` failed, or was interrupted.
     case unfinishedBackup
-    /// A file that the manifest names.
+    /// A file that the manifest lists could not be read.
     case unreadable(DiskError)
     case damaged(file: String, bytes: Range<Int>)
     /// The file that was being written is shorter than the space that it was given.
@@ -23,38 +23,39 @@ package enum LogFault: Sendable, Hashable, CustomStringConvertible {
 }
 
 extension LogIdentity {
-    /// What a backup has in the place of a node's name.
+    /// The node name that identifies a directory as a backup.
     package static let backupNode = "(backup)"
 }
 
-/// What a data directory held.
+/// The result of reading a data directory: its owner, its files and any damage.
 package struct RecoveryReport: Sendable {
     package struct File: Sendable {
         package var name: String
         package var records: Int
         /// How many of the records are tombstones.
         package var tombstones: Int
-        /// What counts of the file.
+        /// The length of the file's valid part, in bytes.
         package var bytes: Int
     }
 
     package var identity: LogIdentity
     package var files: [File] = []
-    /// What is missing of all that was ever flushed; empty = nothing.
+    /// The losses of data that had been flushed. The list is empty if the directory is intact.
     package var faults: [LogFault] = []
     /// The log was closed cleanly, so no record is missing. Otherwise the last second of writes may be missing.
     package var wasClosed: Bool
 
-    /// The node's memory is as it was when it ended. False for a new directory.
+    /// Whether the directory holds everything that the node had in memory when it exited. It is false for a new
+    /// directory.
     package var hasEverything: Bool { wasClosed && faults.isEmpty }
 }
 
 /// Why a data directory is not read.
 package enum LogError: Error, Hashable, CustomStringConvertible {
     case disk(DiskError)
-    /// There is nothing in it, and no identity was given to begin one.
+    /// The directory is empty, and no identity was given to initialise it with.
     case noData
-    /// The records do not fit into what the system gives the process.
+    /// The system ran out of memory while the records were loaded.
     case noMemory
     /// The values do not fit into the node's memory for records.
     case overLimit(bytes: Int)

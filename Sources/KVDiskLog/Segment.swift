@@ -1,13 +1,13 @@
-/// A file of records that is being written. Shape: a header of 4 KiB, then frames one behind the other.
+/// A log or checkpoint file that is being written. It has a 4 KiB header, followed by frames (batches of records).
 struct Segment: Sendable {
     let header: SegmentHeader
     let file: any DiskFile
-    /// What the disk keeps for it, in bytes.
+    /// The file's preallocated size, in bytes.
     let room: Int
-    /// How much of it is safely on the disk, in bytes; the next frame goes there.
+    /// The number of bytes that are flushed to disk, which is also the offset of the next frame.
     private(set) var end = SegmentHeader.size
 
-    /// Writes the header, and a frame with the notes behind it.
+    /// Writes the file's header, followed by the frame of metadata notes if there is one.
     init(_ header: SegmentHeader, file: any DiskFile, room: Int, notes: Frame?) throws(DiskError) {
         self.header = header
         self.file = file
@@ -16,7 +16,7 @@ struct Segment: Sendable {
         if let notes { try write([notes]) } else { try file.flush() }
     }
 
-    /// As the manifest names it.
+    /// Returns the file's entry for the manifest.
     /// - Parameter isSealed: whether nothing will be added.
     func entry(isSealed: Bool) -> Manifest.File {
         Manifest.File(kind: header.kind, number: header.number, id: header.id, end: isSealed ? end : nil, room: room)
@@ -38,8 +38,8 @@ struct Segment: Sendable {
         return count
     }
 
-    /// One write and one flush. After an error the segment must not be written to any more.
-    /// - Parameter trustsFailures: `LogAblation.newSegment`
+    /// Appends the frames and flushes them. After an error the segment must not be written to any more.
+    /// - Parameter trustsFailures: unsafely retries a failed flush, for the mutation test `LogAblation.newSegment`.
     mutating func write(_ frames: [Frame], trustsFailures: Bool = false) throws(DiskError) {
         var position = end
         var parts: [UnsafeRawBufferPointer] = []
@@ -54,6 +54,6 @@ struct Segment: Sendable {
 }
 
 extension Segment {
-    /// Nothing will be added: the room behind the end is for others.
+    /// Releases the unused preallocated space of a finished file.
     func giveBackRoom() { try? file.truncate(to: end) }
 }

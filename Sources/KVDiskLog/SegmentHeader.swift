@@ -5,7 +5,7 @@ package struct LogIdentity: Sendable, Hashable {
     package var cluster: String
     package var node: String
 
-    /// - Parameters: each at most 1,024 bytes on one line.
+    /// Creates an identity. Each name must be a single line of at most 1,024 bytes.
     package init(cluster: String, node: String) {
         self.cluster = cluster
         self.node = node
@@ -16,20 +16,20 @@ package struct LogIdentity: Sendable, Hashable {
 
 /// The files that hold records. They have one format.
 enum SegmentKind: UInt32 {
-    /// What was written, in the order in which the disk got it.
+    /// One part of the write-ahead log.
     case log = 0
-    /// What the tables held, a part of it.
+    /// One part of a snapshot of the tables.
     case checkpoint = 1
 
     var name: String { self == .log ? "log" : "checkpoint" }
 }
 
-/// The first 4 KiB of a segment.
+/// The first 4 KiB of a segment, which is a log or checkpoint file.
 struct SegmentHeader: Hashable {
     var kind: SegmentKind
     var number: UInt64
-    /// A random number that enters the checksum of each frame. So nothing that another file left in the same blocks is
-    /// taken for this one's, nor a value that looks like a frame.
+    /// A random number that seeds the checksum of each frame header. It keeps leftovers in a recycled file, and user
+    /// values that look like frames, from being mistaken for this file's frames.
     var id: UInt64
     var identity: LogIdentity
 
@@ -56,7 +56,7 @@ struct SegmentHeader: Hashable {
         return bytes
     }
 
-    /// Nil = this is no header, or a damaged one.
+    /// Parses a header. Returns nil if the bytes are not a header or are damaged.
     init?(_ bytes: UnsafeRawBufferPointer) {
         guard bytes.count >= Self.size, let start = bytes.baseAddress, start.word(at: 0) == Self.magic,
             start.half(at: 8) == Self.format, start.half(at: Self.size - 4) == linux_crc32c(0, start, Self.size - 4),

@@ -6,11 +6,11 @@ struct SegmentReader: ~Copyable {
     struct Outcome {
         var records = 0
         var tombstones = 0
-        /// What counts of the file, in bytes.
+        /// The length of the file's valid part, in bytes.
         var end = SegmentHeader.size
-        /// How much of that had been flushed when its last frame was written.
+        /// The length that had been flushed when the file's last valid frame was written.
         var flushed = SegmentHeader.size
-        /// What was on the disk and cannot be read any more.
+        /// The byte ranges that were once flushed, but can no longer be read.
         var damaged: [Range<Int>] = []
         var notes: [String: LogNotes.Note] = [:]
     }
@@ -27,7 +27,7 @@ struct SegmentReader: ~Copyable {
         ignoresFlushedMarks = ablations.contains(.flushedMark)
     }
 
-    /// Nil = damaged.
+    /// Returns the file's header, or nil if it is damaged.
     mutating func header() -> SegmentHeader? {
         window.bytes(at: 0, count: SegmentHeader.size).flatMap { SegmentHeader($0) }
     }
@@ -57,7 +57,7 @@ struct SegmentReader: ~Copyable {
         return outcome
     }
 
-    /// The frame at the outcome's end. False = there is no whole one.
+    /// Reads the frame at `outcome.end`. Returns false if there is no complete, valid frame.
     private mutating func readFrame(_ outcome: inout Outcome, _ body: (LogEntry) -> Void) -> Bool {
         let position = outcome.end
         guard let frame = frame(at: position),
