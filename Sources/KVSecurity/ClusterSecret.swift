@@ -7,7 +7,7 @@ package struct ClusterSecret: Sendable {
         case client, server
     }
 
-    /// What both sides of a connection say of it.
+    /// The facts about a connection that both sides sign in their proofs.
     package struct Claim: Sendable {
         package var cluster: String
         /// The node that connects, and its process.
@@ -33,13 +33,13 @@ package struct ClusterSecret: Sendable {
 
     private let key: [UInt8]
 
-    /// - Parameter text: as `random()` gives it; any other text will do.
+    /// - Parameter text: the secret. It usually comes from `random()`, but any text is accepted.
     package init(_ text: String) { key = Array(text.utf8) }
 
     /// 256 random bits in hexadecimal digits.
     package static func random() -> String { hexadecimal(randomBytes(32)) }
 
-    /// Tells secrets apart, and proves nothing.
+    /// A hash for comparing secrets. It cannot be used to authenticate.
     package var fingerprint: String { Self.hexadecimal(digest(of: Array("fingerprint".utf8))) }
 
     private static func hexadecimal(_ bytes: [UInt8]) -> String {
@@ -49,7 +49,7 @@ package struct ClusterSecret: Sendable {
         }.joined()
     }
 
-    /// From the system's generator for secrets.
+    /// Returns cryptographically secure random bytes.
     package static func randomBytes(_ count: Int) -> [UInt8] {
         var bytes = [UInt8](repeating: 0, count: count)
         guard RAND_bytes(&bytes, Int32(count)) == 1 else { preconditionFailure("the system gives no random numbers") }
@@ -60,7 +60,7 @@ package struct ClusterSecret: Sendable {
     package func proof(of claim: Claim, by side: Side) -> [UInt8] {
         var message: [UInt8] = []
         let number = withUnsafeBytes(of: claim.process.littleEndian) { Array($0) }
-        // With their lengths: no two claims give one message.
+        // Prefix each part with its length, so that different claims never produce the same message.
         for part in [
             Array(side.rawValue.utf8), claim.serverChallenge, claim.clientChallenge, Array(claim.cluster.utf8),
             Array(claim.node.utf8), number,
@@ -78,7 +78,7 @@ package struct ClusterSecret: Sendable {
         return digest
     }
 
-    /// Takes as long for a wrong proof as for a right one.
+    /// Verifies a proof in constant time.
     package func accepts(_ proof: [UInt8], of claim: Claim, by side: Side) -> Bool {
         let expected = self.proof(of: claim, by: side)
         guard proof.count == expected.count else { return false }

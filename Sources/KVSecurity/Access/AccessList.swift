@@ -1,7 +1,7 @@
-/// Who may do what: the content of a server's file of tokens.
+/// A server's access control list (ACL), parsed from its token file.
 ///
 /// ```
-/// # name  permissions  SHA-256 of the token, or "certificate" for who shows one with this name
+/// # name  permissions  SHA-256 of the token, or "certificate" to match a client certificate with this name
 /// web     read,write   9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08
 /// shop    read,write   60303ae22b998861bce3b28f33eec1be758a213c86c93c076dbe9f558c11c752  prefix=shop:
 /// ops     read,write,administer  certificate
@@ -17,7 +17,7 @@ package struct AccessList: Sendable, Hashable {
         package var name: String
         package var permissions: Permissions
         package var proof: Proof
-        /// It may use only the keys that begin with one of these; empty = all keys.
+        /// The key prefixes that the credential may access. An empty list allows all keys.
         package var prefixes: [KeyPrefix]
 
         package init(name: String, permissions: Permissions, proof: Proof, prefixes: [KeyPrefix] = []) {
@@ -67,7 +67,7 @@ package struct AccessList: Sendable, Hashable {
         }
     }
 
-    /// Nil = an empty line, or a comment.
+    /// Parses one line of the file. Returns nil for an empty line or a comment.
     package static func entry(_ line: some StringProtocol, number: Int) throws(Fault) -> Credential? {
         let words = line.split(whereSeparator: \.isWhitespace).prefix { $0.first != "#" }
         if words.isEmpty { return nil }
@@ -92,9 +92,9 @@ package struct AccessList: Sendable, Hashable {
         return Credential(name: String(words[0]), permissions: permissions, proof: .token(digest), prefixes: prefixes)
     }
 
-    /// Nil = the token is not known.
+    /// Returns a token's permissions, or nil if the token is unknown.
     package func grant(of token: TokenDigest) -> Grant? { tokens[token].flatMap { Grant([$0]) } }
 
-    /// What the names of a certificate may do, all together; nil = none of them is listed.
+    /// Returns the combined permissions of a certificate's names, or nil if none of them is listed.
     package func grant(ofCertificate names: [String]) -> Grant? { Grant(names.flatMap { certificates[$0] ?? [] }) }
 }

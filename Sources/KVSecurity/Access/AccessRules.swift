@@ -1,6 +1,6 @@
 internal import Synchronization
 
-/// The list of who may do what, as all threads of a server know it. It can be replaced at any time.
+/// The server's access control list (ACL), shared by all threads. It can be replaced at any time.
 package final class AccessRules: Sendable {
     private let list: Mutex<AccessList>
     private let changes = Atomic<UInt64>(0)

@@ -4,10 +4,10 @@ internal import COpenSSL
 package struct AccessToken: Sendable, Hashable, CustomStringConvertible, CustomReflectable {
     private static let prefix = "shardkv_"
 
-    /// What is sent, and kept in a file of the caller's.
+    /// The secret itself, as a client stores and sends it.
     package let text: String
 
-    /// Nil for anything but what `random()` gives, spaces and line ends around it aside.
+    /// Parses a token, ignoring surrounding whitespace. Returns nil unless it has the format that `random()` produces.
     package init?(_ text: some StringProtocol) {
         let digits = text.drop(while: \.isWhitespace).prefix { !$0.isWhitespace }
         guard text.drop(while: \.isWhitespace).dropFirst(digits.count).allSatisfy(\.isWhitespace),
@@ -18,7 +18,7 @@ package struct AccessToken: Sendable, Hashable, CustomStringConvertible, CustomR
 
     private init(trusted text: String) { self.text = text }
 
-    /// 256 random bits.
+    /// Generates a token from 256 random bits.
     package static func random() -> AccessToken { AccessToken(trusted: prefix + ClusterSecret.random()) }
 
     package var digest: TokenDigest { TokenDigest(of: Array(text.utf8)) }
@@ -27,7 +27,7 @@ package struct AccessToken: Sendable, Hashable, CustomStringConvertible, CustomR
     package var customMirror: Mirror { Mirror(self, children: []) }
 }
 
-/// The SHA-256 of a token: what a server knows of it.
+/// The SHA-256 hash of a token. Servers store only this hash.
 package struct TokenDigest: Sendable, Hashable, CustomStringConvertible {
     private let bytes: [UInt8]
 
@@ -39,7 +39,7 @@ package struct TokenDigest: Sendable, Hashable, CustomStringConvertible {
         bytes = digest
     }
 
-    /// 64 digits, as `sha256sum` prints them.
+    /// Parses 64 hexadecimal digits, as `sha256sum` prints them.
     package init?(hexadecimal text: some StringProtocol) {
         let digits = text.utf8.compactMap { Character(UnicodeScalar($0)).hexDigitValue }
         guard digits.count == 64, text.utf8.count == 64 else { return nil }

@@ -2,8 +2,8 @@ internal import Synchronization
 
 /// Collects administrative and refused calls for the server's log, at a bounded rate.
 ///
-/// Each kind has a quota of its own for a period, so a flood of strangers cannot hide what a token has done. Calls
-/// beyond a quota are counted, and reported for each name when the period ends.
+/// Each kind has a quota of its own for a period, so a flood of unauthenticated calls cannot hide what a token has
+/// done. Calls beyond a quota are counted, and reported for each name when the period ends.
 package final class AuditLog: Sendable {
     package enum Kind: Sendable, Hashable {
         case administrative
@@ -13,10 +13,10 @@ package final class AuditLog: Sendable {
         case unauthenticated
     }
 
-    /// It has no keys and no tokens, because those are secrets.
+    /// One audited call. It contains no keys or tokens, because those may be secrets.
     package struct Event: Sendable, Hashable {
         package let kind: Kind
-        /// The caller's name in the access list, or what else it is.
+        /// The caller's name in the access list, or a placeholder such as `(none)`.
         package let name: String
         /// The caller's address; empty in a summary.
         package let host: String
@@ -30,14 +30,14 @@ package final class AuditLog: Sendable {
         }
     }
 
-    /// The most lines in a period: for one kind, and for equal events.
+    /// The maximum number of log lines per period for each kind of event, and for identical events.
     package static let (linesPerKind, linesPerEvent) = (60, 5)
 
     private struct State {
         var pending: [Event] = []
         var linesByKind: [Kind: Int] = [:]
         var linesByEvent: [Event: Int] = [:]
-        /// By name. The access list bounds their number.
+        /// The number of suppressed events, by kind and caller name. The access list bounds the number of names.
         var omitted: [Kind: [String: Int]] = [:]
     }
 

@@ -1,13 +1,13 @@
-/// What a token or a certificate may do.
+/// The permissions and key prefixes that the ACL gives to a token or a certificate.
 package struct Grant: Sendable, Hashable {
-    /// Its name in the access list.
+    /// The caller's name in the access list.
     package let name: String
     package let permissions: Permissions
-    /// The prefixes of the keys that it may read, and of those that it may write. Nil = it has no such limit.
+    /// The key prefixes that the caller may read, and those that it may write. Nil means that no prefix restricts it.
     package let readPrefixes: [KeyPrefix]?
     package let writePrefixes: [KeyPrefix]?
 
-    /// All that some lines of the list allow together; nil if there are none.
+    /// Combines the permissions of several lines of the access list. Returns nil if there are no lines.
     init?(_ credentials: [AccessList.Credential]) {
         guard let first = credentials.first else { return nil }
         func prefixes(for permission: Permissions) -> [KeyPrefix]? {
@@ -20,11 +20,11 @@ package struct Grant: Sendable, Hashable {
     }
 }
 
-/// The first bytes of some keys. As text it has `%XX` for a space, a `%`, and each byte that is not printable ASCII.
+/// A key prefix in an ACL. As text it has `%XX` for a space, a `%`, and each byte that is not printable ASCII.
 package struct KeyPrefix: Sendable, Hashable, CustomStringConvertible {
     package let bytes: [UInt8]
 
-    /// Nil = the text is empty, or has a `%` without two hexadecimal digits.
+    /// Parses a percent-encoded prefix. Returns nil if the text is empty, or has a `%` without two hexadecimal digits.
     package init?(_ text: some StringProtocol) {
         var (bytes, rest) = ([UInt8](), Array(text.utf8)[...])
         while var byte = rest.popFirst() {

@@ -8,15 +8,15 @@ package struct Permissions: OptionSet, Sendable, Hashable, CustomStringConvertib
     package static let read = Permissions(rawValue: 1)
     /// Change keys.
     package static let write = Permissions(rawValue: 2)
-    /// Decide what only an operator can.
+    /// Run administrative calls, such as changing settings or recovering shards.
     package static let administer = Permissions(rawValue: 4)
 
     private static let words: [(word: String, permission: Permissions)] = [
         ("read", .read), ("write", .write), ("administer", .administer),
     ]
 
-    /// As `description` gives it: `read,write`. At least one. `write` includes `read`, because a write can return a
-    /// value, or test one.
+    /// Parses a non-empty list such as `read,write`. `write` includes `read`, because a write can return a value, or
+    /// test one.
     package init?(_ text: some StringProtocol) {
         self = []
         for part in text.split(separator: ",", omittingEmptySubsequences: false) {

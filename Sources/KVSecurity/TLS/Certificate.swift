@@ -6,16 +6,16 @@ internal import COpenSSL
     internal import Darwin
 #endif
 
-/// What is needed to warn of a certificate's end.
+/// The details of a certificate that are needed to warn before it expires.
 package struct Certificate: Sendable, Hashable {
-    /// Such as `CN=n1`.
+    /// The subject's distinguished name, such as `CN=n1`.
     package let subject: String
     let issuer: String
-    /// Its last second, since 1970.
+    /// The expiry time, in seconds since 1970.
     package let expiresAtSeconds: Int
     /// The file's path, or the server that showed it.
     package let source: String
-    /// It is one of several CAs in its file, and not above this side's own certificate.
+    /// Whether this is one of several CAs in its file, and is not part of the local certificate's chain.
     package private(set) var isSpare = false
 
     init?(_ certificate: OpaquePointer, source: String) {
@@ -34,7 +34,8 @@ package struct Certificate: Sendable, Hashable {
         return String(decoding: bytes.map { UInt8(truncatingIfNeeded: $0) }, as: UTF8.self)
     }
 
-    /// This side's certificate, the chain behind it, and the CAs. A CA does not count if its file has a renewal of it.
+    /// Returns the local certificate, its chain and the CAs. A CA is omitted if its file also has a renewed version of
+    /// it.
     static func all(in files: TLSFiles) -> [Certificate] {
         let chain = read(files.certificate)
         var authorities = read(files.authorities)
@@ -63,7 +64,7 @@ package struct Certificate: Sendable, Hashable {
 }
 
 extension TLSSession {
-    /// The other side's certificate and those above it, up to the trusted one, which is left out.
+    /// Returns the peer's verified certificate chain, without the trust anchor.
     package func peerCertificates(source: String) -> [Certificate] {
         guard let chain = SSL_get0_verified_chain(session) else { return [] }
         return (0..<max(0, OPENSSL_sk_num(chain) - 1)).compactMap { index in

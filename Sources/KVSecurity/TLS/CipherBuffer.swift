@@ -17,7 +17,7 @@ package final class CipherBuffer {
         count += bytes.count
     }
 
-    /// Forgets the content, and gives back memory that only an unusually large one needed.
+    /// Empties the buffer, and frees its memory if it has grown unusually large.
     package func clear() {
         count = 0
         guard memory.count > Self.keptBytes else { return }

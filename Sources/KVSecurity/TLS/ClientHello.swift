@@ -3,13 +3,13 @@ internal import COpenSSL
 /// Bounds a client's hello before OpenSSL parses its extensions. It would keep an object for each entry of their lists
 /// until the connection ends, which takes up to forty times the entry's size.
 enum ClientHello {
-    /// A usual hello has 0.5 KiB, and one with post-quantum keys 2 KiB.
+    /// The size limit of a ClientHello. A typical one has 0.5 KiB, or 2 KiB with post-quantum keys.
     static let maxBytes = 8 << 10
-    /// For each of the lists of names.
+    /// The size limit of each extension that lists names: OCSP responders and certificate authorities.
     static let maxNamesBytes = 1 << 10
     private static let listsOfNames = [TLSEXT_TYPE_status_request, TLSEXT_TYPE_certificate_authorities]
 
-    /// As `SSL_client_hello_cb_fn`.
+    /// Rejects an oversized ClientHello. It serves as OpenSSL's `SSL_client_hello_cb_fn` callback.
     static func check(_ session: OpaquePointer?, _ alert: UnsafeMutablePointer<Int32>?) -> Int32 {
         if fits(session) { return SSL_CLIENT_HELLO_SUCCESS }
         alert?.pointee = SSL_AD_ILLEGAL_PARAMETER

@@ -1,14 +1,13 @@
 internal import COpenSSL
 
-/// The PEM files behind one side's TLS.
+/// The paths of the PEM files that configure TLS for a client or a server.
 package struct TLSFiles: Sendable, Hashable {
-    /// This side's certificate, and behind it those between it and its authority's. Nil = it has none, which only a
-    /// client may.
+    /// The local certificate, followed by any intermediate certificates. Only a client may leave it nil.
     package var certificate: String?
-    /// The certificate's private key; nil = in the same file.
+    /// The certificate's private key, or nil if it is in the certificate's file.
     package var key: String?
-    /// The authorities whose certificates the other side may show. Nil = a server wants none; a client goes by the
-    /// system's.
+    /// The CAs that may sign the peer's certificate. If it is nil, a server requests no client certificate, and a
+    /// client uses the system's trust store.
     package var authorities: String?
 
     package init(certificate: String? = nil, key: String? = nil, authorities: String? = nil) {
@@ -18,12 +17,12 @@ package struct TLSFiles: Sendable, Hashable {
     }
 }
 
-/// What many connections share: certificates, and the rules by which they are checked. TLS 1.2 or later, ciphers with
-/// forward secrecy and authentication only.
+/// The TLS configuration that connections share: certificates and verification rules. It allows only TLS 1.2 or later,
+/// with forward secrecy and authenticated encryption.
 package final class TLSContext: Sendable {
     package enum Role: Sendable, Hashable {
         case client
-        /// - needsCertificate: clients must show one, where the server knows authorities.
+        /// With `needsCertificate`, a server that has CAs configured requires a client certificate.
         case server(needsCertificate: Bool)
     }
 
@@ -32,7 +31,7 @@ package final class TLSContext: Sendable {
     }
 
     private static let ciphers = "ECDHE+AESGCM:ECDHE+CHACHA20"
-    /// The shortest key first, which costs least.
+    /// The TLS 1.3 cipher suites. AES-128 comes first because it is the cheapest.
     private static let ciphersuites = "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256"
     /// The most bytes of a client's certificates.
     static let maxChainBytes = 16 << 10
@@ -58,13 +57,13 @@ package final class TLSContext: Sendable {
         else { throw TLSError("this machine's OpenSSL has no strong ciphers: \(TLSError.takeReason().text)") }
         openssl_forbid_renegotiation(context)
         openssl_forbid_finite_fields(context)
-        // Connections live long, and there are few.
+        // Session resumption is not worthwhile, because connections are few and long-lived.
         openssl_keep_no_sessions(context)
         // An idle connection keeps no buffers.
         openssl_set_mode(context, Int(SSL_MODE_RELEASE_BUFFERS))
-        // A read returns after each record without data, so that these can be counted.
+        // Make a read return after each TLS record without data, so that floods of such records can be detected.
         openssl_clear_mode(context, Int(SSL_MODE_AUTO_RETRY))
-        // OpenSSL would ask for the key's password at the terminal.
+        // Keep OpenSSL from prompting at the terminal for a key's password.
         SSL_CTX_set_default_passwd_cb(context) { _, _, _, _ in 0 }
         try load(files)
     }
@@ -87,7 +86,7 @@ package final class TLSContext: Sendable {
         }
         if let authorities = files.authorities {
             try check(SSL_CTX_load_verify_file(pointer, authorities), "the authorities \(authorities)")
-            // The file may hold an issuing CA without its root, which would admit all other CAs below that root.
+            // Trust an intermediate CA without its root. Requiring the root would admit all other CAs below that root.
             X509_VERIFY_PARAM_set_flags(SSL_CTX_get0_param(pointer), UInt(X509_V_FLAG_PARTIAL_CHAIN))
         }
         switch role {

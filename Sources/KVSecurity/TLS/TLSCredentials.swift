@@ -25,8 +25,8 @@ package final class TLSCredentials: Sendable {
     private let node: String?
     private let state: Mutex<State>
 
-    /// - Parameter node: a server's name. A certificate that other servers accept for it is then not replaced by one
-    ///   that they would refuse.
+    /// - Parameter node: the server's node name. If it is set, a reload never replaces a certificate that other servers
+    ///   accept with one that they would refuse.
     package init(_ files: TLSFiles, role: TLSContext.Role, node: String? = nil) throws(TLSError) {
         self.node = node
         self.files = files
@@ -36,13 +36,14 @@ package final class TLSCredentials: Sendable {
         state = Mutex(State(context: context, loaded: identities, refusal: Self.refusal(of: files, as: node)))
     }
 
-    /// For new connections.
+    /// The context to use for new connections.
     package var context: TLSContext { state.withLock { $0.context } }
 
-    /// Why other servers would refuse the certificate; nil = they would accept it, or would have when it was loaded.
+    /// Why other servers would refuse the certificate. It is nil if they would accept it, or would have when it was
+    /// loaded.
     package var refusal: TLSError? {
         state.withLock { state in
-            // It may have become valid since.
+            // Check again, because the certificate may have become valid since it was loaded.
             if state.refusal != nil, Self.identities(files) == state.loaded {
                 state.refusal = Self.refusal(of: files, as: node)
             }
@@ -50,9 +51,10 @@ package final class TLSCredentials: Sendable {
         }
     }
 
-    /// One look at the files; to be called about once a second. What cannot be used is reported once, at the second
-    /// look that finds the files like that: certificate and key do not change in one moment.
-    /// - Parameter host: where clients find the server. A certificate for it is not replaced by one that is not.
+    /// Reloads the files if they have changed. Call it about once a second. Unusable files are reported once, and only
+    /// if they are unchanged at the next call, because certificate and key are not replaced atomically.
+    /// - Parameter host: the address at which clients reach the server. A certificate that is valid for it is never
+    ///   replaced with one that is not.
     package func refresh(host: String? = nil) -> Change {
         state.withLock { state in
             let identities = Self.identities(files)
@@ -65,7 +67,7 @@ package final class TLSCredentials: Sendable {
                 if let host, state.context.isFor(host), !context.isFor(host) {
                     throw TLSError("clients would refuse the certificate: it is not for \(host)")
                 }
-                // Asked again at each look: a certificate may not be valid yet.
+                // Repeat this check at every refresh, because a certificate may not be valid yet.
                 let refusal = Self.refusal(of: files, as: node)
                 if let refusal, state.refusal == nil { throw refusal }
                 state.context = context
@@ -91,7 +93,8 @@ package final class TLSCredentials: Sendable {
         }
     }
 
-    /// Tries a handshake with itself, in both roles. Without a CA, it trusts the certificate itself.
+    /// Returns why other servers would reject these files, by running a handshake in memory with both roles. Without a
+    /// CA, it trusts the certificate itself.
     private static func refusal(of files: TLSFiles, as node: String?) -> TLSError? {
         guard let node else { return nil }
         do throws(TLSError) {

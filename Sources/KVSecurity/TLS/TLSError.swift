@@ -1,6 +1,6 @@
 internal import COpenSSL
 
-/// Why files give no TLS, or a connection has none, in one line. Of a connection it speaks of the other side as "it".
+/// A one-line description of unusable TLS files or a failed TLS connection. In the messages, "it" is the peer.
 package struct TLSError: Error, Sendable, Hashable, CustomStringConvertible {
     package let description: String
 

@@ -1,15 +1,15 @@
 internal import COpenSSL
 
-/// Where OpenSSL reads ciphertext from and writes it to during one call: memory of the caller's.
+/// The caller's buffers, from which OpenSSL reads ciphertext and to which it writes ciphertext during one call.
 ///
 /// OpenSSL's own memory BIO would do as well, but keeps for each connection as much memory as its largest batch took.
 struct TLSExchange {
     var input = UnsafeRawBufferPointer(start: nil, count: 0)
     var output: Unmanaged<CipherBuffer>?
-    /// What OpenSSL asked for when the input was used up.
+    /// The number of bytes that OpenSSL asked for when the input ran out.
     var missingBytes = 0
 
-    /// A BIO over the exchange, which has to outlive it; nil = out of memory.
+    /// Creates a BIO over the exchange, which must outlive it. Returns nil if memory is exhausted.
     static func makeBIO(_ exchange: UnsafeMutablePointer<TLSExchange>) -> OpaquePointer? {
         guard let bio = BIO_new(method.pointer) else { return nil }
         BIO_set_data(bio, exchange)

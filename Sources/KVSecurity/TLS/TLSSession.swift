@@ -1,26 +1,27 @@
 internal import COpenSSL
 
-/// One connection's TLS, without I/O: ciphertext in → bytes out, and back. Owned by one thread at a time.
+/// The TLS state of one connection. It encrypts and decrypts buffers, and does no I/O. One thread at a time may use it.
 ///
-/// What has to be sent is appended to a `CipherBuffer`, also by calls that fail: it tells the other side why.
+/// Outgoing bytes are appended to a `CipherBuffer`. Send them even after a failure: they hold the alert for the peer.
 package struct TLSSession: ~Copyable {
     /// The most ciphertext that is kept until its record is whole.
     package static let recordBytes = 16384 + 256 + 5
-    /// The most records without data, such as key updates, in what arrives at once. Each costs as much as many others.
+    /// The maximum number of records without data, such as key updates, in one read. Each costs as much as many data
+    /// records.
     private static let maxEmptyRecords = 16
 
     let session: OpaquePointer
     private let exchange: UnsafeMutablePointer<TLSExchange>
     private let expectedName: String?
-    /// Both sides have proved what they had to.
+    /// Whether the handshake is complete.
     package private(set) var isEstablished = false
-    /// The other side says that nothing follows.
+    /// Whether the peer has sent close_notify.
     package private(set) var isClosed = false
-    /// At most so many bytes were received and not given out.
+    /// An upper bound on the received bytes that OpenSSL buffers and has not yet returned as plaintext.
     package private(set) var heldBytes = 0
-    /// What the last `decrypt` left missing of an incomplete record, in bytes.
+    /// The number of bytes that an incomplete record still needed after the last `decrypt`.
     package private(set) var missingBytes = 0
-    /// The work of the last `decrypt`, in records of data.
+    /// The cost of the last `decrypt`, in units of one data record.
     package private(set) var work = 0
     private var receivedInHandshake = 0
 
@@ -34,8 +35,8 @@ package struct TLSSession: ~Copyable {
 
     /// - Parameters:
     ///   - expectedName: the DNS name or IP address that a server's certificate must be for.
-    ///   - checksName: false = the name is only sent (SNI), and the caller must check the certificate's names itself.
-    ///   - isHTTP2: a server agrees with clients that ask for it to speak HTTP/2, and nothing else.
+    ///   - checksName: if false, the name is only sent (SNI), and the caller must check the certificate's names itself.
+    ///   - isHTTP2: whether a server negotiates HTTP/2, and no other protocol, by ALPN.
     package init(_ context: TLSContext, expectedName: String? = nil, checksName: Bool = true, isHTTP2: Bool = false) {
         exchange = .allocate(capacity: 1)
         exchange.initialize(to: TLSExchange())
@@ -52,7 +53,7 @@ package struct TLSSession: ~Copyable {
         }
         SSL_set_connect_state(session)
         guard let expectedName else { return }
-        // Rules that belong to no session still tell an IP address from a host name.
+        // Even without a name check, temporary verification parameters serve to tell an IP address from a host name.
         let rules = checksName ? SSL_get0_param(session) : X509_VERIFY_PARAM_new()
         defer { if !checksName { X509_VERIFY_PARAM_free(rules) } }
         if X509_VERIFY_PARAM_set1_ip_asc(rules, expectedName) == 1 { return }
@@ -76,7 +77,7 @@ package struct TLSSession: ~Copyable {
     }
 
     /// Decrypts what has arrived.
-    /// - Parameter room: takes `heldBytes` and as much as has arrived.
+    /// - Parameter room: the buffer for the plaintext, of at least `heldBytes + arrived.count` bytes.
     /// - Returns: how many bytes are in `room` now.
     package mutating func decrypt(
         _ arrived: UnsafeRawBufferPointer,
@@ -136,7 +137,7 @@ package struct TLSSession: ~Copyable {
                 continue
             }
             switch SSL_get_error(session, read) {
-            // OpenSSL refuses a second hello only when it is whole, and takes the memory for it before.
+            // Reject renegotiation early. OpenSSL would allocate memory for the whole second hello before refusing it.
             case SSL_ERROR_WANT_READ where SSL_in_init(session) == 1 && SSL_version(session) == TLS1_2_VERSION:
                 throw TLSError("it begins a second handshake: turn renegotiation off")
             case SSL_ERROR_WANT_READ where exchange.pointee.input.isEmpty: return count
