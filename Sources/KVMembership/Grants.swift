@@ -1,7 +1,8 @@
 import KVCore
 import KVSharding
 
-/// The grants that a node has given and received (R7). A grant lets a process answer reads for the time of a lease.
+/// The grants that a node has given and received. A grant lets a process serve reads for one lease period, and a
+/// replica needs one from every other replica of its shard (R7).
 struct Grants: Sendable {
     private let times: ReplicationTimes
     /// For each process of another node, the end of the last grant that this node gave it.
@@ -35,7 +36,7 @@ struct Grants: Sendable {
     /// Whether any process of that node lets this one read.
     func isGranted(by node: String, at now: MonotonicTime) -> Bool { now < received[node]?.until ?? .zero }
 
-    /// Until when all these replicas let this node read; `max` if there are none.
+    /// Returns when the first of these replicas' grants expires, or `max` if there are no other replicas.
     /// - Parameter acceptsAnyProcess: breaks R7, for tests. A second process of a node cannot speak for the replica's
     ///   process, which may still run.
     func leaseEnd(from others: [ShardView.Replica], acceptsAnyProcess: Bool = false) -> MonotonicTime {

@@ -1,8 +1,8 @@
 import KVCore
 import KVSharding
 
-/// All that a node knows at one moment, apart from its shards. The rules for the next view and for a recovery are
-/// functions of this and of one shard.
+/// A node's current knowledge of the cluster, apart from the state of its shards. The decisions on a shard's next view
+/// (its replica list) and on its recovery depend only on this value and that shard.
 struct Knowledge: Sendable {
     let times: ReplicationTimes
     let disabled: Set<MembershipRule>
@@ -15,7 +15,7 @@ struct Knowledge: Sendable {
     var disk = DiskCondition()
     /// The cluster's durability level is `durable`.
     var isDurable = false
-    /// From when this process began to shut down until it ends at the latest; nil = it has not begun.
+    /// The period from the start of this process's shutdown to its exit deadline, or nil if it is not shutting down.
     var drain: ClosedRange<MonotonicTime>?
     var capacity = LinkMonitor.Capacity()
 
@@ -36,13 +36,14 @@ struct Knowledge: Sendable {
 
     func keeps(_ rule: MembershipRule) -> Bool { disabled.isEmpty || !disabled.contains(rule) }
 
-    /// It is this node, or has answered lately.
+    /// Whether the named node is this node, or has answered heartbeats recently.
     func reaches(_ name: String) -> Bool { name == node || links.isInContact(name) }
 
-    /// It is another node that has answered lately, and is not about to end.
+    /// Whether the named node is a peer that has answered recently and is not shutting down.
     func isStaying(_ name: String) -> Bool { links.isInContact(name) && !links.condition(of: name).isLeaving }
 
-    /// This process is about to end, and some node has neither answered since then nor fallen silent. It may be dead.
+    /// Whether this process is shutting down, and some peer has neither answered since then nor timed out, so that it
+    /// is not yet known to be alive.
     var awaitsAnswers: Bool {
         guard let drain else { return false }
         return links.calledNodes.contains { links.isInContact($0) && !links.hasAnswered($0, since: drain.lowerBound) }
@@ -50,10 +51,10 @@ struct Knowledge: Sendable {
 
     func capacity(of name: String) -> LinkMonitor.Capacity { name == node ? capacity : links.capacity(of: name) }
 
-    /// The map wants the shard at this node, and the process is not about to end.
+    /// Whether the shard map assigns the shard to this node, and this process is not shutting down.
     func wants(_ shard: Int) -> Bool { !isLeaving && roster.owners(of: shard).contains(node) }
 
-    /// R17: the shard takes durable writes without this node's replica.
+    /// Whether the named node may leave the shard if its disk fails: enough members with good disks must remain (R17).
     func mayLeaveForDisk(_ name: String, _ view: ShardView) -> Bool {
         guard roster.hasDisk(name), keeps(.failedDisk) else { return false }
         if view.joiner(name) != nil { return true }

@@ -9,20 +9,20 @@ struct LinkMatrix: Sendable, Equatable {
         init(_ one: String, _ other: String) { (first, second) = (min(one, other), max(one, other)) }
     }
 
-    /// What a member of a view proposes.
+    /// The subset of a shard's members (its in-sync replicas) that one member proposes to keep.
     struct Choice: Equatable {
         /// The members that stay.
         var kept: Set<String>
-        /// For how many leases it first lets a better group act; 0 = there is none.
+        /// The number of lease periods to wait so that a better group can act first, or 0 if there is no better group.
         var waitLeases: Int
     }
 
-    /// Smaller is better.
+    /// The sort key of a group: the members that it omits, its down links and its late links. Smaller is better.
     private typealias Rank = (missing: Int, down: Int, late: Int)
 
     private(set) var down: Set<Link> = []
     private(set) var late: Set<Link> = []
-    /// The nodes that have ended, or were never heard of. Their links say nothing of the nodes at the other ends.
+    /// The nodes that have exited, or were never heard of. Their links say nothing of the nodes at the other ends.
     var absent: Set<String> = []
 
     /// Adds what one node has measured of its requests to the others.
@@ -50,7 +50,8 @@ struct LinkMatrix: Sendable, Equatable {
         return Choice(kept: Set(own.group), waitLeases: own.rank == best.rank ? 0 : 1 + own.rank.missing)
     }
 
-    /// All groups that cannot grow, and perhaps some smaller ones: each has a node with a down link, or lacks it.
+    /// Returns all maximal groups, and perhaps some smaller ones. It picks a node with a down link, and recurses once
+    /// with that node and once without it.
     private func groups(among nodes: [String]) -> [[String]] {
         guard let node = nodes.first(where: { !connects($0, to: nodes) }) else { return [nodes] }
         return groups(among: nodes.filter { connects(node, to: [$0]) }) + groups(among: nodes.filter { $0 != node })

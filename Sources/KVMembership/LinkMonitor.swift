@@ -2,35 +2,39 @@ import KVCore
 import KVSharding
 import KVWire
 
-/// Measures a node's links to the other nodes. It schedules the heartbeats, and puts its own row and the rows in their
-/// answers together into the `LinkMatrix` by which R8 decides.
+/// Measures a node's links to the other nodes with heartbeats. Each node's measurements form a row, which it includes
+/// in its heartbeat responses. The rows make up the `LinkMatrix`, by which the best-connected replicas stay in a shard
+/// (R8).
+///
+/// A Store is the request that replicates writes. Times are given in lease periods, one second by default.
 struct LinkMonitor: Sendable {
-    /// What a node says of itself in its answers.
+    /// The state that a node reports in its heartbeat responses, and that affects its shards.
     struct Condition: Sendable, Equatable {
         var hasRoom = true
-        /// Its process is about to end.
+        /// The node is shutting down.
         var isLeaving = false
-        /// Its disk is far behind, so no write can be durable there.
+        /// The node's disk is far behind, so no write can be durable there.
         var isDiskBehind = false
     }
 
-    /// What else a node says of its resources. Unlike a `Condition`, it concerns no shard's view.
+    /// The resource usage that a node reports. Unlike a `Condition`, it does not affect any shard's membership.
     struct Capacity: Sendable, Equatable {
         var diskFails = false
-        /// It copies a shard, and gets on with that.
+        /// The node is copying a shard, and is making progress.
         var isCopying = false
         var memoryPercent = 0
         var hasCrowdedCalls = false
         var flushMilliseconds = 0
     }
 
-    /// What a node has measured of its requests to the others.
+    /// One node's measurements of its links to the other nodes.
     struct Row: Sendable, Equatable {
-        /// A heartbeat or a Store has waited for half a lease, and none of its kind has succeeded since.
+        /// The nodes to which a heartbeat or a Store has gone unanswered for half a lease, with no success of that kind
+        /// since.
         var down: [String] = []
-        /// It was down, or a heartbeat took a fifth of a lease, in the last three leases.
+        /// The nodes that were down, or took a fifth of a lease to answer a heartbeat, in the last three leases.
         var late: [String] = []
-        /// It answers much more slowly than the other nodes.
+        /// The nodes that answer much more slowly than the others.
         var slow: [String] = []
     }
 
@@ -38,11 +42,12 @@ struct LinkMonitor: Sendable {
     struct News {
         /// The node has never answered before.
         var isFirstContact = false
-        /// It had been silent.
+        /// The node answers again after a silence.
         var isReturn = false
         var isNewProcess = false
         var hasNewCondition = false
-        /// How far its wall clock is ahead, in milliseconds, if that has just become too much.
+        /// How far the node's wall clock is ahead, in milliseconds. It is set only when the skew first exceeds the
+        /// tolerance.
         var wrongClock: Int64?
     }
 
@@ -50,12 +55,12 @@ struct LinkMonitor: Sendable {
         let node: String
         /// Since when the node is known; silence counts from then.
         var knownSince: MonotonicTime
-        /// It gets heartbeats.
+        /// Whether this node sends heartbeats to the peer.
         var isCalled = true
-        /// Nil = a heartbeat is under way.
+        /// When the next heartbeat is due, or nil while one is in flight.
         var nextHeartbeatAt: MonotonicTime? = .zero
 
-        /// When the last heartbeat was sent that it answered, and the values from that answer.
+        /// The send time of the last heartbeat that the peer answered. The following fields come from that answer.
         var contactAt = MonotonicTime.zero
         var process: UInt64 = 0
         var knownChange: UInt64 = 0
@@ -64,26 +69,26 @@ struct LinkMonitor: Sendable {
         var clockAhead: Int64 = 0
         var row = Row()
 
-        /// When its last heartbeat arrived.
+        /// When the peer's last heartbeat arrived.
         var requestReceivedAt = MonotonicTime.zero
-        /// When its present process was first heard of. The silence of an earlier one does not count.
+        /// When the peer's current process was first heard of. The silence of an earlier one does not count.
         var processSince = MonotonicTime.zero
         /// A Store has failed, so the link is down until this time, or until a Store succeeds.
         var storesFailUntil = MonotonicTime.zero
         var lateUntil = MonotonicTime.zero
         var slowUntil = MonotonicTime.zero
-        /// Nil = the link is not down.
+        /// When the link went down, or nil if it is up.
         var downSince: MonotonicTime?
         var isLost = false
         var quality = LinkQuality()
 
-        /// When it last answered, or when it became known.
+        /// When the peer last answered, or when it became known.
         var heardAt: MonotonicTime { max(contactAt, knownSince) }
     }
 
-    /// A greater difference between wall clocks is reported, in milliseconds.
+    /// The clock skew between nodes above which a warning is reported, in milliseconds.
     static let clockTolerance: UInt64 = 2000
-    /// Larger than a packet of a network with jumbo frames.
+    /// Padding that makes a heartbeat exceed even a jumbo frame, to detect links that lose only large packets.
     private static let padding = [UInt8](repeating: 0, count: 9000)
     /// A node is slow if it delays its answers so long, and four times as long as other nodes do.
     private static let slowMilliseconds: UInt64 = 20
@@ -96,10 +101,10 @@ struct LinkMonitor: Sendable {
     private var tickedAt: MonotonicTime
     /// When this process last resumed after a pause. Other nodes do not count as silent during the pause.
     private var awakeAt: MonotonicTime
-    /// One of this node's links has just gone down, so its heartbeats test all others with large packets.
+    /// Until this time all heartbeats are padded, to test the other links with large packets after one has gone down.
     private var padsUntil = MonotonicTime.zero
 
-    /// These are as of the last `refresh`.
+    /// This node's row and the combined matrix, as of the last `refresh`.
     private(set) var row = Row()
     private(set) var matrix = LinkMatrix()
     /// The nodes that most rows call slow. This node may be one of them.
@@ -126,16 +131,16 @@ struct LinkMonitor: Sendable {
 
     // MARK: Time
 
-    /// Call it before each input, because any input may be the first after a pause of the process.
+    /// Advances the clock. Call it before each input, because any input may be the first after a pause of the process.
     mutating func advance(to time: MonotonicTime) {
         now = max(now, time)
         if now > tickedAt + times.pause { awakeAt = now }
     }
 
-    /// - Parameter isInView: whether some view names a node. The registry keeps every node that ever was, and their
-    ///   addresses may belong to other programs by now. So a node gets heartbeats only while the map or a view names
-    ///   it, or while it sends some itself.
-    /// - Returns: what to tell the operator.
+    /// - Parameter isInView: whether a node is a current or former replica of any shard. The registry keeps every node
+    ///   that ever was, and their addresses may belong to other programs by now. So a node gets heartbeats only while
+    ///   the map or a view names it, or while it sends some itself.
+    /// - Returns: the events to log for the operator.
     mutating func tick(_ roster: Roster, isInView: (String) -> Bool) -> [ReplicationEvent] {
         tickedAt = now
         findSlowLinks()
@@ -233,13 +238,13 @@ struct LinkMonitor: Sendable {
         return due
     }
 
-    /// - Returns: the node's process, as far as it is known; 0 = it is not.
+    /// Records a failed heartbeat. Returns the id of the peer's last known process, or 0 if there is none.
     mutating func heartbeatFailed(_ node: String, sentAt: MonotonicTime, isRefused: Bool) -> UInt64 {
         let index = add(node)
         let isOutage = sentAt > awakeAt && links[index].contactAt > .zero
         links[index].quality.noteFailedHeartbeat(isRefused: isRefused, isOutage: isOutage, now: now)
         if sentAt >= awakeAt { links[index].lateUntil = now + times.isolation }
-        // After a timeout the next one goes at once: the node may have stood still for a moment.
+        // After a timeout the next heartbeat is due at once, because the peer may only have paused briefly.
         links[index].nextHeartbeatAt = sentAt + times.heartbeat / 2
         return links[index].process
     }
@@ -291,7 +296,7 @@ struct LinkMonitor: Sendable {
 
     // MARK: The heartbeats of others
 
-    /// - Returns: whether it comes from a new process.
+    /// Records a peer's heartbeat, and returns whether it comes from a new process.
     mutating func heartbeatReceived(_ request: HeartbeatRequest) -> Bool {
         let index = add(request.node)
         links[index].requestReceivedAt = now
@@ -311,7 +316,7 @@ struct LinkMonitor: Sendable {
 
     // MARK: Stores
 
-    /// It does not count if the time ran out while this process was paused.
+    /// Marks the link as down after a Store timed out, unless this process was itself paused at the time.
     mutating func storeTimedOut(_ node: String) {
         guard now >= awakeAt + times.silence else { return }
         let index = add(node)
@@ -323,21 +328,22 @@ struct LinkMonitor: Sendable {
 
     // MARK: This node's row
 
-    /// It has answered lately. A node that has only just become known is neither in contact nor down.
+    /// Whether the node has answered recently. A node that has only just become known is neither in contact nor down.
     func isInContact(_ node: String) -> Bool { self[node].map { isAnswering($0) && !isDown($0) } ?? false }
 
-    /// This node's requests to it fail.
+    /// Whether this node's requests to the given node fail.
     func isDown(_ node: String) -> Bool { self[node].map(isDown) ?? true }
 
-    /// It has answered a heartbeat that was sent at this time or later.
+    /// Whether the node has answered a heartbeat that was sent at this time or later.
     func hasAnswered(_ node: String, since time: MonotonicTime) -> Bool { self[node]?.contactAt ?? .zero >= time }
 
     private func isAnswering(_ link: Link) -> Bool { link.contactAt > .zero && now <= link.contactAt + times.silence }
 
-    /// Its requests arrive, whatever becomes of this node's.
+    /// Whether the peer's heartbeats arrive here, even if requests to the peer fail.
     func isHeard(_ node: String) -> Bool { self[node].map { now < $0.requestReceivedAt + times.lease } ?? false }
 
-    /// Its link is not down, and not merely because its process is too new to be judged.
+    /// Whether the link is good enough to extend the peer's read lease. Unlike `isDown`, it allows a new process no
+    /// grace period.
     func deservesGrant(_ node: String) -> Bool { self[node].map { !isSilent($0) && !isDown($0) } ?? false }
 
     private func isSilent(_ link: Link) -> Bool { now > max(link.heardAt, awakeAt) + times.silence }
@@ -355,15 +361,15 @@ struct LinkMonitor: Sendable {
     /// The nodes that get heartbeats.
     var calledNodes: [String] { links.filter(\.isCalled).map(\.node) }
 
-    /// It has been silent for two leases, or has ended.
+    /// Whether the node has been silent for two lease periods, or has exited.
     func isLost(_ node: String) -> Bool { self[node]?.isLost ?? true }
 
-    /// It has just started: its heartbeats arrive, and this node's next attempt to connect will reach it.
+    /// Whether the peer has just started: its heartbeats arrive, and this node's next attempt to connect will reach it.
     func isStarting(_ node: String) -> Bool {
         self[node].map { $0.contactAt == .zero && $0.requestReceivedAt > .zero && !$0.isLost } ?? false
     }
 
-    /// How far its wall clock is ahead of this node's, in milliseconds; nil = it has never answered.
+    /// How far the peer's wall clock is ahead of this node's, in milliseconds, or nil if it has never answered.
     func clockAhead(of node: String) -> Int64? { self[node].flatMap { $0.contactAt > .zero ? $0.clockAhead : nil } }
 
     func statuses(_ roster: Roster, of isChosen: (String) -> Bool) -> [PeerStatus] {

@@ -1,6 +1,7 @@
 import KVCore
 
-/// How well another node has answered in the last seconds. It decides no membership.
+/// Statistics on another node's recent heartbeat responses. They identify unstable and slow links, but never cause a
+/// replica to be dropped.
 struct LinkQuality: Sendable {
     /// A link is unstable for so long after its last fault.
     private static let memoryMilliseconds: UInt64 = 10_000
@@ -13,7 +14,8 @@ struct LinkQuality: Sendable {
     /// The delay of a link is the median of so many answers, which take about five leases.
     private static let delaySamples = 25
 
-    /// How much longer than its fastest answer the node usually takes, with its disk; nil = it is not known yet.
+    /// The peer's median delay beyond its fastest round trip, including its flush time. It is nil until there are
+    /// enough samples.
     private(set) var delayMilliseconds: UInt64?
     private var delays: [UInt64] = []
     private var fastestRoundTrip = UInt64.max
@@ -31,7 +33,8 @@ struct LinkQuality: Sendable {
         if isLate { lateAnswers = lateAnswers.suffix(Self.lateAnswersLimit - 1) + [now] }
     }
 
-    /// Both are in milliseconds. The fastest round trip is the node's distance, which is no fault.
+    /// Records a latency sample, in milliseconds. The fastest round trip is subtracted, as network distance is not a
+    /// fault.
     mutating func noteDelay(roundTrip: UInt64, flush: UInt64) {
         fastestRoundTrip = min(fastestRoundTrip, roundTrip)
         delays.append(roundTrip - fastestRoundTrip + flush)
@@ -40,7 +43,7 @@ struct LinkQuality: Sendable {
         delays.removeFirst(Self.delaySamples / 5)
     }
 
-    /// - Parameter isOutage: false = the link is not to blame, because this process stood still or has just started.
+    /// - Parameter isOutage: false if the link is not to blame, because this process was paused or has just started.
     mutating func noteFailedHeartbeat(isRefused: Bool, isOutage: Bool, now: MonotonicTime) {
         if isOutage { noteOutage(now: now) }
         (isFailing, self.isRefused) = (true, isRefused)
@@ -52,7 +55,7 @@ struct LinkQuality: Sendable {
         outages = outages.suffix(1) + [now]
     }
 
-    /// The other node has a new process, so its restart says nothing of the link.
+    /// Resets the statistics after the peer has restarted, because that outage was not the link's fault.
     mutating func forgetFaults() {
         (outages, lateAnswers, delays, delayMilliseconds, fastestRoundTrip) = ([], [], [], nil, .max)
     }

@@ -2,13 +2,13 @@ import KVCore
 package import KVSharding
 package import KVWire
 
-/// What a coordinator knows at one moment, for the node's status, its probes and its shutdown.
+/// A snapshot of the replication coordinator's state, for the node's status, its health probes and its shutdown.
 package struct MembershipStatus: Sendable {
     /// Why a shard that the map wants at this node is not served here.
     package enum Wait: Sendable, Hashable {
-        /// These nodes have to answer.
+        /// The shard cannot continue until these nodes answer.
         case nodes([String])
-        /// The shard goes on without these nodes if they do not answer within the time for absences.
+        /// The shard goes on without these nodes if they do not answer within `ReplicationTimes.absence`.
         case dispensableNodes([String])
         /// These members have started without their data directories.
         case disks([String])
@@ -31,9 +31,9 @@ package struct MembershipStatus: Sendable {
 
     /// The shard map in force; nil before the first.
     package var map: ShardMap? { roster.map }
-    /// Its number; 0 before the first.
+    /// The epoch of the shard map, or 0 before the first map.
     package var epoch: UInt64 { roster.epoch }
-    /// Nil = the cluster follows a map file.
+    /// The planner's policy, or nil if the cluster follows a map file.
     package var policy: ClusterPolicy? { roster.policy }
     package var exposures: [ShardMap.Exposure] { roster.exposures }
     /// This process has read its own registration.
@@ -58,13 +58,14 @@ package struct MembershipStatus: Sendable {
         return links.statuses(roster) { roster.isInMap($0) || awaited.contains($0) }
     }
 
-    /// It has been silent for two leases, or has ended.
+    /// Whether the node has been silent for two lease periods, or has exited.
     package func isLost(_ node: String) -> Bool { links.isLost(node) }
 
     /// The nodes that answer most others much more slowly than the rest do.
     package var slowNodes: [String] { links.slowNodes.sorted() }
 
-    /// The call tables of some other node are short of memory.
+    /// Whether some peer is short of memory for its call tables, which keep the results of writes to deduplicate
+    /// retries.
     package var peerHasCrowdedCalls: Bool {
         links.calledNodes.contains { links.capacity(of: $0).hasCrowdedCalls && links.isInContact($0) }
     }
@@ -72,10 +73,10 @@ package struct MembershipStatus: Sendable {
     /// How long another node's disk has lately taken to flush durable writes.
     package func flushMilliseconds(of node: String) -> Int { links.capacity(of: node).flushMilliseconds }
 
-    /// How far its wall clock is ahead of this node's, in milliseconds; nil = it has never answered.
+    /// How far the peer's wall clock is ahead of this node's, in milliseconds, or nil if it has never answered.
     package func clockAhead(of node: String) -> Int64? { links.clockAhead(of: node) }
 
-    /// A greater difference between wall clocks is reported, in milliseconds.
+    /// The clock skew between nodes above which a warning is reported, in milliseconds.
     package static var clockTolerance: UInt64 { LinkMonitor.clockTolerance }
 
     // MARK: Shards
@@ -88,7 +89,8 @@ package struct MembershipStatus: Sendable {
         }
     }
 
-    /// Without what the node's stores and copies add; nil = this node has nothing to do with the shard.
+    /// Returns the membership part of a shard's status, without sizes or copy progress. It is nil if the shard is
+    /// neither hosted by this node nor assigned to it.
     package func status(of shard: Int) -> ShardStatus? {
         guard state(of: shard) != .absent else { return nil }
         var status = ShardStatus(shard: shard, state: state(of: shard))
@@ -98,13 +100,13 @@ package struct MembershipStatus: Sendable {
         return status
     }
 
-    /// How many members a shard has that stay, and whether the map wants more.
+    /// Counts a shard's in-sync replicas that are not shutting down, and tells whether the shard map asks for more.
     package func urgency(of shard: Int) -> (members: Int, lacksReplica: Bool) {
         let members = replicas[shard - 1].view?.members.count { !links.condition(of: $0.node).isLeaving } ?? 0
         return (members, members < roster.owners(of: shard).count)
     }
 
-    /// The shards with a replica here that lack another one which the map wants.
+    /// The number of local shards for which some node in the shard map is not an in-sync replica.
     package var underReplicatedCount: Int {
         replicas.count { replica in
             replica.joined > 0 && roster.owners(of: replica.shard).contains { replica.view?.member($0) == nil }
@@ -116,7 +118,7 @@ package struct MembershipStatus: Sendable {
         replicas.compactMap { replica in replica.view?.loss.map { (replica.shard, $0) } }
     }
 
-    /// What shards have been waiting for, for more than a moment.
+    /// The shards that are stuck at this node, each with the nodes or disks that it waits for.
     package var waits: [(shard: Int, wait: Wait)] {
         replicas.flatMap { replica -> [(shard: Int, wait: Wait)] in
             let (plan, nodes) = (replica.recovery?.plan, awaited(replica))
@@ -153,8 +155,8 @@ package struct MembershipStatus: Sendable {
 
     // MARK: Readiness
 
-    /// It can answer or forward the requests for half of its own shards, or for half of all shards. So a shard that
-    /// fails at all nodes makes none of them unready.
+    /// Whether this node can answer or forward the requests for half of its own shards, or for half of all shards. So a
+    /// shard that fails at all nodes makes none of them unready.
     package var canServe: Bool {
         guard map != nil, isRegistered, !isReplaced else { return false }
         var own = (count: 0, usable: 0)
@@ -182,19 +184,20 @@ package struct MembershipStatus: Sendable {
         }.map(\.shard)
     }
 
-    /// Nil = this node has started with shards, or the planner has given it its share.
+    /// Why this new node still lacks its share of the shards. It is nil if the node started with shards or has received
+    /// them.
     package var awaitedShare: AwaitedShare? { planning.awaitedShare(known) }
 
     /// The node that runs the planner.
     package var firstPlanner: String { PlanningSchedule.firstPlanner(known, replicas) }
 
-    /// What this node would tell the planner of the nodes.
+    /// The health of all nodes as this node sees it, as input for the planner.
     package var plannerObservation: Planner.Observation { planning.observation(known) }
 
     // MARK: Shutdown
 
-    /// Another node takes over a shard of this process: as a member, or while it copies. A node that the map wants has
-    /// a moment to begin its copy.
+    /// Whether a shutdown should keep waiting, because another node is taking over one of this process's shards. A node
+    /// that the map assigns to the shard gets two lease periods to begin its copy.
     package var isHandoverPending: Bool {
         let changedAt = replicas.reduce(known.drain?.lowerBound ?? .zero) { max($0, $1.learnedAt) }
         return replicas.contains { replica in
@@ -205,7 +208,7 @@ package struct MembershipStatus: Sendable {
         }
     }
 
-    /// The shards of which this process is a member, and no other one that stays.
+    /// The shards that will have no reachable in-sync replica once this process exits.
     package var lastHeldShards: [Int] {
         replicas.filter { $0.member != nil && $0.view?.members.map(\.node).contains(where: known.isStaying) != true }
             .map(\.shard)

@@ -15,17 +15,18 @@ struct NodeHistory: Sendable {
         let since: MonotonicTime
         /// The node has been absent for two leases or more.
         var isLong = false
-        /// Nil = the node is absent now.
+        /// When the node came back, or nil if it is still absent.
         var returnedAt: MonotonicTime?
     }
 
-    /// What the map and the views say of the nodes.
+    /// A comparison of the shard map's assignments with the shards' actual members (in-sync replicas).
     private struct Census: Equatable {
         /// How many shards the map gives to each node that has any.
         var shardCounts: [String: Int] = [:]
-        /// The nodes that are no members of a shard which the map gives them, though a member is in reach.
+        /// The nodes that have not joined a shard assigned to them, although they could copy it from a reachable
+        /// member.
         var lacking: Set<String> = []
-        /// Each shard has all nodes of its list as members.
+        /// Whether every node is a member of all shards that the map assigns to it.
         var isWhole = true
 
         init() {}
@@ -46,14 +47,15 @@ struct NodeHistory: Sendable {
     /// The planner has come to rest if it moves nothing for so long, in milliseconds.
     private let restMilliseconds: UInt64
     private var census = Census()
-    /// What the node knew at the last census, and when the next one may be.
+    /// The registry revision and the count of membership changes at the last census, and the earliest time for the
+    /// next.
     private var counted = (revision: UInt64(0), change: UInt64(0), nextAt: MonotonicTime.zero)
     private var absences: [String: Absence] = [:]
-    /// For each node that answers but does not get on with its shards, since when that is so.
+    /// For each node that answers but makes no progress with its shards, the time at which that began.
     private var stallingSince: [String: MonotonicTime] = [:]
     /// For each node that had no shards, until when it counts as new.
     private var newUntil: [String: MonotonicTime] = [:]
-    /// Until when this node expects its first shards; nil = it has seen no map yet.
+    /// Until when this node expects its first shards, or nil if it has seen no map yet.
     private var expectsShardsUntil: MonotonicTime?
 
     init(restMilliseconds: UInt64) { self.restMilliseconds = restMilliseconds }
@@ -61,7 +63,8 @@ struct NodeHistory: Sendable {
     /// Some replica has yet to be copied.
     var isMoving: Bool { !census.lacking.isEmpty }
 
-    /// This node has started without shards, and the planner has not come to rest since. Nil = that is not so.
+    /// Returns why this node, which started without shards, is still waiting for its share. Returns nil if it is not
+    /// waiting.
     func awaitedShare(_ known: Knowledge) -> AwaitedShare? {
         guard let policy = known.roster.policy,
             !known.roster.isInMap(known.node) || known.now < expectsShardsUntil ?? .max
@@ -69,9 +72,9 @@ struct NodeHistory: Sendable {
         return policy.removed.contains(known.node) ? .nodeIsRemoved : known.isPlannerPaused ? .plannerIsPaused : .coming
     }
 
-    /// Call it at each tick.
+    /// Updates the history. Call it at each timer tick.
     /// - Parameters:
-    ///   - revision: the greatest one of the registry that the node has seen.
+    ///   - revision: the greatest registry revision that the node has seen.
     ///   - change: the node's count of view changes.
     mutating func observe(_ known: Knowledge, _ replicas: [Replica], revision: UInt64, change: UInt64) {
         guard let policy = known.roster.policy else { return self = NodeHistory(restMilliseconds: restMilliseconds) }
@@ -108,7 +111,8 @@ struct NodeHistory: Sendable {
         return absence != nil ? .returned : newUntil[name] != nil ? .new : .steady
     }
 
-    /// It answers, but for two leases its disk has failed, or it has lacked a shard without copying any.
+    /// Whether the node answers, but for two lease periods its disk has failed, or it has lacked a shard without
+    /// copying any.
     private func isStalled(_ name: String, _ known: Knowledge) -> Bool {
         stallingSince[name].map { known.now >= $0 + 2 * known.times.lease } ?? false
     }

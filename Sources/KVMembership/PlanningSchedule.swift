@@ -4,7 +4,7 @@ package import KVSharding
 /// One run of the planner, on what the node knew at its start.
 package struct PlanningRound: Sendable {
     package var planner: Planner
-    /// The revision of the map that it starts from.
+    /// The revision of the map that the round starts from.
     package let epoch: UInt64
     /// The node may write a map. Otherwise it only watches whether another node does.
     package let mayWrite: Bool
@@ -16,10 +16,10 @@ package struct PlanningRound: Sendable {
 
 /// Decides when a node of a planned cluster runs the planner, and what it tells it of the other nodes.
 ///
-/// The primary of shard 1 plans. The next two primaries step in when a plan stays undone. Rivals do no harm, because
-/// the map changes by compare-and-set.
+/// The primary of shard 1 plans. The next two primaries step in when a plan is not carried out. Competing planners do
+/// no harm, because the map changes by compare-and-set.
 struct PlanningSchedule: Sendable {
-    /// All that decides a plan, apart from the sizes of the shards.
+    /// The inputs that determine a plan, apart from the sizes of the shards.
     fileprivate struct Situation: Equatable {
         let revision: UInt64
         let change: UInt64
@@ -32,20 +32,21 @@ struct PlanningSchedule: Sendable {
 
     private static let plannerCount = 3
 
-    /// The time between two rounds: a lease, and up to ten where many shards make a plan expensive.
+    /// The time between two rounds: one lease period, or up to ten if many shards make planning expensive.
     private let period: UInt64
     private var history: NodeHistory
-    /// A map has named this process's node.
+    /// Whether any shard map has listed this node since the process started.
     private var wasMapped = false
     /// When the next round is due; `max` while one runs.
     private var roundAt: MonotonicTime
-    /// That of the last round, if it had nothing to do, and until when that counts.
+    /// The inputs of the last round, if it changed nothing. Rounds with the same inputs are skipped until the given
+    /// time.
     private var settled: (situation: Situation, until: MonotonicTime)?
-    /// The nodes whose last word was that they were about to end.
+    /// The nodes whose last heartbeat response announced a shutdown.
     private var draining: [String] = []
     /// The map that this node has wanted to change, and since when.
     private var undone: (epoch: UInt64, since: MonotonicTime)?
-    /// This node is the first of the planners, so it reports what their plans leave undone.
+    /// Whether this node is the leading planner, which reports the obstacles to the plan.
     private(set) var isFirstPlanner = false
 
     init(shardCount: Int, times: ReplicationTimes, now: MonotonicTime) {
@@ -65,25 +66,26 @@ struct PlanningSchedule: Sendable {
         return Planner.Observation(conditions: conditions, stopped: Set(draining))
     }
 
-    /// Call it at each tick, with the numbers that `begin` takes.
+    /// Updates the nodes' history. Call it at each timer tick, with the same arguments as `begin`.
     mutating func observe(_ known: Knowledge, _ replicas: [Replica], revision: UInt64, change: UInt64) {
         history.observe(known, replicas, revision: revision, change: change)
         guard known.roster.policy != nil else { return isFirstPlanner = false }
-        // A node that is about to end cannot wait for the next round.
+        // Plan at once, because a node that is shutting down cannot wait for the next round.
         let names = known.links.calledNodes.filter { known.links.condition(of: $0).isLeaving }
         if exchange(&draining, with: names) != names, roundAt != .max { roundAt = known.now }
     }
 
-    /// Nil = no round is due. Otherwise the caller runs it, and calls `end`.
+    /// Returns a planning round if one is due. The caller runs it, and then calls `end`.
     /// - Parameters:
-    ///   - revision: the greatest one of the registry that the node has seen.
+    ///   - revision: the greatest registry revision that the node has seen.
     ///   - change: the node's count of view changes.
     mutating func begin(_ known: Knowledge, _ replicas: [Replica], revision: UInt64, change: UInt64) -> PlanningRound? {
         let roster = known.roster
         guard let policy = roster.policy, roster.incarnation > 0, known.now >= roundAt else { return nil }
         roundAt = known.now + pause
         wasMapped = wasMapped || roster.isInMap(known.node)
-        // A node that the others have given up is cut off from them. They take it back when they hear it.
+        // A node that was dropped from the map is partitioned from the others, and must not plan. They add it again
+        // when they hear from it.
         guard roster.isInMap(known.node) || !wasMapped, let turn = Self.turn(known, replicas) else {
             (isFirstPlanner, settled, undone) = (false, nil, nil)
             return nil
@@ -118,7 +120,7 @@ struct PlanningSchedule: Sendable {
         return PlanningRound(planner: planner, epoch: roster.epoch, mayWrite: mayWrite, situation: situation)
     }
 
-    /// - Parameter wantsChange: the plan had a next map, written or not.
+    /// - Parameter wantsChange: whether the plan produced a new map, even if it was not written.
     mutating func end(_ round: PlanningRound, wantsChange: Bool, _ known: Knowledge) {
         roundAt = known.now + (wantsChange ? period / 4 : pause)
         // Sizes change without notice, so a plan that depends on them is made again after a while.
@@ -131,7 +133,8 @@ struct PlanningSchedule: Sendable {
         }
     }
 
-    /// The next moves follow soon after the copies of the last ones.
+    /// The time until the next round. It is shorter while replicas are being copied, so that the next moves follow
+    /// promptly.
     private var pause: UInt64 { history.isMoving ? period / 4 : period }
 
     /// The first of the planners, as this node sees them.
@@ -140,8 +143,8 @@ struct PlanningSchedule: Sendable {
         return primaries.first { $0 == known.node ? !known.isLeaving : known.isStaying($0) } ?? known.node
     }
 
-    /// This node's place among the planners; nil = it is none. The primaries come first, by their shards, and then the
-    /// other nodes. Those that are silent or about to end do not count.
+    /// This node's place among the planners, or nil if it is not one of them. The primaries come first, by their
+    /// shards, and then the other nodes. Those that are silent or shutting down do not count.
     private static func turn(_ known: Knowledge, _ replicas: [Replica]) -> Int? {
         guard !known.isLeaving, !known.roster.isReplaced else { return nil }
         let primaries = replicas.lazy.compactMap { $0.view?.primary?.node }

@@ -2,10 +2,11 @@ import KVCore
 import KVRegistry
 import KVSharding
 
-/// The views that a node has proposed to the registry by compare-and-set (R2), until it knows what became of them.
+/// Tracks the views (replica lists of shards) that a node has proposed to the registry by compare-and-set, until their
+/// outcome is known.
 ///
-/// One batch is under way at a time. A proposal whose answer was lost stays *in doubt* until the shard's next view is
-/// known, and the replicas that it drops get no grant meanwhile (R8).
+/// One batch is in flight at a time. A proposal whose response was lost stays *in doubt* until the shard's next view is
+/// known. Meanwhile this node does not extend the read leases of the replicas that the proposal drops (R7).
 struct Proposals: Sendable {
     /// What has become of a proposal.
     enum Outcome {
@@ -29,7 +30,7 @@ struct Proposals: Sendable {
     private var inDoubt: Set<Int> = []
     /// For each shard, the nodes that an open proposal drops.
     private var dropped: [Int: Set<String>] = [:]
-    /// For each of those nodes, the number of such shards.
+    /// For each node, the number of shards from which an open proposal drops it.
     private var dropCounts: [String: Int] = [:]
     private var retryAt = MonotonicTime.zero
     /// The last batch has failed.
@@ -49,8 +50,8 @@ struct Proposals: Sendable {
 
     /// Adds a proposal to the next batch.
     /// - Parameters:
-    ///   - revision: of the registry's entry that it replaces.
-    ///   - nodes: those whose replicas it drops.
+    ///   - revision: the revision of the registry entry that the proposal replaces.
+    ///   - nodes: the nodes whose replicas the proposal drops.
     /// - Returns: the change to send.
     mutating func add(_ view: ShardView, of shard: Int, replacing revision: UInt64, dropping nodes: [String])
         -> RegistryChange

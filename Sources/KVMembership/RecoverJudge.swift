@@ -9,7 +9,7 @@ struct RecoverJudge {
 
     private var shard: String { "shard \(replica.shard)" }
 
-    /// - Returns: the answer, and the replica after the operator's word if that applies.
+    /// - Returns: the response and, if the request applies, the replica's state after carrying it out.
     func judge(_ request: RecoverRequest) -> (answer: RecoverResponse, changed: Replica?) {
         let isAcknowledgement = request.acknowledgedView > 0
         if let text = isAcknowledgement
@@ -33,7 +33,8 @@ struct RecoverJudge {
         return replica.primary == nil ? "\(known.node) is not the primary of \(shard): try again" : nil
     }
 
-    /// - Parameter name: empty = the missing disks.
+    /// Returns why the shard cannot be recovered without the named node, or nil if it can. An empty name stands for the
+    /// missing disks.
     private func objection(without name: String) -> String? {
         let plan = replica.recovery?.plan
         if name.isEmpty {
@@ -54,7 +55,8 @@ struct RecoverJudge {
             : "\(shard) goes on with \(serving.listed); nothing to do"
     }
 
-    /// The text does not name the shard, so that the command can print it once for many shards.
+    /// Describes the outcome of the recovery. The text omits the shard, so that the command can print it once for many
+    /// shards.
     private func consequence(for replica: Replica) -> (RecoveryOutcome, String) {
         guard let plan = replica.recovery?.plan, let view = replica.view else { return (.noRecovery, "") }
         guard plan.awaited.isEmpty, let winner = plan.winner else {

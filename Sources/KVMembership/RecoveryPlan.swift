@@ -1,28 +1,29 @@
 import KVCore
 import KVSharding
 
-/// What a node answers when it is asked how far its copy of a shard reaches.
+/// A node's report of how up to date its copy of a shard is.
 struct CopyReport: Sendable, Hashable {
-    /// Of the process that answers.
+    /// The incarnation of the reporting process, a number that grows with each restart of its node.
     var incarnation: UInt64
-    /// The node has all that its processes had from this incarnation on: each of them closed a complete log.
+    /// The node has lost no data since this incarnation: every process since then closed its write-ahead log cleanly.
     var intactSince: UInt64
     var copy: CopyState
 }
 
-/// R10 as a function: for whom a recovery must wait, which copy wins, and what may be lost with it.
+/// Decides how to recover a shard that has lost all its members (in-sync replicas): which nodes to wait for, which copy
+/// wins, and which writes may be lost (R10). A copy's position is the version of the last write that it has applied.
 struct RecoveryPlan: Sendable {
-    /// What an operator has declared lost for good, with `shardkv recover`.
+    /// The nodes and disks that an operator has declared permanently lost, with `shardkv recover`.
     struct WriteOffs: Sendable {
         var nodes: Set<String> = []
-        /// The data directories without which members have started.
+        /// Whether the missing data directories of restarted members are declared lost.
         var missingDisks = false
     }
 
     struct Winner: Sendable, Equatable {
         let node: String
         let position: Version
-        /// Nil = it has every acknowledged write.
+        /// The kind of possible data loss, or nil if the copy has every acknowledged write.
         let loss: ShardView.Loss.Kind?
     }
 
@@ -30,7 +31,8 @@ struct RecoveryPlan: Sendable {
     private struct Voucher {
         let node: String
         let copy: CopyState
-        /// It still has all that it had. Otherwise it has what its disk had, which includes the durable writes.
+        /// Whether the replica has lost nothing. Otherwise it has only the contents of its disk, which include the
+        /// durable writes.
         let isIntact: Bool
     }
 
@@ -38,15 +40,17 @@ struct RecoveryPlan: Sendable {
     let hasLostAllMembers: Bool
     /// The nodes that may have a better copy than the winner, and have not answered.
     let awaited: [String]
-    /// The shard may go on without the awaited nodes, once they have had their time.
+    /// Whether the shard may continue without the awaited nodes after a grace period.
     let mayLeaveOutAwaited: Bool
     /// The nodes that have started without the data directories that the shard needs.
     let missingDisks: [String]
-    /// Nil = no node has answered yet.
+    /// The best copy reported so far, or nil if no node has answered yet.
     let winner: Winner?
-    /// Some copy that was not seen may have records beyond the winner's position (R16).
+    /// Whether an unseen copy may have records beyond the winner's position. Such a copy is backed up before it rejoins
+    /// (R16).
     let leavesGap: Bool
-    /// The newest view of which any copy has records. It exceeds the registry's only if that has lost writes (R12).
+    /// The newest view number found in any copy. It exceeds the registry's only if the registry has lost writes, as
+    /// after a restore from a backup (R12).
     let newestView: UInt64
 
     init(_ view: ShardView, of shard: Int, reports: [String: CopyReport], writeOffs: WriteOffs, _ known: Knowledge) {
@@ -73,8 +77,9 @@ struct RecoveryPlan: Sendable {
         self.awaited = awaited.sorted()
         hasLostAllMembers = running.isEmpty
 
-        // No absent member can serve: it needs the grants of the processes that have restarted, or a new view, and
-        // that competes with this recovery's. It has no durable write that their disks lack.
+        // Continuing without absent members is safe. To serve, they would need read leases from processes that have
+        // restarted, or a new view, which conflicts with this recovery's. The restarted members' disks have all durable
+        // writes.
         let restarted = vouchers.count { view.member($0.node) != nil }
         mayLeaveOutAwaited =
             !awaited.isEmpty && !awaited.contains(where: known.reaches)
@@ -91,7 +96,7 @@ struct RecoveryPlan: Sendable {
         newestView = reports.values.map(\.copy.newest.view).max() ?? 0
     }
 
-    /// Nil = the copy that the node has now is not the one that the replica had.
+    /// Returns the replica as a voucher, or nil if its node has not reported the copy that the replica had.
     private static func voucher(
         _ replica: ShardView.Replica,
         _ report: CopyReport?,
@@ -111,7 +116,8 @@ struct RecoveryPlan: Sendable {
     }
 
     /// A copy that is known to have every acknowledged write wins. Otherwise, and among those, the greatest position
-    /// does. In a tie the exact copy wins, then one with witnessed Sets, and then the node that the map lists first.
+    /// does. In a tie a consistent copy beats one that was catching up; next comes one with pending Sets from
+    /// replicating clients, and then the node that the map lists first.
     private static func choose(
         _ reports: [String: CopyReport],
         vouchers: [Voucher],
@@ -136,7 +142,7 @@ struct RecoveryPlan: Sendable {
         return candidates.max { $0.rank < $1.rank }?.winner
     }
 
-    /// What may be lost if the shard goes on with this copy.
+    /// Returns the kind of data loss that continuing with this copy may cause, or nil if nothing is lost.
     private static func loss(with copy: CopyState, at node: String, vouchers: [Voucher], in view: ShardView)
         -> ShardView.Loss.Kind?
     {
@@ -145,8 +151,8 @@ struct RecoveryPlan: Sendable {
         let covered = vouchers.filter { $0.copy.position.version <= version }
         if covered.isEmpty || view.hasAbandoned(copy.newest) { return version.isNone ? .everything : .olderCopy }
         if view.durableWrites == .all { return nil }
-        // A replicated Set may be acknowledged before it has a place in the stream. Then only the intact members have
-        // it, as witnesses, and the streams of later views (S12).
+        // A Set that a client sent to all replicas may be acknowledged before the primary has replicated it. Only
+        // intact members then have it, and copies from later views, whose primaries execute such Sets first (S12).
         let isIntact = vouchers.contains { $0.node == node && $0.isIntact }
         let hasAll = covered.contains { voucher in
             voucher.isIntact

@@ -1,19 +1,19 @@
 import KVCore
 
-/// For how long the registry has answered this node without a break. A member that lets a better group act first needs
-/// to know that (R8): while the registry is away, that group cannot act.
+/// Tracks how long the registry has been reachable without a break. In a partition, a replica first waits for a
+/// better-connected group of replicas to act (R8). That wait must not count time in which the registry was down.
 struct RegistryContact: Sendable {
     private let times: ReplicationTimes
-    private var askedAt: MonotonicTime?
-    /// The first and the last of the latest answers that came at most a lease apart.
+    private var lastRequestAt: MonotonicTime?
+    /// The start and end of the latest unbroken series of responses, which came at most one lease period apart.
     private var answers: (first: MonotonicTime, last: MonotonicTime)?
 
     init(times: ReplicationTimes) { self.times = times }
 
     /// - Returns: whether the caller should read the registry now.
     mutating func ask(now: MonotonicTime) -> Bool {
-        guard askedAt.map({ now >= $0 + times.silence }) ?? true else { return false }
-        askedAt = now
+        guard lastRequestAt.map({ now >= $0 + times.silence }) ?? true else { return false }
+        lastRequestAt = now
         return true
     }
 
@@ -21,7 +21,7 @@ struct RegistryContact: Sendable {
 
     mutating func failed() { answers = nil }
 
-    /// Nil = it does not answer now.
+    /// Returns since when the registry has been answering, or nil if it is not answering now.
     func since(now: MonotonicTime) -> MonotonicTime? {
         answers.flatMap { now <= $0.last + times.lease ? $0.first : nil }
     }

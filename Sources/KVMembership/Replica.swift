@@ -2,7 +2,7 @@ import KVCore
 import KVSharding
 import KVWire
 
-/// What a node knows of one shard, and the role that it has in it.
+/// The role of a node in one shard. The view is the list of replicas, and its members are the in-sync ones.
 ///
 /// ```
 /// outside ──▶ joining ──▶ member: follower ⇄ taking over ──▶ primary
@@ -16,72 +16,76 @@ struct Replica: Sendable {
         case member(Member)
     }
 
-    /// The node has no replica.
+    /// The state of a node that has no replica of the shard.
     struct Outsider: Sendable {
-        /// The state of the records that the node keeps without a replica (R15).
+        /// The state of the data that a node keeps after leaving the shard, until a better copy is complete (R15).
         enum KeptCopy: Equatable {
             case none
             case kept
-            /// R13: the node's memory did not suffice to bring the copy up to date.
+            /// The node ran out of memory while updating the copy, so it erases the copy and starts afresh (R13).
             case inTheWay
-            /// R16. A copy of another history of the registry is erased afterwards.
+            /// The copy has records that the shard lacks, and is being saved as a backup (R16). It is erased afterwards
+            /// if it stems from views that the registry does not know.
             case beingSetAside(erases: Bool)
-            /// R16: it may still be the shard's last copy, so it stays until it has caught up.
+            /// The backup is written. The copy stays until it has caught up, because it may still be the shard's last
+            /// one (R16).
             case wasSetAside
         }
 
         var copy = KeptCopy.none
-        /// When it may join again.
+        /// When the node may join again.
         var joinAt = MonotonicTime.zero
 
         var isSettingAside: Bool { if case .beingSetAside = copy { true } else { false } }
     }
 
-    /// The replica gets the stream, and copies the rest (S8).
+    /// The state of a joining replica, which receives new writes while it copies the older records (S8).
     struct Joiner: Sendable {
         enum Progress: Equatable {
             case waiting(until: MonotonicTime)
-            /// - id: tells this attempt from all others of the process.
+            /// `id` distinguishes this attempt from all others in the process.
             case copying(source: String, id: UInt64)
-            /// It has everything that was acknowledged before it joined.
+            /// The replica has every write that was acknowledged before it joined.
             case complete
-            /// R13: it has no memory for the copy, and leaves.
+            /// The node has no memory for the copy, so the replica leaves and retries later (R13).
             case outOfMemory
         }
 
         var progress = Progress.waiting(until: .zero)
         var failedAttempts = 0
-        /// Those of them for which the source was ready.
+        /// The failed attempts, excluding those in which the source was merely not ready.
         var faults = 0
     }
 
     struct Member: Sendable {
         let since: MonotonicTime
         var duty = Duty.follower
-        /// Since when the present view has had a down link inside; nil = it has none.
+        /// Since when a link between the current view's replicas has been down, or nil if all links are up.
         var splitSince: MonotonicTime?
     }
 
     enum Duty: Sendable {
         case follower
-        /// It was the primary from this view on, and the next primary has not asked for its tail yet (S7).
+        /// This node was the primary from the given view on, and its successor has not yet fetched its uncommitted
+        /// entries (S7).
         case handingOver(primarySince: UInt64)
         case takingOver(Takeover)
         case primary(Primary)
     }
 
-    /// A new primary collects the tails of the other replicas (S7).
+    /// The state of a new primary while it collects the other replicas' tails, their uncommitted entries (S7).
     struct Takeover: Sendable {
-        /// The view in which it became the first member.
+        /// The view in which this node became the first member.
         let since: UInt64
         var answered: Set<String> = []
         var asked: Set<String> = []
         var retryAt = MonotonicTime.zero
     }
 
-    /// What a primary wants of the next view.
+    /// The state of an active primary, mostly the changes that it wants in the next view.
     struct Primary: Sendable {
-        /// R18: how far it has come, in this view, in making all writes durable.
+        /// The progress in raising the shard's durability. All replicas must flush before a view may promise that all
+        /// writes are durable (R18).
         enum Raise: Equatable {
             case none
             /// New writes are durable, and all replicas are to flush the earlier ones.
@@ -90,9 +94,9 @@ struct Replica: Sendable {
             case flushed
         }
 
-        /// The view in which it became the first member.
+        /// The view in which this node became the first member.
         let since: UInt64
-        /// It is this shard's turn to go to the primary that the map prefers.
+        /// Whether it is this shard's turn to hand over to the primary that the shard map prefers.
         var mayHandOver = false
         /// The next view needs a greater number than this.
         var raiseAbove: UInt64 = 0
@@ -104,24 +108,24 @@ struct Replica: Sendable {
     }
 
     let shard: Int
-    /// The newest view that is known; nil = the shard never had one.
+    /// The newest known view (the shard's replica list), or nil if the shard never had one.
     private(set) var view: ShardView?
-    /// That view as the registry has it. Heartbeats and Stores pass these bytes on.
+    /// The encoded registry entry of `view`, which heartbeats and replication requests pass on to other nodes.
     private(set) var viewEntry: HeartbeatResponse.ViewEntry?
-    /// Counts the node's changes of views; other nodes ask for those that they lack.
+    /// The node's count of view changes when it learned this view. Peers use it to fetch only the views that they lack.
     private(set) var change: UInt64 = 0
     private(set) var learnedAt = MonotonicTime.zero
     private(set) var role: Role
-    /// The view in which this node's replica joined; 0 = it has none.
+    /// The view in which this node's replica joined, or 0 if the node has no replica.
     private(set) var joined: UInt64 = 0
     /// The replica's disk has failed a durable write, so it leaves as soon as it may (R17).
     private(set) var hasFailedDisk = false
     /// How long the node waited before it last joined again.
     private var rejoinPause: UInt64 = 0
 
-    /// Nil = some member is in reach.
+    /// The recovery that this node runs while no member of the shard is reachable, or nil if there is none.
     var recovery: ShardRecovery?
-    /// This node has told another one its position in this view, so it must not erase its copy.
+    /// Whether this node has offered its copy for a recovery in this view, and so must not erase it.
     var isCandidate = false
 
     init(shard: Int, hasCopy: Bool = false) {
@@ -136,7 +140,7 @@ struct Replica: Sendable {
     func others(than node: String) -> [ShardView.Replica] { view?.replicas.filter { $0.node != node } ?? [] }
 
     // MARK: The state of each role
-    // Each is nil in the other roles. Setting one changes the state, never the role.
+    // Each of these accessors is nil in the other roles. Setting one changes the state, never the role.
 
     var outsider: Outsider? {
         get { if case .outside(let state) = role { state } else { nil } }
@@ -163,12 +167,12 @@ struct Replica: Sendable {
         set { if primary != nil, let newValue { member?.duty = .primary(newValue) } }
     }
 
-    /// It is the view's primary, ready or not.
+    /// Whether the view names this node as the primary, even if the takeover is not complete.
     var isFirstMember: Bool { primary != nil || takeover != nil }
 
     var owesHandover: Bool { if case .handingOver? = member?.duty { true } else { false } }
 
-    /// The node from which it copies now.
+    /// The node from which a joining replica is currently copying the shard.
     var source: String? { if case .copying(let source, _)? = joiner?.progress { source } else { nil } }
 
     // MARK: Changes of the role
@@ -184,11 +188,12 @@ struct Replica: Sendable {
         self.change = change
         guard let mine, next.members.contains(mine) else {
             precondition(member == nil, "a member does not become a joining replica")
-            // The source may lack what is committed from now on, so the copy begins again at a member.
+            // A source that has left the view may miss later commits, so restart the copy from a member.
             if let source, next.member(source) == nil { joiner?.progress = .waiting(until: .zero) }
             return
         }
-        // The winner of a recovery may hear of a later view first. Nobody else can have an entry of its stream.
+        // The node whose copy won a recovery may learn of a later view first. It still needs no takeover, because no
+        // other replica can have entries from after the recovery.
         let beginsStream = member == nil && next.hasEarlierStream && mine.joined == next.streamStart
         if member == nil { role = .member(Member(since: known.now)) }
         let duty = duty(isFirst: next.primary == mine, beginsStream: beginsStream, in: next, known)
@@ -213,12 +218,13 @@ struct Replica: Sendable {
             (primary.mayHandOver, primary.raise) = (false, .none)
             return .primary(primary)
         }
-        // S7: a new primary orders nothing before it has the tails of the others. A new stream has none.
+        // A new primary must collect the others' uncommitted entries before it orders writes (S7). A new or just
+        // recovered shard has no such entries.
         let needsTails = view.streamStart != view.number && !beginsStream && known.keeps(.gather)
         return needsTails ? .takingOver(Takeover(since: view.number)) : .primary(Primary(since: view.number))
     }
 
-    /// The replica ends, and the node keeps its records (R15).
+    /// Leaves the shard. The node keeps its records until a better copy is complete (R15).
     private mutating func end(_ known: Knowledge, rejoins: Bool) {
         let isOutOfMemory = joiner?.progress == .outOfMemory
         var next = Outsider(copy: isOutOfMemory ? .inTheWay : .kept)
@@ -233,17 +239,18 @@ struct Replica: Sendable {
         (role, joined, hasFailedDisk) = (.outside(next), 0, false)
     }
 
-    /// S7: it has the tails of all other replicas.
+    /// Makes this node the active primary, once it has the uncommitted entries of all other replicas (S7).
     mutating func completeTakeover() {
         guard let takeover else { preconditionFailure("only a first member becomes the primary") }
         member?.duty = .primary(Primary(since: takeover.since))
     }
 
-    /// The primary of that view has all of this replica's tail. This node may know only a later view.
+    /// Records that the primary of `view` has fetched all of this replica's uncommitted entries. This node may know
+    /// only a later view.
     mutating func completeHandover(in view: UInt64) {
         if case .handingOver(let since)? = member?.duty, view > since { member?.duty = .follower }
     }
 
-    /// - Returns: whether that is news.
+    /// Records a disk failure. Returns true if the node has a replica that was not yet marked as failed.
     mutating func noteFailedDisk() -> Bool { joined > 0 && !exchange(&hasFailedDisk, with: true) }
 }

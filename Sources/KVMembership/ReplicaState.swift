@@ -1,11 +1,12 @@
 package import KVSharding
 package import KVWire
 
-/// What requests may do at a replica.
+/// The flags that decide which requests a replica may serve.
 package struct ReplicaRole: Hashable, Sendable {
-    /// It has every acknowledged write.
+    /// Whether the replica is in sync, which means that it has every acknowledged write.
     package var isMember: Bool
-    /// It orders the writes: it is the view's first member, and has the entries of all other replicas.
+    /// Whether the replica orders the shard's writes: it is the first member, and has collected the entries of all
+    /// other replicas.
     package var isPrimary: Bool
     /// Another replica of the shard has no memory left.
     package var isFull: Bool
@@ -17,39 +18,40 @@ package struct ReplicaRole: Hashable, Sendable {
     }
 }
 
-/// What the rest of the node knows of a shard.
+/// The membership state of one shard, which the coordinator publishes to the node's request path.
 package struct ReplicaState: Sendable, Hashable {
     package var role = ReplicaRole()
-    /// The view's number; 0 = the node has no replica.
+    /// The number of the shard's view (its current replica list), or 0 if this node has no replica.
     package var view: UInt64 = 0
     /// The view as the registry has it.
     package var viewEntry: HeartbeatResponse.ViewEntry?
     /// The number of the view in which this node's replica joined.
     package var joined: UInt64 = 0
-    /// The number of the view in which the shard's stream began. No replica has an older entry.
+    /// The number of the view in which the shard's stream of writes began, at its creation or its last recovery. No
+    /// replica has an older entry.
     package var streamStart: UInt64 = 0
-    /// The shard had an earlier stream, whose calls are forgotten.
+    /// Whether the shard has been recovered, which loses the call ids that deduplicate retries of earlier writes.
     package var isAfterLoss = false
-    /// The copy with which the stream began may lack writes of the earlier stream.
+    /// Whether the copy from which the shard was recovered may lack earlier writes.
     package var isAfterGap = true
-    /// This node is the view's primary, ready or not.
+    /// Whether the view names this node as the primary, even if the takeover is not complete.
     package var isFirstMember = false
     /// The node has no replica, but is about to get one, or had one before it restarted. So it must not tell clients
     /// that the shard is not here.
     package var isWaiting = false
-    /// Why the shard takes no writes now; nil = it has enough members.
+    /// Why the shard takes no writes now, or nil if it has enough members.
     package var tooFewMembers: String?
-    /// R18: the writes that must be flushed before they are answered.
+    /// The writes that the view promises to be durable, which must be flushed before they are acknowledged (R18).
     package var durableWrites = ShardView.DurableWrites.onRequest
     /// The other replicas' nodes.
     package var others: [String] = []
-    /// Those of them that have no disk, and those that stay though their disk fails.
+    /// The other replicas that have no disk, and those that stay in the shard although their disk is failing.
     package var withoutDisk: [String] = []
     package var withFailingDisk: [String] = []
-    /// R17: whether this replica leaves if its disk fails, and which other ones do.
+    /// Whether this replica may leave the shard if its disk fails, and which other replicas may (R17).
     package var mayLeave = false
     package var othersThatMayLeave: [String] = []
-    /// Where clients are sent.
+    /// The replicas and addresses to which clients are redirected.
     package var redirect: View
 
     package init(redirect: View) { self.redirect = redirect }
@@ -82,7 +84,7 @@ package struct ReplicaState: Sendable, Hashable {
 }
 
 extension Replica {
-    /// What clients are told of the shard's owners.
+    /// Returns the shard's replicas with their addresses, in the form that clients receive.
     func clientView(_ roster: Roster) -> View {
         func member(_ name: String, _ incarnation: UInt64) -> View.Member {
             let address = roster.address(of: name)
@@ -106,7 +108,7 @@ extension Replica {
 }
 
 extension ShardView {
-    /// Nil = it has enough members.
+    /// The message that explains why writes are refused, or nil if the view has enough members.
     var tooFewMembersText: String? {
         hasTooFewMembers ? "writes are refused, since they need \(minMembers) members, not \(members.count)" : nil
     }

@@ -1,41 +1,43 @@
-// KVMembership decides which replicas of a node's shards there are, what they may do, and when the views change: the
-// rules R1 to R18 of docs/replication.md. It does no I/O and reads no clock, so tests and the simulation drive it.
-//
-// `Roster`, `LinkMonitor` and `Grants` hold what the node knows of other nodes, and a `Replica` holds its role in one
-// shard. `ViewRules` and `RecoveryPlan` are functions of those. The coordinator feeds inputs to all of them.
+// Terms: a view is the numbered list of a shard's replicas, stored in the registry. Its members are the in-sync
+// replicas, and the first member is the primary. A member serves reads under a lease, which needs a grant from every
+// other replica. A kept copy is the data that a node retains after leaving a view. Numbers such as R7 refer to
+// docs/replication.md.
 
 package import KVCore
 import KVRegistry
 import KVSharding
 import KVWire
 
-/// Turns a node's inputs into actions.
+/// The state machine that manages the membership of a node's shards. It turns inputs into actions, and does no I/O.
 ///
-/// Each input marks the shards that it concerns. Then one loop reconciles marked shards until none is left, and what
-/// they want goes out together. Inputs that come late, twice or out of order are normal.
+/// Each input marks the shards that it affects. One loop then reconciles the marked shards, and their actions are
+/// returned together. Inputs may arrive late, twice or out of order.
 package struct ReplicationCoordinator: Sendable {
-    /// The node's records of a shard as they are now, those of a replica or a kept copy; nil = it has none.
+    /// Returns the current state of the node's data for a shard, whether a replica or a kept copy, or nil if it has
+    /// none.
     package typealias CopyLookup = @Sendable (_ shard: Int) -> CopyState?
 
     /// What one step has produced so far.
     private struct Output {
         var actions: [ReplicationAction] = []
-        /// For each node, the shards whose positions it is to be asked for.
+        /// For each node, the shards for which a recovery must ask how up to date that node's copy is.
         var questions: [String: [Int]] = [:]
         /// The shards whose leases are to be renewed.
         var staleLeases: Set<Int> = []
-        /// Then all of them are.
+        /// Whether a new grant has arrived, so that the leases of all shards must be renewed.
         var hasNewGrants = false
         /// These are reported together: the shards that dropped this node, and those that it has recovered.
         var dropped: [Int] = []
         var recovered: [RecordLoss?: [Int]] = [:]
     }
 
-    /// Copies at a time. Only two of them get more than their first page: see the node's `Copies`.
+    /// The maximum number of shards copied concurrently. Only two of them get more than their first page: see the
+    /// node's `Copies`.
     private static let maxCopies = 16
-    /// Shards that a node hands over in the time of one heartbeat. Their writes wait for a moment.
+    /// The maximum number of primaries handed over per heartbeat interval. Each handover briefly delays the shard's
+    /// writes.
     private static let maxHandovers = 8
-    /// The bytes of views in one question for positions.
+    /// The size at which a GetPositions request is split.
     private static let maxQuestionBytes = 32 << 10
     private static let retryMilliseconds: UInt64 = 100
     /// A copy that has failed so often does not count as progress.
@@ -50,18 +52,19 @@ package struct ReplicationCoordinator: Sendable {
     private var queue = WorkQueue()
     private var output = Output()
 
-    /// The greatest revision of all entries that this process has seen (R12).
+    /// The greatest registry revision that this process has seen. It reveals a registry restored from an old backup
+    /// (R12).
     package private(set) var registryRevision: UInt64 = 0
     /// The registry's keys whose newest values cannot be read, and why. The node neither changes nor reads such a
     /// shard.
     package private(set) var unreadableValues: [String: (revision: UInt64, reason: String)] = [:]
     /// Counts the changes of views.
     private var changeCount: UInt64 = 0
-    /// The nodes that the views named at a change.
+    /// A cache of the nodes that appear in any view, with the `changeCount` at which it was computed.
     private var nodesInViews: (change: UInt64, names: Set<String>) = (0, [])
-    /// For each shard, what the node was last told.
+    /// For each shard, the state and the lease that were last published to the rest of the node.
     private var published: [(publication: ReplicaState?, leaseEnd: MonotonicTime)]
-    /// R8: the nodes that this member's groups leave out, for each shard that has any. They get no grant.
+    /// For each partitioned shard, the nodes outside this member's best-connected group. They get no grants (R8).
     private var leftOut: [Int: Set<String>] = [:]
     private var copying: Set<Int> = []
     private var lastCopyID: UInt64 = 0
@@ -69,8 +72,9 @@ package struct ReplicationCoordinator: Sendable {
     private var visitPrimariesAt = MonotonicTime.zero
 
     /// - Parameters:
-    ///   - process: random, greater than 0.
-    ///   - intactSince: the earliest incarnation since which each process of the node has closed a complete log; nil =
+    ///   - process: a random id for this process, greater than 0.
+    ///   - intactSince: the earliest incarnation since which each process of the node has closed a complete log, or nil
+    ///     if
     ///     the last one has not.
     ///   - copies: called during steps, so it must not call the coordinator.
     package init(
@@ -93,7 +97,8 @@ package struct ReplicationCoordinator: Sendable {
 
     package var status: MembershipStatus { MembershipStatus(known, replicas, planning) }
 
-    /// The node has all that its processes had from this incarnation on; nil = this one has not registered yet.
+    /// The incarnation (restart number) since which the node has lost no data, or nil until it is known from the
+    /// registration.
     package var intactSince: UInt64? {
         inheritedSince ?? (known.roster.incarnation > 0 ? known.roster.incarnation : nil)
     }
@@ -115,17 +120,17 @@ package struct ReplicationCoordinator: Sendable {
 
     // MARK: The planner
 
-    /// Nil = no round of the planner is due. Otherwise the caller runs it, and calls `endRound`.
+    /// Returns a planning round if one is due. The caller runs it, and then calls `endRound`.
     package mutating func beginRound() -> PlanningRound? {
         planning.begin(known, replicas, revision: registryRevision, change: changeCount)
     }
 
-    /// - Parameter wantsChange: the plan had a next map, written or not.
+    /// - Parameter wantsChange: whether the plan produced a new map, even if it was not written.
     package mutating func endRound(_ round: PlanningRound, wantsChange: Bool) {
         planning.end(round, wantsChange: wantsChange, known)
     }
 
-    /// This node reports what the plans leave undone.
+    /// Whether this node is the leading planner, which reports the obstacles to the plan.
     package var isFirstPlanner: Bool { planning.isFirstPlanner }
 
     // MARK: Inputs
@@ -172,7 +177,8 @@ package struct ReplicationCoordinator: Sendable {
         case .heartbeatEnded(let name, let sentAt, .success(let answer)): take(answer, from: name, sentAt: sentAt)
         case .heartbeatEnded(let name, let sentAt, .failure(let error)):
             let process = known.links.heartbeatFailed(name, sentAt: sentAt, isRefused: error.reason == .refused)
-            // The connection broke: perhaps the process has ended, which the system knows at once.
+            // The connection broke. Ask the operating system whether the process has exited, to fail over without a
+            // timeout.
             if error.code == .unavailable, process > 0, !known.roster.hasEnded(process) { emit(.findEnded([process])) }
         case .ended(let processes):
             known.roster.noteEnded(processes)
@@ -249,7 +255,8 @@ package struct ReplicationCoordinator: Sendable {
         }
     }
 
-    /// Asks the system whether silent processes have ended. No node has to wait for a process that has ended.
+    /// Asks the operating system whether the processes of these shards' replicas have exited. The lease of an exited
+    /// process need not be waited out.
     private mutating func findEnded(in shards: [Int]) {
         guard now >= findEndedAt else { return }
         let named = shards.compactMap { self[$0].view }.flatMap { $0.replicas + $0.former.map(\.replica) }
@@ -306,7 +313,7 @@ package struct ReplicationCoordinator: Sendable {
         markShards(of: name)
     }
 
-    /// This node's replica becomes what a view of the shard says.
+    /// Adopts a shard's view if it is newer, and starts or stops the local replica accordingly.
     private mutating func learn(_ view: ShardView, of shard: Int, from entry: RegistryEntry) {
         registryRevision = max(registryRevision, entry.revision)
         let viewEntry = HeartbeatResponse.ViewEntry(key: entry.key, value: entry.value, revision: entry.revision)
@@ -396,13 +403,13 @@ package struct ReplicationCoordinator: Sendable {
         if known.links.heartbeatReceived(request) { markShards(of: request.node) }
         let row = known.links.row
         (response.down, response.late, response.slow) = (row.down, row.late, row.slow)
-        // No grant for a replica that may not know who the others are.
+        // Grant only to a node that knows the newest views (R7). Otherwise send it the views that it lacks.
         let knownChange = request.knownProcess == roster.process ? request.knownChange : 0
         guard request.knownProcess == roster.process, knownChange >= changeCount else {
             response.views = replicas.compactMap { $0.change > knownChange ? $0.viewEntry : nil }
             return response
         }
-        // R8: none for a process that is about to be dropped either.
+        // Refuse the grant to a process that is about to be dropped, so that its lease runs out (R8).
         response.isGranted =
             !proposals.dropsFromAnyShard(request.node) && known.links.deservesGrant(request.node)
             && !leftOut.values.contains { $0.contains(request.node) }
@@ -415,7 +422,7 @@ package struct ReplicationCoordinator: Sendable {
         for shard in output.hasNewGrants ? Array(1...replicas.count) : output.staleLeases.sorted() { renewLease(shard) }
     }
 
-    /// A member reads as long as every other replica lets it.
+    /// Recomputes a shard's read lease, which lasts until the first of the other replicas' grants expires.
     private mutating func renewLease(_ shard: Int) {
         var end = MonotonicTime.zero
         if self[shard].member != nil, !proposals.drops(known.node, from: shard), !known.roster.isReplaced,
@@ -457,7 +464,7 @@ package struct ReplicationCoordinator: Sendable {
         publish(shard)
     }
 
-    /// R8: follows the down links inside the shard's view.
+    /// Tracks which replicas a partition separates from this member's best-connected group (R8).
     private mutating func noteSplit(_ shard: Int) {
         let (split, now) = (rules(for: shard).split, now)
         leftOut[shard] = split?.leftOut
@@ -469,7 +476,7 @@ package struct ReplicationCoordinator: Sendable {
         output.staleLeases.insert(shard)
         let publication = ReplicaState(self[shard], known, isBeingDropped: proposals.drops(known.node, from: shard))
         guard publication != published[shard - 1].publication else { return }
-        // The old lease came from other replicas, so it is not valid in this view.
+        // Revoke the lease first, because the new view may need grants from different replicas.
         if publication.joined > 0 { emit(.lease(shard, until: .zero)) }
         published[shard - 1] = (publication, .zero)
         emit(.publish(shard, publication))
@@ -477,7 +484,7 @@ package struct ReplicationCoordinator: Sendable {
 
     // MARK: Proposals (R2)
 
-    /// All changes of views go out in one write; the next ones wait for its end.
+    /// Sends all pending view changes to the registry in one batch, unless a batch is already in flight.
     private mutating func propose() {
         guard !proposals.isBusy, !queue.changing.isEmpty else { return }
         if proposals.isPausing(at: now) {
@@ -486,7 +493,7 @@ package struct ReplicationCoordinator: Sendable {
         }
         var changes: [RegistryChange] = []
         for shard in queue.takeChanging() {
-            // Time has passed since the shard was queued.
+            // Decide again, because time has passed since the shard was queued.
             recoverIfNeeded(shard)
             let rules = rules(for: shard)
             guard case .change(let next) = rules.decision else {
@@ -525,7 +532,7 @@ package struct ReplicationCoordinator: Sendable {
 
     // MARK: Kept copies (R15, R16)
 
-    /// Sets a kept copy aside, or erases it, if the shard's view allows that.
+    /// Backs up a kept copy that has records the shard lacks (R16), or erases one that is no longer needed (R15).
     private mutating func settleCopy(_ shard: Int) {
         let replica = self[shard]
         guard let copy = replica.outsider?.copy, [.kept, .inTheWay, .wasSetAside].contains(copy) else { return }
@@ -537,7 +544,7 @@ package struct ReplicationCoordinator: Sendable {
         }
         // A recovery may need the copy.
         if ShardRecovery.isNeeded(in: view, known) { return queue.wait(shard, until: now + known.times.heartbeat) }
-        // R12: the registry has lost the views that filled the copy.
+        // The copy is newer than the registry's view, so the registry has lost views, as after a restore (R12).
         if newest.view > view.number, known.keeps(.setAside) { return setAside(shard, view: view.number, erases: true) }
         if replica.isCandidate || view.member(known.node) != nil { return }
         let isListed = view.former.contains { $0.replica.node == known.node }
@@ -580,7 +587,8 @@ package struct ReplicationCoordinator: Sendable {
         }
     }
 
-    /// It leaves out the shards for which this node has another view, is a member, or still sets its copy aside.
+    /// Reports how up to date this node's copies are, for a recovery. It omits shards for which this node has a
+    /// different view, is a member, or is still backing up its copy.
     private mutating func answer(_ request: GetPositionsRequest) -> GetPositionsResponse {
         var response = GetPositionsResponse(incarnation: known.roster.incarnation, intactSince: intactSince ?? 0)
         guard response.incarnation > 0, known.roster.map != nil else { return response }
@@ -619,7 +627,7 @@ package struct ReplicationCoordinator: Sendable {
                 )
             }
         }
-        // An answer of a process that this node does not know yet is asked for again later.
+        // Ignore a response from a process whose registration this node has not seen. The request is retried later.
         let isCurrent = response?.incarnation == known.roster.incarnation(of: name)
         for question in request.shards where self[question.shard].view?.number == question.view {
             update(question.shard) { [now] in
@@ -662,7 +670,7 @@ package struct ReplicationCoordinator: Sendable {
         copying.remove(shard)
         joiner.progress = .complete
         if case .failure(let error) = result {
-            // The source may only lack the view.
+            // A source that is not ready may just not have seen the new view yet, so retry sooner.
             let isEarly = error.reason == .notReady
             let retryAt = now + (isEarly ? Self.retryMilliseconds / 10 : Self.retryMilliseconds)
             joiner.progress = error.reason == .memoryFull ? .outOfMemory : .waiting(until: retryAt)
@@ -688,7 +696,8 @@ package struct ReplicationCoordinator: Sendable {
         self[shard].takeover = takeover
     }
 
-    /// The node runs the flush after the local actions of this step, so all later writes are durable already.
+    /// Has all replicas flush before a view promises that all writes are durable (R18). The flush runs after this
+    /// step's local actions, which already make all later writes durable.
     private mutating func flushIfNeeded(_ shard: Int) {
         if ViewRules(self[shard], known).shouldRaise {
             let raise: Replica.Primary.Raise = known.keeps(.raisedLevel) ? .due(.zero) : .flushed

@@ -1,37 +1,38 @@
 package import KVSharding
 package import KVWire
 
-/// What an operator may want to know.
+/// An event that the server logs for operators.
 package enum ReplicationEvent: Sendable, Hashable {
     case peerLost(node: String, silentMilliseconds: UInt64, hasEnded: Bool)
     case peerBack(node: String)
     case clockDiffers(node: String, milliseconds: Int64)
     case serving(shard: Int, view: UInt64, members: [String])
     case left(shard: Int, view: UInt64)
-    /// The others went on without this node.
+    /// The other replicas have dropped this node from these shards.
     case wasDropped(shards: [Int])
-    /// The shards go on with this node's copies, which have every acknowledged write.
+    /// The shards were recovered from this node's copies, which have every acknowledged write.
     case recovered(shards: [Int])
     case lost(shards: [Int], RecordLoss)
-    /// A copy may have records that its shard lacks. It is at `path` now; nil = the node has no disk, so it is erased.
+    /// A copy that may have records that its shard lacks was saved at `path`. The path is nil if the node has no disk
+    /// to save it on.
     case setAside(shard: Int, records: Int, path: String?)
     case copyFailed(shard: Int, source: String, RPCError)
     case registryFailed(String)
     case registryBack
     /// This node's planner has written a map.
     case planned(epoch: UInt64, String)
-    /// Not all records get to this node's disk; the reason is the system's.
+    /// This node's disk is failing to store records. The text is the system's error message.
     case diskFails(String)
     case diskWell
     case memoryFull(limitBytes: Int)
 }
 
-/// What several shards have in common that may have lost acknowledged writes (R10).
+/// A possible loss of acknowledged writes in a recovery. Shards with equal losses are reported together.
 package struct RecordLoss: Sendable, Hashable {
     package let kind: ShardView.Loss.Kind
     /// The members that lost their records.
     package let nodes: [String]
-    /// The node with whose older or mixed copy the shards went on.
+    /// The node from whose stale or incomplete copy the shards were recovered.
     private let source: String
 
     package init(_ loss: ShardView.Loss) {

@@ -3,9 +3,10 @@ package import KVRegistry
 package import KVSharding
 package import KVWire
 
-/// What a `ReplicationCoordinator` is told.
+/// An event that a `ReplicationCoordinator` processes. A view is the numbered list of a shard's replicas, and a kept
+/// copy is the data that a node retains after leaving a view.
 package enum ReplicationInput: Sendable {
-    /// What the registry holds, or what changed in it.
+    /// Entries of the registry: either all of them, or those that changed.
     case registry([RegistryEntry])
     /// The registry has answered a read.
     case registryAnswered
@@ -15,26 +16,27 @@ package enum ReplicationInput: Sendable {
     case replaced(Result<[RegistryOutcome], RegistryError>)
     /// Time has passed: expected about every 50 ms. It tells how full the node's memory for records is.
     case tick(memoryPercent: Int)
-    /// Another node asks for a grant; answered by an action of the same step.
+    /// Another node asks to extend its read lease. The same step returns `answerHeartbeat`.
     case heartbeat(HeartbeatRequest)
     /// The outcome of this node's own heartbeat, and when it was sent.
     case heartbeatEnded(node: String, sentAt: MonotonicTime, Result<HeartbeatResponse, RPCError>)
-    /// Processes that the system knows to have ended.
+    /// The operating system has confirmed that these processes have exited.
     case ended(Set<UInt64>)
-    /// The copy with this id has ended.
+    /// The attempt with this id to copy a shard has succeeded or failed.
     case copied(shard: Int, id: UInt64, Result<Void, RPCError>)
-    /// A replica has given the primary of a view its tail. If not, it is asked again in the newest view.
+    /// A new primary has tried to fetch a replica's uncommitted entries. Unless `isDone`, it retries in the newest
+    /// view.
     case gathered(shard: Int, view: UInt64, node: String, isDone: Bool)
-    /// The primary of this view has asked this node for its tail.
+    /// The primary of this view has fetched this node's uncommitted entries.
     case handedOver(shard: Int, view: UInt64)
-    /// A node asks for the positions of this node's copies; answered by an action of the same step. The views in the
-    /// request must have been taken in before, so that the answers are final.
+    /// A recovering node asks how up to date this node's copies are. The same step returns `answerPositions`. The views
+    /// in the request must be processed first, so that the answers are final.
     case positionsWanted(GetPositionsRequest)
-    /// The outcome of this node's own question; nil = it failed.
+    /// The response to this node's GetPositions request, or nil if the request failed.
     case positions(node: String, GetPositionsRequest, GetPositionsResponse?)
-    /// A node does not answer Stores.
+    /// A replication request (Store) to the given node has timed out.
     case unanswered(node: String)
-    /// It has stored entries again.
+    /// The given node is answering replication requests again.
     case answered(node: String)
     /// The condition of this node's disk has changed.
     case disk(DiskCondition)
@@ -44,17 +46,17 @@ package enum ReplicationInput: Sendable {
     case flushed(shard: Int, view: UInt64, isDone: Bool)
     /// Writes to these shards have named a level below `durable`.
     case levelLowered([Int])
-    /// The kept copy of the shard is set aside.
+    /// The shard's kept copy has been saved as a backup.
     case setAside(shard: Int)
     /// The shard needs a view whose number is above this one. Only the primary acts on it.
     case raiseView(shard: Int, above: UInt64)
-    /// The process is about to end, at this time at the latest.
+    /// The process is shutting down, and will exit by this time.
     case leave(by: MonotonicTime)
     /// An operator's `shardkv recover`; answered by an action of the same step.
     case recover(RecoverRequest)
 }
 
-/// What a `ReplicationCoordinator` wants done, in this order.
+/// An effect that a `ReplicationCoordinator` asks the node to perform. The node performs a step's actions in order.
 package enum ReplicationAction: Sendable {
     // Local actions, which run before the next input.
 
@@ -64,7 +66,7 @@ package enum ReplicationAction: Sendable {
     case drop(Int)
     /// The kept copy of a shard is not needed any more.
     case eraseCopy(Int)
-    /// After this action, no request uses the old state.
+    /// Publish a shard's new state. After this action, no request uses the old state.
     case publish(Int, ReplicaState)
     /// The end of a shard's lease. Until then, reads need no other replica.
     case lease(Int, until: MonotonicTime)
@@ -76,11 +78,11 @@ package enum ReplicationAction: Sendable {
     // Actions that involve other nodes or the disk, and run asynchronously.
 
     case askForGrant(node: String, HeartbeatRequest)
-    /// The node may be this one.
+    /// Ask a node, possibly this one, how up to date its copies are.
     case askForPositions(node: String, GetPositionsRequest)
     case replace([RegistryChange])
     case readRegistry
-    /// Find out which of these processes have ended.
+    /// Find out which of these processes have exited.
     case findEnded([UInt64])
     /// Copy the shard from another node, for the replica that joined in this view. An earlier copy of the shard stops.
     case copy(shard: Int, joined: UInt64, source: String, id: UInt64)
@@ -88,16 +90,18 @@ package enum ReplicationAction: Sendable {
     case gather(shard: Int, view: UInt64, node: String)
     /// As the primary, have all replicas flush the stream.
     case flush(shard: Int, view: UInt64)
-    /// Write a kept copy to a directory of its own, because the shard has this view without it.
+    /// Save a kept copy as a backup in a separate directory, because it has records that the shard lacks in this view.
     case setAside(shard: Int, view: UInt64, incarnation: UInt64)
 }
 
-/// How far a node's records of a shard reach, those of a replica or a kept copy.
+/// How up to date a node's data for a shard is, whether it is a replica or a kept copy.
 package struct CopyState: Sendable, Hashable {
     package var position: CopyPosition
-    /// The version of the newest record or entry. It exceeds the position only in a mixed copy.
+    /// The version of the newest record or entry. It exceeds the position only in a copy that was catching up or is
+    /// damaged.
     package var newest: Version
-    /// The copy comes with replicated Sets that its entries lack (S13).
+    /// Whether the copy includes Sets that came directly from replicating clients, and are not yet among its entries
+    /// (S13).
     package var hasWitnessedSets: Bool
 
     package init(position: CopyPosition = CopyPosition(), newest: Version = .none, hasWitnessedSets: Bool = false) {
@@ -107,11 +111,11 @@ package struct CopyState: Sendable, Hashable {
     }
 }
 
-/// How a node's own disk does. A node without a disk has no trouble with it.
+/// The health of a node's own disk. A node without a disk counts as healthy.
 package struct DiskCondition: Sendable, Hashable {
-    /// It takes new records.
+    /// Whether the disk accepts new records.
     package var works: Bool
-    /// It has lacked records for some seconds.
+    /// Whether the disk has lagged behind memory for several seconds.
     package var isBehind: Bool
 
     package init(works: Bool = true, isBehind: Bool = false) {

@@ -1,15 +1,15 @@
-/// The times of the protocol, in milliseconds of the steady clock, and what has to hold between them
-/// (docs/replication.md, "Times").
+/// The timeouts of the replication protocol, in milliseconds of the monotonic clock. They derive from the lease period;
+/// see "Times" in docs/replication.md.
 package struct ReplicationTimes: Sendable {
-    /// How long a grant lets another replica answer reads.
+    /// How long a replica may serve reads after the other replicas have granted its heartbeat.
     package let lease: UInt64
     /// The part of a lease that its holder uses. The rest allows for clock drift.
     package var held: UInt64 { lease * 94 / 100 }
-    /// Between two requests for a grant.
+    /// The interval between heartbeats, which renew the lease.
     package var heartbeat: UInt64 { lease / 5 }
     /// A link is down when a request has had no answer for so long.
     package var silence: UInt64 { lease / 2 }
-    /// The other links of one fault go down within this time of the first.
+    /// When one fault breaks several links, all of them are detected within this time of the first.
     package var spread: UInt64 { 2 * heartbeat }
     /// A node that is cut off is dropped within this time. A link counts as late for as long.
     package var isolation: UInt64 { 3 * lease }
@@ -21,23 +21,24 @@ package struct ReplicationTimes: Sendable {
     package var flush: UInt64 { 3 * lease }
     /// A disk hangs when durable writes have waited for it so long.
     package var diskHang: UInt64 { 2 * lease }
-    /// A disk that has lacked records for so long is behind.
+    /// A disk counts as behind once it has lagged behind memory for this long.
     package var diskLag: UInt64 { 5 * lease }
     /// How long a durable shard waits after a power cut for the nodes that it can do without.
     package var absence: UInt64 { 30 * lease }
-    /// How long a durable shard expects more writes of a lower level after one.
+    /// How long after a write with a lower durability level a shard waits before it makes all writes durable again.
     package var loweredLevel: UInt64 { 60 * lease }
     /// About how often the timers run.
     package static let tick: UInt64 = 50
     /// A process whose timers have not run for so long was paused.
     package var pause: UInt64 { max(heartbeat, 3 * Self.tick / 2) }
-    /// How long a large value may travel. Such messages have a connection of their own, so heartbeats pass them.
+    /// The timeout for transferring a large value. Such messages use a separate connection, so they do not delay
+    /// heartbeats.
     package var bulk: UInt64 { 5 * lease }
     /// The longest that a node forwards or retries a request for a client, whatever its timeout.
     package var longestCall: UInt64 { 20 * lease }
     /// How long a node that was dropped waits before it joins again, at first and at most.
     package var rejoin: ClosedRange<UInt64> { lease...8 * lease }
-    /// The same at most for a node that had no memory for its copy.
+    /// The longest wait before rejoining for a node that ran out of memory while copying the shard.
     package var longestRejoin: UInt64 { 60 * lease }
 
     /// - Parameter lease: at least 100.

@@ -3,12 +3,12 @@ import KVRegistry
 import KVSharding
 
 /// What a node has read in the registry about the cluster's nodes: the map, the policy and the registrations. It also
-/// has the processes that the operating system knows to have ended.
+/// has the processes that the operating system knows to have exited.
 struct Roster: Sendable {
     /// A node as it registered.
     struct Registration: Sendable {
         let node: NodeRegistration
-        /// The entry's revision.
+        /// The revision of the registry entry, which grows with each restart of the node.
         let incarnation: UInt64
         let learnedAt: MonotonicTime
     }
@@ -17,16 +17,17 @@ struct Roster: Sendable {
     let node: String
     let process: UInt64
 
-    /// This process's registration; 0 = it has none yet, and takes part in nothing.
+    /// The revision of this process's registration. It is 0 until the process has registered and may take part in
+    /// shards.
     private(set) var incarnation: UInt64 = 0
     /// Another process has registered under this node's name since.
     private(set) var isReplaced = false
     private(set) var map: ShardMap?
     /// The revision of the map's entry.
     private(set) var epoch: UInt64 = 0
-    /// The map's shards that one failure takes away.
+    /// The shards that would lose all replicas if one host or zone failed.
     private(set) var exposures: [ShardMap.Exposure] = []
-    /// Nil = the cluster follows a map file.
+    /// The planner's policy, or nil if the cluster follows a map file.
     private(set) var policy: ClusterPolicy?
     private(set) var policyRevision: UInt64 = 0
     private(set) var registrations: [String: Registration] = [:]
@@ -61,7 +62,7 @@ struct Roster: Sendable {
 
     // MARK: Nodes
 
-    /// 0 = the node has never registered.
+    /// Returns the revision of a node's latest registration, or 0 if it has never registered.
     func incarnation(of name: String) -> UInt64 { registrations[name]?.incarnation ?? 0 }
 
     func hasEnded(_ process: UInt64) -> Bool { ended.contains(process) }
@@ -73,7 +74,8 @@ struct Roster: Sendable {
     /// The nodes that the map wants for a shard, the preferred primary first.
     func owners(of shard: Int) -> [String] { map?.members(of: shard) ?? [] }
 
-    /// Where a node is. In a planned cluster its registration counts, so a name may move.
+    /// Returns a node's address. In a planned cluster the registration takes precedence over the map, so a node can
+    /// change its address.
     func address(of name: String) -> NodeAddress? {
         let (mapped, registered) = (map?.nodes[name], registrations[name]?.node.address)
         return policy == nil ? mapped ?? registered : registered ?? mapped
@@ -81,7 +83,7 @@ struct Roster: Sendable {
 
     // MARK: Replicas
 
-    /// A replica at the node's newest process; nil = the node has never registered.
+    /// Describes a replica at the node's newest process. Returns nil if the node has never registered.
     func replica(at name: String, joined: UInt64) -> ShardView.Replica? {
         registrations[name].map {
             .init(node: name, incarnation: $0.incarnation, process: $0.node.process, joined: joined, disk: $0.node.disk)
@@ -91,7 +93,7 @@ struct Roster: Sendable {
     /// A newer process has registered for the replica's node.
     func hasRestarted(_ replica: ShardView.Replica) -> Bool { incarnation(of: replica.node) > replica.incarnation }
 
-    /// The replica's process has ended, or has a successor.
+    /// Whether the replica's process has exited, or its node has restarted.
     func isOver(_ replica: ShardView.Replica) -> Bool { hasEnded(replica.process) || hasRestarted(replica) }
 
     /// As far as this node knows, the replica's records are still in its memory or on its disk.

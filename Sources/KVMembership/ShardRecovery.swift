@@ -1,14 +1,15 @@
 import KVCore
 import KVSharding
 
-/// One node's recovery of a shard whose members are out of reach (R10). It lasts until the view changes.
+/// One node's recovery of a shard whose members (in-sync replicas) are all unreachable (R10). It lasts until the view
+/// changes.
 ///
-/// It asks the nodes how far their copies reach, and a `RecoveryPlan` picks one from the answers. Nothing is merged:
-/// the winner becomes the only member, and the others catch up as after any restart.
+/// It asks the nodes how up to date their copies are, and a `RecoveryPlan` picks one from the answers. Nothing is
+/// merged: the winner becomes the only member, and the others catch up as after any restart.
 struct ShardRecovery: Sendable {
     private let view: ShardView
     private let shard: Int
-    /// What follows from the answers, as of the last `advance`.
+    /// The plan computed from the nodes' reports at the last `advance`.
     private(set) var plan: RecoveryPlan
     private var reports: [String: CopyReport] = [:]
     private var asked: Set<String> = []
@@ -16,7 +17,7 @@ struct ShardRecovery: Sendable {
     private var writeOffs = RecoveryPlan.WriteOffs()
     /// Since when the plan has waited only for nodes that it can do without.
     private var mayGoOnSince: MonotonicTime?
-    /// Since when it has waited for nothing.
+    /// Since when the plan has had no node or disk left to wait for.
     private var decidedSince: MonotonicTime?
 
     private static let retryMilliseconds: UInt64 = 100
@@ -50,7 +51,7 @@ struct ShardRecovery: Sendable {
         return due.sorted()
     }
 
-    /// - Parameter report: nil = the node has not answered, or cannot answer yet.
+    /// Records a node's report. Pass nil if the node did not answer or cannot answer yet; it is then asked again.
     mutating func take(_ report: CopyReport?, from node: String, now: MonotonicTime) {
         asked.remove(node)
         reports[node] = report
@@ -59,13 +60,13 @@ struct ShardRecovery: Sendable {
 
     // MARK: The operator
 
-    /// - Parameter node: whose copy is lost for good. Nil = the missing data directories are.
+    /// Declares a node's copy permanently lost. With nil, declares the missing data directories lost.
     mutating func writeOff(_ node: String?, _ known: Knowledge) {
         if let node { writeOffs.nodes.insert(node) } else { writeOffs.missingDisks = true }
         plan = RecoveryPlan(view, of: shard, reports: reports, writeOffs: writeOffs, known)
     }
 
-    /// The node is back, so what the operator has said no longer holds.
+    /// Withdraws an operator's declaration of loss, because the node has returned.
     mutating func cancelWriteOff(of node: String) {
         writeOffs.nodes.remove(node)
         writeOffs.missingDisks = false
@@ -75,10 +76,11 @@ struct ShardRecovery: Sendable {
 
     // MARK: Deciding
 
-    /// The winner, if this node should propose it now.
+    /// Returns the copy to recover from, if this node should propose it to the registry now.
     func decision(_ known: Knowledge) -> RecoveryPlan.Winner? {
         guard !waits(known), let winner = plan.winner else { return nil }
-        // Each node that the map wants comes to the same result. The winner proposes first, to save them the conflicts.
+        // All of the shard's nodes reach the same result. Let the winner propose first, to avoid compare-and-set
+        // conflicts.
         let defers = winner.node != known.node && known.roster.owners(of: shard).contains(winner.node)
         return defers && known.now < (decidedSince ?? known.now) + 2 * known.times.lease ? nil : winner
     }

@@ -1,7 +1,10 @@
 import KVCore
 import KVSharding
 
-/// Which view a shard should have next, as a function of what this node knows.
+/// Computes a shard's next view (its replica list) from this node's knowledge.
+///
+/// A view's members are its in-sync replicas, and the first one is the primary. A member serves reads only with a grant
+/// from every other replica, which lasts one lease period. A group is a set of members that can all reach each other.
 struct ViewRules {
     enum Decision: Equatable {
         case stay
@@ -36,7 +39,7 @@ struct ViewRules {
         return .change(next)
     }
 
-    /// What holds for every view that this node proposes.
+    /// Checks the safety invariants of a view that this node is about to propose.
     func checkInvariants(of next: ShardView) {
         precondition(next.number > replica.view?.number ?? 0, "R2: views follow each other")
         precondition(Set(next.replicas.map(\.node)).count == next.replicas.count, "a node has one replica of a shard")
@@ -73,7 +76,7 @@ struct ViewRules {
 
     // MARK: A new stream
 
-    /// The shard is new, or the map had given it to no node.
+    /// Decides the view of a shard that is new, or that the map had assigned to no node.
     private func decideWithoutMembers() -> Decision {
         guard known.wants(replica.shard) else { return .stay }
         guard replica.outsider?.copy == Replica.Outsider.KeptCopy.none else { return .wait }
@@ -81,7 +84,8 @@ struct ViewRules {
             guard let mine = roster.replica(at: node, joined: view.number + 1) else { return .stay }
             return .change(view.restarted(by: mine, at: .none, leavesGap: true))
         }
-        // The nodes that cannot have a copy begin together. Any other one first has to settle its copy, and joins.
+        // Nodes that started empty bootstrap the shard together. Any other node must first deal with its old data, and
+        // joins later.
         let number = ShardView.firstNumber(wallMilliseconds: known.wall.milliseconds)
         let founders = owners.filter {
             $0 == node || links.isInContact($0) && roster.registrations[$0]?.node.hasStartedEmpty == true
@@ -91,7 +95,7 @@ struct ViewRules {
         return .change(first)
     }
 
-    /// R10: the winner becomes the only member.
+    /// Builds the view that recovers the shard, with the node that has the best copy as its only member (R10).
     private func recover(_ view: ShardView, _ plan: RecoveryPlan, with winner: RecoveryPlan.Winner) -> Decision {
         // New versions must be above those of all copies, also if the registry has lost views.
         let number = max(view.number, plan.newestView) + 1
@@ -113,7 +117,7 @@ struct ViewRules {
         guard known.wants(replica.shard), let mine = roster.replica(at: node, joined: view.number) else { return .stay }
         // R17: a node stays out until its disk works.
         guard known.disk.works || !known.keeps(.failedDisk) else { return .stay }
-        // A shard that refuses writes has nothing to lose by a replica that fails again.
+        // Shorten the backoff if the shard already refuses writes, because another failed join cannot make that worse.
         let earliest = view.hasTooFewMembers ? replica.learnedAt + known.times.rejoin.lowerBound : .max
         guard !outsider.isSettingAside, known.now >= min(earliest, outsider.joinAt), !keepsSpareCopy(in: view) else {
             return .wait
@@ -123,7 +127,7 @@ struct ViewRules {
             guard roster.hasEnded(earlier.process) else { return .wait }
             next.members.removeAll { $0 == earlier }
         }
-        // R8: it must form a group with the members, or they would drop it again.
+        // Join only with working links to all members, or they would drop this node again (R8).
         let isWelcome = next.members.allSatisfy {
             !roster.isOver($0) && links.isInContact($0.node) && known.grants.isGranted(by: $0.node, at: known.now)
         }
@@ -135,9 +139,9 @@ struct ViewRules {
         return .change(next)
     }
 
-    /// R9: a copy is mixed while it catches up. So while a shard lacks its minimum, as after a recovery, only as many
-    /// of the copies with all acknowledged writes catch up as it needs. The others stay exact, in case its member is
-    /// lost.
+    /// Whether this node should delay joining, to preserve its copy. A copy is inconsistent while it catches up. So in
+    /// a shard below its minimum of members, only as many complete copies catch up as are needed; the others stay
+    /// intact in case the remaining member is lost (R9).
     private func keepsSpareCopy(in view: ShardView) -> Bool {
         guard view.hasTooFewMembers, known.now < replica.learnedAt + known.times.absence else { return false }
         let complete = view.former.filter { $0.leftIn > view.lastWritable && roster.hasCopy($0.replica) }.map(
@@ -172,7 +176,7 @@ struct ViewRules {
         if replica.primary?.mayHandOver == true, let members = preferredOrder { next.members = members }
         if !known.wants(replica.shard) && isReplaced(in: next) || leavesForDisk(next) {
             if next.members[0].node == node {
-                // S7: it hands over in one view and goes in the next.
+                // A primary hands over in one view, and leaves in the next (S7).
                 next.members.append(next.members.removeFirst())
             } else if replica.owesHandover {
                 waits = true
@@ -181,20 +185,21 @@ struct ViewRules {
             }
         }
         if awaitsSuccessor(in: next) { waits = true }
-        var isDue = isInDoubt  // Even the same replicas supersede a proposal whose outcome is unknown.
+        // If a proposal's outcome is unknown, write a new view even with the same replicas, to supersede it.
+        var isDue = isInDoubt
         if let primary = replica.primary {
             if primary.raiseAbove >= view.number { (next.number, isDue) = (primary.raiseAbove + 1, true) }
             if let loss = view.loss, loss.view <= primary.acknowledgedThrough { next.loss = nil }
             next.durableWrites = durableWrites(after: view, in: next, primary)
-            // Only a new view ends a raise, also one that is no longer wanted.
+            // Raising the durability level ends only with a new view, even if the raise is no longer wanted.
             if primary.raise == .flushed || primary.raise != .none && !known.isDurable { isDue = true }
             if minMembers(of: next) != view.minMembers || !view.former.isEmpty && isComplete(next) { isDue = true }
         }
         return isDue || next != unchanged ? .change(next) : waits ? .wait : .stay
     }
 
-    /// R8: the other replicas that this member's group leaves out, and for how many leases it lets a better group act
-    /// first. Nil = the view has no down link inside.
+    /// In a partition, the replicas outside this member's best group, and the number of lease periods to wait for a
+    /// better group to act first (R8). It is nil if no replica has to be left out.
     var split: (leftOut: Set<String>, waitLeases: Int)? {
         guard !links.matrix.down.isEmpty, replica.member != nil, let view = replica.view else { return nil }
         let isRunning = { (other: ShardView.Replica) in other.node == node || !roster.isOver(other) }
@@ -202,12 +207,13 @@ struct ViewRules {
         let choice = links.matrix.choose(for: node, among: members)
         let joiners = view.joining.filter { isRunning($0) && !links.matrix.connects($0.node, to: choice.kept) }
         let leftOut = Set(members).subtracting(choice.kept).union(joiners.map(\.node))
-        // A better group whose heartbeats arrive certainly lives, and may only lack the registry.
+        // Wait longer if the better group's heartbeats arrive: it is alive, and may only be unable to reach the
+        // registry.
         let patience = !known.keeps(.betterGroup) ? 0 : leftOut.contains(where: links.isHeard) ? 10 : 1
         return leftOut.isEmpty ? nil : (leftOut, patience * choice.waitLeases)
     }
 
-    /// Drops the replicas whose processes are over, and those that this member's group leaves out.
+    /// Drops the replicas whose processes have exited, and those that this member's group leaves out.
     /// - Returns: whether one of them has to stay for now.
     private func dropFaultyReplicas(from next: inout ShardView) -> Bool {
         let isOver = { (other: ShardView.Replica) in other.node != node && roster.isOver(other) }
@@ -215,7 +221,7 @@ struct ViewRules {
         next.joining.removeAll(where: isOver)
         guard let (leftOut, waitLeases) = split else { return next.members.contains(where: isOver) }
         guard let since = replica.member?.splitSince, hasWaited(leases: waitLeases, since: since) else { return true }
-        // An older row may lack a part of the same fault.
+        // Wait for fresh link reports from the remaining members, because older ones may show only a part of the fault.
         let knownAt = known.keeps(.wait) ? since + known.times.spread : since
         let isInformed = next.members.allSatisfy { member in
             if leftOut.contains(member.node) { return !mayRead(member) }
@@ -227,7 +233,8 @@ struct ViewRules {
         return next.members.contains(where: isOver)
     }
 
-    /// The wait runs only while the registry answers. Otherwise all waits would end in an outage, and chance would win.
+    /// Whether the wait for a better group is over. Only time in which the registry answers counts; otherwise all waits
+    /// would expire during a registry outage, and an arbitrary group would win.
     private func hasWaited(leases: Int, since: MonotonicTime) -> Bool {
         if leases == 0 { return true }
         guard let contact = known.keeps(.registryWait) ? known.registry.since(now: known.now) : since else {
@@ -236,21 +243,21 @@ struct ViewRules {
         return known.now >= max(since, contact) + UInt64(leases) * known.times.lease
     }
 
-    /// Only this node's own grants count: it became a member after all replicas had taken on a view that names it (S9),
-    /// so none of them has a lease without its grant.
+    /// Whether a member may still hold a read lease. Checking this node's own grant suffices: all replicas knew of this
+    /// node before it became a member (S9), so none has a lease without its grant.
     private func mayRead(_ member: ShardView.Replica) -> Bool {
         !roster.hasEnded(member.process) && known.grants.isValid(for: member, at: known.now) && known.keeps(.wait)
     }
 
     private func isReplaced(in view: ShardView) -> Bool {
         guard view.members.count > 1, !awaitsSuccessor(in: view) else { return false }
-        // A process that ends need not wait for a node that is away, and must not leave the shard to such nodes alone.
+        // A process that is shutting down need not wait for absent nodes, but must leave a reachable member behind.
         if known.isLeaving, !view.members.contains(where: { links.isInContact($0.node) }) { return false }
         return owners.allSatisfy { $0 == node || view.member($0) != nil } || known.isLeaving && view.joining.isEmpty
     }
 
-    /// This process is about to end, and the shard may fall below its minimum without it. Another node could take its
-    /// place, and has three leases to begin with that.
+    /// Whether this process should delay leaving during its shutdown, because the shard could fall below its minimum of
+    /// members and another node could take its place. That node gets three lease periods to start joining.
     func awaitsSuccessor(in view: ShardView) -> Bool {
         guard let drain = known.drain, known.now + known.times.lease < drain.upperBound else { return false }
         if known.awaitsAnswers { return true }
@@ -298,22 +305,24 @@ struct ViewRules {
         guard known.isDurable else { return .onRequest }
         let isLowered = primary.loweredAt.map { known.now < $0 + known.times.loweredLevel } ?? false
         let wanted: ShardView.DurableWrites = isLowered ? .byDefault : .all
-        // Only the replicas of this view have flushed, so the next one must not rest on former ones.
+        // Only the current replicas have flushed, so the next view needs its minimum of members. Otherwise a recovery
+        // could rely on a former replica that has not flushed.
         let hasFlushed = primary.raise == .flushed && next.members.count >= minMembers(of: next)
         return hasFlushed || view.durableWrites == .all ? wanted : view.durableWrites
     }
 
     // MARK: What follows from the replicas
 
-    /// The map's minimum. A raised one counts once the shard has reached it, so that no planned change stops writes. A
-    /// new stream has it from the start.
+    /// Returns the number of members that the next view needs to accept writes. A raised minimum applies only once the
+    /// shard has reached it, so that no planned change stops writes. After a recovery it applies at once.
     private func minMembers(of next: ShardView) -> Int {
         let wanted = roster.map?.minMembers(of: replica.shard) ?? 1
         guard let view = replica.view, next.streamStart == view.streamStart else { return wanted }
         return min(wanted, max(view.minMembers, view.members.count, next.members.count))
     }
 
-    /// R15: the replicas that keep their copies outside of the view `next`.
+    /// Returns the replicas that are outside the view `next`, but keep their data until a better copy is complete
+    /// (R15).
     private func former(after view: ShardView, in next: ShardView) -> [ShardView.Former] {
         if isComplete(next) { return [] }
         var former = view.former

@@ -2,7 +2,7 @@ import KVCore
 
 /// The shards that a coordinator has to look at: now, at a later tick, or for its next batch of proposals.
 struct WorkQueue: Sendable {
-    /// The shards that one tick looks at. Heartbeats wait for its end, so it must be short however many there are.
+    /// The maximum number of shards examined in one timer tick. Heartbeats wait for the tick, so it must stay short.
     static let maxShardsInTick = 400
 
     private var marked: [Int] = []
@@ -12,20 +12,20 @@ struct WorkQueue: Sendable {
     private var lastWaiting = 0
     private(set) var changing: Set<Int> = []
 
-    /// The shards are due in this step.
+    /// Queues the shards to be examined in the coordinator's current step.
     mutating func mark(_ shards: some Sequence<Int>) { marked += shards }
 
     mutating func mark(_ shard: Int) { marked.append(shard) }
 
-    /// The shard is due at a tick, even without new input.
+    /// Queues the shard for a timer tick at or after `time`, even if no new input arrives.
     mutating func wait(_ shard: Int, until time: MonotonicTime = .zero) {
         waiting[shard] = min(time, waiting[shard] ?? .max)
     }
 
-    /// The shard's view should change.
+    /// Queues the shard for the next batch of proposed membership changes.
     mutating func change(_ shard: Int) { changing.insert(shard) }
 
-    /// The marked shards in order. They neither wait nor change until they are queued again.
+    /// Removes the marked shards from all queues, and returns them in ascending order.
     mutating func takeMarked() -> [Int] {
         let shards = Set(exchange(&marked, with: [])).sorted()
         for shard in shards { waiting[shard] = nil }
