@@ -144,6 +144,7 @@ let package = Package(
         .unitTests("KVShardingTests", ["ConformanceVectors", "KVCore", "KVSharding", "PlannerModel", "TestCluster"]),
         .unitTests("KVSecurityTests", ["COpenSSL", "KVSecurity", "TestCluster"]),
         .unitTests("KVMembershipTests", ["KVCore", "KVMembership", "KVRegistry", "KVSharding", "KVWire"]),
+        .unitTests("KVRedisTests", ["KVRedis", "KVSharding", "KVWire", "TestCluster"]),
         .unitTests("KVStorageTests", ["KVCore", "KVStorage"]),
         // A process that writes to a registry until it is killed.
         .program("RegistryWorker", ["KVRegistry"], path: "Tests/Support/RegistryWorker"),

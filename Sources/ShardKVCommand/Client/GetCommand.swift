@@ -9,6 +9,8 @@ struct GetCommand: AsyncParsableCommand {
             The value's exact bytes are written to a file or a pipe; on a terminal a newline is added. If the key has \
             no value, the command prints nothing and exits with 1.
 
+            A hash, set, list or sorted set of the Redis port is printed with one item per line.
+
             EXAMPLES
               shardkv get greeting
               shardkv get picture > picture.png
@@ -29,6 +31,9 @@ struct GetCommand: AsyncParsableCommand {
 
     @Flag(help: "Accept a replica's local value, which may be stale.")
     var stale = false
+
+    @Flag(help: "Print a Redis collection as its stored bytes.")
+    var raw = false
 
     @Option(help: ArgumentHelp("Also give the value a new TTL: 250ms, 60s, 7d; or none.", valueName: "ttl"))
     var touch: TTLArgument?
@@ -57,8 +62,9 @@ struct GetCommand: AsyncParsableCommand {
             )
             return entry?.value
         }
-        if value == nil { throw CommandFailure.notFound }
-        if !json.isOn { try StandardStream.output.writeValue(value) }
+        guard let value else { throw CommandFailure.notFound }
+        if json.isOn { return }
+        try StandardStream.output.writeValue(raw ? value : CollectionText.lines(key: key, value: value) ?? value)
     }
 
     private func entry(of key: [UInt8], _ access: KeyValueAccess) async throws(ShardKVError) -> Entry? {

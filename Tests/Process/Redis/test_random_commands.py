@@ -1,0 +1,133 @@
+"""Sends the same random commands to the port and to a real Redis or Valkey, and demands equal replies.
+
+SHARDKV_RANDOM_COMMANDS is their number for both protocols together, and SHARDKV_SEED chooses them.
+"""
+
+from __future__ import annotations
+
+import os
+import socket
+import time
+from collections import Counter
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import pytest
+from harness import Cluster
+from random_commands import Command, Generator
+from servers import real_redis
+from wire import Wire, encode
+
+COUNT = int(os.environ.get("SHARDKV_RANDOM_COMMANDS", "20000"))
+SEED = int(os.environ.get("SHARDKV_SEED", "1"))
+
+
+class Reply(NamedTuple):
+    marker: str
+    """The first byte, which is the RESP type."""
+    content: Any
+    """Text, a list of replies, or None."""
+
+
+class Connection:
+    def __init__(self, connected: socket.socket, protocol: int) -> None:
+        self._socket, self._replies = connected, connected.makefile("rb")
+        hello, _ = self.ask([["HELLO", str(protocol)], ["FLUSHDB"]])
+        self.server, self.version = hello.content[1].content, hello.content[3].content
+
+    def ask(self, commands: list[Command]) -> list[Reply]:
+        self._socket.sendall(b"".join(encode(*(word.encode("latin-1") for word in words)) for words in commands))
+        return [self._read() for _ in commands]
+
+    def _read(self) -> Reply:
+        line = self._replies.readline().decode("latin-1")
+        assert line.endswith("\r\n"), "the server closed the connection"
+        marker, text = line[0], line[1:-2]
+        if marker not in "$*~%":
+            return Reply(marker, text)
+        if text == "-1":
+            return Reply(marker, None)
+        if marker == "$":
+            return Reply(marker, self._replies.read(int(text) + 2)[:-2].decode("latin-1"))
+        return Reply(marker, [self._read() for _ in range(int(text) * (2 if marker == "%" else 1))])
+
+
+def in_order(name: str, reply: Reply) -> Reply:
+    """Sorts what Redis returns in no defined order."""
+    if not isinstance(reply.content, list):
+        return reply
+    if name == "SSCAN":
+        return Reply(reply.marker, [reply.content[0], in_order("SMEMBERS", reply.content[1])])
+    return Reply(reply.marker, sorted(reply.content)) if name in ("SMEMBERS", "SPOP", "KEYS") else reply
+
+
+def are_equal(name: str, ours: Reply, theirs: Reply, elapsed: float) -> bool:
+    """The servers ran the command up to `elapsed` seconds apart, so expiries may differ by as much."""
+    if name in ("TTL", "PTTL", "EXPIRETIME", "PEXPIRETIME") and ours.marker == theirs.marker == ":":
+        margin = 0 if int(theirs.content) < 0 else (elapsed + 1) * (1000 if name[0] == "P" else 1)
+        return abs(int(ours.content) - int(theirs.content)) <= margin
+    return in_order(name, ours) == in_order(name, theirs)
+
+
+def have_equal_scores(ours: Reply, theirs: Reply) -> bool:
+    if ours == theirs or ours.marker != theirs.marker:
+        return ours == theirs
+    if isinstance(ours.content, list) and isinstance(theirs.content, list):
+        return len(ours.content) == len(theirs.content) and all(map(have_equal_scores, ours.content, theirs.content))
+    try:
+        return ours.content == f"{float(theirs.content):.17g}"
+    except (TypeError, ValueError):
+        return False
+
+
+def change_since_redis_7_0(command: Command, ours: Reply, theirs: Reply) -> str | None:
+    """Names a difference that docs/redis.md lists under "Newer servers". Beside Redis 7.0, none is accepted."""
+    name = command[0].upper()
+    if name.startswith("Z") and have_equal_scores(ours, theirs):
+        return "digits of a score"
+    return None
+
+
+def executed(commands: list[Command], ours: list[Reply], theirs: list[Reply]) -> list[tuple[Command, Reply, Reply]]:
+    """Pairs commands with their replies, also those within the reply to EXEC."""
+    results, queued = [], []
+    for command, our, their in zip(commands, ours, theirs, strict=True):
+        if command == ["MULTI"]:
+            queued = []
+        elif their == ("+", "QUEUED"):
+            queued.append(command)
+        if command == ["EXEC"] and our.marker == their.marker == "*" and our.content and their.content:
+            results += zip(queued, our.content, their.content, strict=True)
+        else:
+            results.append((command, our, their))
+    return results
+
+
+@pytest.mark.parametrize("protocol", [2, 3])
+def test_replies_equal_those_of_redis(cluster: Cluster, tmp_path: Path, protocol: int) -> None:
+    generator = Generator(2 * SEED + protocol)
+    tally: Counter[str] = Counter()
+    # Only a hash in Redis' compact encoding keeps its order, and comes in one page.
+    with (
+        real_redis(tmp_path, "--hash-max-listpack-value", 10_000) as port,
+        socket.create_connection(("127.0.0.1", port), timeout=60) as other,
+        Wire(cluster, f"n{protocol}") as wire,
+    ):
+        shardkv, reference = Connection(wire.socket, protocol), Connection(other, protocol)
+        is_newer = not reference.version.startswith("7.0.")
+        while tally["commands"] < COUNT / 2:
+            commands, start = generator.round(1000), time.monotonic()
+            results = executed(commands, shardkv.ask(commands), reference.ask(commands))
+            elapsed = time.monotonic() - start
+            tally["commands"] += len(commands)
+            for index, (command, ours, theirs) in enumerate(results):
+                tally["error replies"] += theirs.marker == "-"
+                if are_equal(command[0].upper(), ours, theirs, elapsed):
+                    continue
+                change = change_since_redis_7_0(command, ours, theirs) if is_newer else None
+                if not change:
+                    history = [f"{c} -> {r}" for c, r, _ in results[:index] if len(command) == 1 or command[1] in c]
+                    pytest.fail("\n".join([*history[-20:], f"{command}: ours {ours}, theirs {theirs}"]))
+                tally[change] += 1
+    print(f"\nRESP{protocol} beside {reference.server} {reference.version}: {dict(tally)}")
+    assert tally["error replies"] < tally["commands"] / 2

@@ -1,0 +1,114 @@
+import KVRedis
+import KVSharding
+import Testing
+
+/// The limits, and hostile input. Tests/Process/Redis compares the ordinary replies with those of a real Redis.
+struct InterpreterTests {
+    private final class Scripts: ScriptRunner {
+        var isReady = true
+
+        func beginPass() {}
+        func beginRun() {}
+        func compileError(of source: Bytes) -> String? { source.text == "bad" ? "ERR bad" : nil }
+        func run(_ call: ScriptCall, in keyspace: any Keyspace, reply: ReplyWriter) {
+            isReady = call.source.text != "slow"
+            reply.status(call.source)
+        }
+    }
+
+    private let database = Database()
+
+    @Test(arguments: ["SET k 5", "HSET k a 1 b 2", "SADD k a b", "RPUSH k a b a", "ZADD k 1 a 2 b"])
+    func hostileArgumentsAndDamagedValuesGetOneReplyAndErrorsWriteNothing(creator: String) throws {
+        var random = SplitMix64(seed: 1)
+        let words = ["k", "a", "", "0", "1", "-1", "\(Int.max)", "\(Int.min)", "inf", "(", "+", "ex", "limit", "match"]
+        try database.ask(creator)
+        let intact = database.stored
+        for command in CommandTable.all where command.isInterpreted {
+            for round in 0..<30 {
+                database.stored = round % 2 == 0 ? intact : intact.damaged(using: &random)
+                let count = command.arity > 0 ? command.arity : Int.random(in: 0...3, using: &random) - command.arity
+                let arguments = (0..<max(count - 2, 0)).map { _ in words.randomElement(using: &random)! }
+                let (line, writes) = (([command.name, "k"] + arguments).joined(separator: " "), database.writes)
+                if try database.ask(line).hasPrefix("-") { #expect(database.writes == writes, "\(line)") }
+            }
+        }
+    }
+
+    @Test func storedFormatIsStable() throws {
+        try database.ask("HSET k a bc")
+        #expect(database.stored == [0xFF, 0x52, 0x44, 0x53, 1, 1, 0, 0, 0, 1, 0, 0, 0, 97, 2, 0, 0, 0, 98, 99])
+        database.stored.removeLast()
+        #expect(try database.ask("HLEN k").hasPrefix("-ERR the key holds a damaged collection"))
+        try database.ask("SET k a")
+        #expect(database.stored == [97])
+    }
+
+    @Test func collectionBeyondTheLimitCanOnlyShrink() throws {
+        database.interpreter.maxCollectionBytes = 24
+        #expect(try database.ask("RPUSH k a b c") == ":3")
+        #expect(try database.ask("RPUSH k d").contains("limited to 24 bytes"))
+        database.interpreter.maxCollectionBytes = 10
+        #expect(try database.ask("RPOP k") == "$1 c")
+    }
+
+    @Test func expiriesAreRoundedAndCapped() throws {
+        let replies = try database.run(["SET k v PX 1500", "TTL k", "PEXPIRE k 1499", "TTL k", "PEXPIRETIME k"]).replies
+        #expect(replies == ["+OK", ":2", ":1", ":1", ":1001499"])
+        #expect(try database.run(["PEXPIREAT k \(Int.max)", "EXPIRETIME k"]).replies == [":1", ":7258118400"])
+    }
+
+    @Test(arguments: ["MSET a 1 secret 2", "RENAME a secret", "EVAL x 2 a secret", "PUBLISH secret x", "BLPOP secret 0"])
+    func everyKeyIsChecked(command: String) throws { #expect(try database.ask(command).hasPrefix("-NOPERM")) }
+
+    @Test func onlyAtomicRunsAreNeverCut() throws {
+        let commands = Array(repeating: "GET k", count: 130)
+        #expect(try database.run(commands).remaining == 2)
+        database.isFull = true
+        #expect(try database.run(commands).remaining == 129)
+        #expect(try database.run(commands, atomic: true).remaining == 0)
+    }
+
+    @Test func repliesAreBounded() throws {
+        database.stored = Array(repeating: 0, count: 600_000)
+        let commands = Array(repeating: "GET k", count: 10)
+        #expect(try database.run(commands).remaining == 8)
+        #expect(throws: RunFailure.longReply) { try database.run(commands, atomic: true) }
+        #expect(try database.ask("MGET k k k k k k k k").hasPrefix("-ERR the reply would be too large"))
+    }
+
+    @Test func workIsBounded() throws {
+        try database.ask("SADD k a")
+        let commands = Array(repeating: "SSCAN k 0 MATCH " + String(repeating: "*", count: 1024), count: 160)
+        #expect(try database.run(commands).replies.count == 8)
+        #expect(throws: RunFailure.longRun) { try database.run(commands, atomic: true) }
+    }
+
+    @Test func busyScriptsEndARunButDoNotCutATransaction() throws {
+        let scripts = Scripts()
+        let database = Database(scripts: scripts)
+        #expect(try database.run(["EVAL slow 0", "PING", "EVAL x 0", "PING"]).remaining == 2)
+        #expect(throws: RunFailure.scriptsBusy) { try database.ask("EVAL x 0") }
+        #expect(throws: RunFailure.scriptsBusy) { try database.run(["PING", "EVAL x 0"], atomic: true) }
+        scripts.isReady = true
+        #expect(try database.run(["EVAL slow 0", "EVAL x 0"], atomic: true).replies == ["+slow", "+x"])
+    }
+
+    @Test func evalKeepsAScriptForADayAndLoadKeepsItForever() throws {
+        let database = Database(scripts: Scripts())
+        let call = "EVALSHA A9993E364706816ABA3E25717850C26C9CD0D89D 0"
+        #expect(try database.run(["EVAL bad 0", "EVAL abc 0", "EVAL abc 0", call]).replies.last == "+abc")
+        #expect(database.writes == 1)
+        database.now += 86_400_000
+        #expect(try database.run([call, "EVAL abc 0", "SCRIPT LOAD abc", "EVAL abc 0"]).replies[0].hasPrefix("-NOSCRIPT"))
+        database.now += 86_400_000
+        #expect(try database.ask(call) == "+abc")
+    }
+
+    @Test func messagesOfOneVersionDoNotOverwriteEachOther() throws {
+        _ = try database.run(["PUBLISH c 1", "PUBLISH c 2"])
+        try database.ask("PUBLISH c 3")
+        let messages = database.records.sorted { $0.key.lexicographicallyPrecedes($1.key) }
+        #expect(messages.map(\.value.value.text) == ["1", "2", "3"])
+    }
+}
