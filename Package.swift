@@ -57,7 +57,7 @@ let package = Package(
         .module("KVRegistry", ["KVCore", "CLinux", .nioCore, .nioPosix, .nioHTTP1]),
 
         // Layer 3
-        .module("KVRedis", ["CFloatText", "COpenSSL", "KVCore", "KVWire"]),
+        .module("KVRedis", ["CFloatText", "COpenSSL", "KVCore", "KVSharding", "KVWire"]),
         .module("KVMembership", ["KVCore", "KVWire", "KVSharding", "KVRegistry"]),
         .module(
             "KVNode",

@@ -1,3 +1,5 @@
+internal import KVSharding
+
 enum SetCommands {
     static func add(_ call: Call) throws {
         var set = try call.collection(.set)
@@ -31,21 +33,11 @@ enum SetCommands {
     static func pop(_ call: Call) throws {
         let count = try call.popCount()
         var set = try call.collection(.set)
-        var generator = SeededGenerator(state: call.keyspace.version ^ UInt64(truncatingIfNeeded: call.now << 20))
+        // A seeded generator makes no system call, and a simulation can replay it.
+        var generator = SeededRandom(seed: call.keyspace.version ^ UInt64(truncatingIfNeeded: call.now << 20))
         let positions = set.items.indices.shuffled(using: &generator).prefix(count ?? 1)
         if count != nil { call.reply.set(positions.count) } else if set.isEmpty { call.reply.null() }
         for position in positions { call.reply.bulk(set.items[position].name) }
         if set.remove(at: positions) > 0 { try call.store(set) }
-    }
-}
-
-/// The wyrand generator. Unlike the system's, it makes no system call, and a simulation can replay it.
-private struct SeededGenerator: RandomNumberGenerator {
-    var state: UInt64
-
-    mutating func next() -> UInt64 {
-        state &+= 0xA076_1D64_78BD_642F
-        let product = state.multipliedFullWidth(by: state ^ 0xE703_7ED1_A0B4_28DB)
-        return product.high ^ product.low
     }
 }

@@ -12,7 +12,9 @@ final class Database: Keyspace {
     private(set) var records: [[UInt8]: KeyspaceRecord] = [:]
     private var memory: [UnsafeMutableRawBufferPointer] = []
 
-    init(scripts: (any ScriptRunner)? = nil) { interpreter = Interpreter(scripts: scripts, maxCollectionBytes: 64 << 10) }
+    init(scripts: (any ScriptRunner)? = nil) {
+        interpreter = Interpreter(scripts: scripts, maxCollectionBytes: 64 << 10)
+    }
     deinit { for block in memory { block.deallocate() } }
 
     func obstacle(to key: Bytes, writing: Bool) -> KeyObstacle? { key.text == "secret" ? .denied : nil }
@@ -48,7 +50,13 @@ final class Database: Keyspace {
     func run(_ commands: [String], atomic: Bool = false) throws -> (replies: [String], remaining: Int) {
         let output = OutputBuffer(capacity: 256)
         let remaining = try commands.flatMap(encoded).withUnsafeBytes {
-            try interpreter.run($0, atomic: atomic, maxReplyBytes: 4 << 20, in: self, reply: .init(output, resp3: false))
+            try interpreter.run(
+                $0,
+                atomic: atomic,
+                maxReplyBytes: 4 << 20,
+                in: self,
+                reply: .init(output, resp3: false)
+            )
         }
         var reader = ReplyReader(output.bytes)
         var replies: [String] = []

@@ -20,7 +20,7 @@ struct InterpreterTests {
 
     @Test(arguments: ["SET k 5", "HSET k a 1 b 2", "SADD k a b", "RPUSH k a b a", "ZADD k 1 a 2 b"])
     func hostileArgumentsAndDamagedValuesGetOneReplyAndErrorsWriteNothing(creator: String) throws {
-        var random = SplitMix64(seed: 1)
+        var random = SeededRandom(seed: 1)
         let words = ["k", "a", "", "0", "1", "-1", "\(Int.max)", "\(Int.min)", "inf", "(", "+", "ex", "limit", "match"]
         try database.ask(creator)
         let intact = database.stored
@@ -58,7 +58,9 @@ struct InterpreterTests {
         #expect(try database.run(["PEXPIREAT k \(Int.max)", "EXPIRETIME k"]).replies == [":1", ":7258118400"])
     }
 
-    @Test(arguments: ["MSET a 1 secret 2", "RENAME a secret", "EVAL x 2 a secret", "PUBLISH secret x", "BLPOP secret 0"])
+    @Test(arguments: [
+        "MSET a 1 secret 2", "RENAME a secret", "EVAL x 2 a secret", "PUBLISH secret x", "BLPOP secret 0",
+    ])
     func everyKeyIsChecked(command: String) throws { #expect(try database.ask(command).hasPrefix("-NOPERM")) }
 
     @Test func onlyAtomicRunsAreNeverCut() throws {
@@ -100,7 +102,9 @@ struct InterpreterTests {
         #expect(try database.run(["EVAL bad 0", "EVAL abc 0", "EVAL abc 0", call]).replies.last == "+abc")
         #expect(database.writes == 1)
         database.now += 86_400_000
-        #expect(try database.run([call, "EVAL abc 0", "SCRIPT LOAD abc", "EVAL abc 0"]).replies[0].hasPrefix("-NOSCRIPT"))
+        #expect(
+            try database.run([call, "EVAL abc 0", "SCRIPT LOAD abc", "EVAL abc 0"]).replies[0].hasPrefix("-NOSCRIPT")
+        )
         database.now += 86_400_000
         #expect(try database.ask(call) == "+abc")
     }

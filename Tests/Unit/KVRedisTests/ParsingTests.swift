@@ -21,7 +21,7 @@ struct ParsingTests {
     }
 
     @Test func garbageParsesAlikeWholeAndByteByByte() {
-        var random = SplitMix64(seed: 1)
+        var random = SeededRandom(seed: 1)
         for _ in 0..<2000 {
             let input = encoded("SET  0123456789").damaged(using: &random).damaged(using: &random)
             #expect(parse(input, step: 1) == parse(input, step: 100))
