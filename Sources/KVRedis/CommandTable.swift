@@ -193,14 +193,7 @@ package enum CommandTable {
                 command("lrem", 4, .write, run: ListCommands.remove),
                 command("lset", 4, .write, run: ListCommands.set),
                 command("linsert", 5, .write, run: ListCommands.insert),
-                command(
-                    "blpop",
-                    -3,
-                    .write,
-                    keys: .through(last: -2),
-                    session: .blpop,
-                    run: ListCommands.popFirstAvailable
-                ),
+                command("blpop", -3, .write, session: .blpop, run: ListCommands.tryPop),
             ]
         case .sortedSets:
             [

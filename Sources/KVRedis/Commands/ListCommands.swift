@@ -24,21 +24,19 @@ enum ListCommands {
     }
 
     /// One attempt of BLPOP. The session does the waiting.
-    static func popFirstAvailable(_ call: Call) throws {
+    static func tryPop(_ call: Call) throws {
         guard let timeout = FloatText(call[call.count - 1])?.double() else {
             throw CommandError("ERR timeout is not a float or out of range")
         }
         guard timeout >= 0 else { throw CommandError("ERR timeout is negative") }
         guard timeout * 1000 < Double(Int.max - call.now) else { throw CommandError("ERR timeout is out of range") }
-        guard let key = call.arguments.dropFirst().dropLast().first(where: { call.find($0) != nil }) else {
-            return call.reply.nullArray()
-        }
-        var list = try call.collection(.list, at: key)
+        guard call.count == 3 else { throw CommandError("ERR ShardKV's BLPOP takes only one key") }
+        var list = try call.collection(.list)
         guard let first = list.items.first else { return call.reply.nullArray() }
         list.replace(0..<1)
         try call.store(list)
         call.reply.array(2)
-        call.reply.bulk(key)
+        call.reply.bulk(call.key)
         call.reply.bulk(first.name)
     }
 
