@@ -11,6 +11,13 @@ struct ScanToken {
     /// Another node has forwarded the request, so its recipient must not.
     var isForwarded = false
 
+    func isOfTable(process: UInt64, generation: UInt64) -> Bool {
+        guard let page else { return false }
+        let identity = NumericCursor.identity(process: process, generation: generation)
+        return (page.incarnation, page.store) == (process, generation)
+            || (page.incarnation, page.store) == (identity, 0)
+    }
+
     var bytes: [UInt8] {
         var bytes: [UInt8] = [isForwarded ? 1 : 0]
         bytes.append(bytesOf: UInt32(shard))
@@ -32,8 +39,9 @@ extension NodeHandler {
     func scan(_ frame: RequestFrame, now: MonotonicTime) throws(RPCError) -> ScanAnswer? {
         var request = try ScanRequest(decoding: frame.payload)
         let shards = try shards(of: request.prefix, isPrefix: true, for: .scan)
-        guard
-            var token = request.pageToken.isEmpty ? ScanToken(shard: shards.lowerBound) : ScanToken(request.pageToken),
+        let numeric = NumericCursor(likeToken: request.pageToken, shards: shards)
+        let given = numeric?.decode(request.pageToken) ?? ScanToken(request.pageToken)
+        guard var token = request.pageToken.isEmpty ? ScanToken(shard: shards.lowerBound) : given,
             shards.contains(token.shard)
         else {
             throw RPCError(.invalidArgument, "invalid page token: use the one of the previous page, with its prefix")
@@ -41,12 +49,12 @@ extension NodeHandler {
         let asked = request.maxPageBytes == 0 ? 256 << 10 : request.maxPageBytes
         request.maxPageBytes = min(asked, ContentsAnswer.maxPageBytes)
         if let place = scanPlace(token, now: now) {
-            return ScanAnswer(self, request, frame, at: place, lastShard: shards.upperBound, now: now)
+            return ScanAnswer(self, request, frame, at: place, shards: shards, now: now)
         }
         if token.isForwarded { throw node.directory.notReady(token.shard) }
         guard node.forwarder.hasRoom(for: request.maxPageBytes) else { throw Overload.error }
         token.isForwarded = true
-        request.pageToken = token.bytes
+        request.pageToken = numeric?.encode(token) ?? token.bytes
         lateBytes += request.maxPageBytes
         let caller = Forwarder.Caller(
             shard: token.shard,
@@ -64,7 +72,7 @@ extension NodeHandler {
     fileprivate func scanPlace(_ token: ScanToken, now: MonotonicTime) -> ScanAnswer.Place? {
         withStream(token.shard) { stream in
             guard let store = stream.store, table.hasLease(token.shard, now: now) else { return nil }
-            let isOwn = token.page?.incarnation == node.process && token.page?.store == stream.generation
+            let isOwn = token.isOfTable(process: node.process, generation: stream.generation)
             guard isOwn || stream.role.isPrimary else { return nil }
             let cursor = isOwn ? token.page?.cursor : nil
             return .init(shard: token.shard, store: store, generation: stream.generation, cursor: cursor ?? .start)
@@ -94,6 +102,8 @@ final class ScanAnswer: LongAnswer {
     /// Without its payload.
     private let frame: RequestFrame
     private let lastShard: Int
+    /// Nil unless the caller wants its tokens in that form.
+    private let numeric: NumericCursor?
     private let endAt: MonotonicTime
     private var place: Place
     /// The newest version of the shard on which the page depends.
@@ -108,14 +118,15 @@ final class ScanAnswer: LongAnswer {
         _ request: ScanRequest,
         _ frame: RequestFrame,
         at place: Place,
-        lastShard: Int,
+        shards: ClosedRange<Int>,
         now: MonotonicTime
     ) {
         self.handler = handler
         self.request = request
         self.frame = frame.with(payload: UnsafeRawBufferPointer(start: nil, count: 0))
         self.place = place
-        self.lastShard = lastShard
+        lastShard = shards.upperBound
+        numeric = NumericCursor(likeToken: request.pageToken, shards: shards)
         endAt = now + Self.maxMilliseconds
     }
 
@@ -153,7 +164,7 @@ final class ScanAnswer: LongAnswer {
         // A very large value needs a page of its own.
         for maxBytes in [request.maxPageBytes - bytes, 1] {
             var (part, added) = (ScanResponse(), 0)
-            let next = place.store.scan(from: from, maxBytes: maxBytes, budget: 4 * NodeHandler.stepBudget) { record in
+            func take(_ record: RecordView) -> Bool {
                 guard record.key.begins(with: request.prefix) else { return false }
                 // That a record is left out depends on it too.
                 newest = max(newest, record.version)
@@ -162,6 +173,13 @@ final class ScanAnswer: LongAnswer {
                 added += record.key.count + (request.keysOnly ? 0 : record.value.count)
                 return true
             }
+            var next = place.store.scan(
+                from: from,
+                maxBytes: maxBytes,
+                budget: 4 * NodeHandler.stepBudget,
+                choosing: take
+            )
+            if let numeric, let cursor = next { next = numeric.advance(cursor, in: place.store, take) }
             let isEmpty = bytes == 0
             let size = output.count - start! + added + Self.itemBytes * part.items.count + 128
             guard size <= handler.settings.maxResponseBytes || isEmpty && maxBytes == 1 else {
@@ -191,10 +209,14 @@ final class ScanAnswer: LongAnswer {
     private func finish(now: MonotonicTime, _ output: OutputBuffer) {
         var next = place.shard < lastShard ? ScanToken(shard: place.shard + 1) : nil
         if let cursor = place.cursor {
-            let page = PageToken(incarnation: handler.node.process, store: place.generation, cursor: cursor)
+            var (process, store) = (handler.node.process, place.generation)
+            if numeric != nil { (process, store) = (NumericCursor.identity(process: process, generation: store), 0) }
+            let page = PageToken(incarnation: process, store: store, cursor: cursor)
             next = ScanToken(shard: place.shard, page: page)
         }
-        if let next { ScanResponse(nextPageToken: next.bytes, nextShard: next.shard).append(to: output) }
+        if let next {
+            ScanResponse(nextPageToken: numeric?.encode(next) ?? next.bytes, nextShard: next.shard).append(to: output)
+        }
         handler.frames.endFrame(frame.requestID, from: start!, in: output)
         handler.holdPage(frame, from: start!, in: output, of: place.shard, place.generation, until: newest, now: now)
     }

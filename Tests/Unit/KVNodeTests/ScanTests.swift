@@ -30,6 +30,16 @@ import Testing
         #expect(pageBytes == 0 ? pages.count == 1 : pages.count > 5)
     }
 
+    @Test(arguments: [1, 4]) func numericCursorsFitADoubleAndRepeatNoKey(shardCount: Int) throws {
+        let server = Server(shardCount: shardCount)
+        let keys = (0..<100).map { Array("\($0)".utf8) }
+        for key in keys { _ = try server.call(SetRequest(key: key, value: [1])) }
+        let pages = try pages(ScanRequest(pageToken: Array(repeating: 0, count: 8), maxPageBytes: 1), at: server)
+        let found = pages.flatMap(\.items).map(\.key)
+        #expect(pages.count > 50 && found.count == keys.count && Set(found) == Set(keys))
+        #expect(pages.dropLast().map(\.nextPageToken).allSatisfy { $0.count == 8 && $0[7] == 0 && $0[6] < 32 })
+    }
+
     @Test func theLargestValuesFitIntoAnswers() throws {
         let server = Server(shardCount: 1)
         for number in 0..<6 as Range<UInt8> {

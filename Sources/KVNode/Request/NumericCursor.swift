@@ -1,0 +1,56 @@
+import KVStorage
+
+/// The form of a `ScanToken` for Redis' SCAN: a number of 53 bits, which a double can hold. 0 is the start.
+///
+/// From the top it has 16 bits that identify the table, 6 for the stripe, and 31 for the shard and the upper bits of the
+/// position. As a page token it is 8 bytes in little-endian order, whose highest bit is `isForwarded`.
+struct NumericCursor {
+    private let firstShard: Int
+    private let positionBits: Int
+
+    /// Returns nil if the token has another form.
+    /// - Parameter shards: all that the scan covers.
+    init?(likeToken token: [UInt8], shards: ClosedRange<Int>) {
+        guard token.count == 8 else { return nil }
+        firstShard = shards.lowerBound
+        positionBits = 31 - (Int.bitWidth - (shards.count - 1).leadingZeroBitCount)
+    }
+
+    /// - Returns: a token whose page has its table's `identity` as the incarnation, and 0 as the store.
+    func decode(_ bytes: [UInt8]) -> ScanToken {
+        let number = UInt64(littleEndian: bytes.withUnsafeBytes { $0.loadUnaligned(as: UInt64.self) })
+        let cursor = ScanCursor(stripe: UInt32(number >> 31 & 63), position: number << (64 - positionBits))
+        return ScanToken(
+            shard: firstShard + Int((number & 0x7FFF_FFFF) >> positionBits),
+            page: PageToken(incarnation: number >> 37 & 0xFFFF, store: 0, cursor: cursor),
+            isForwarded: number >> 63 == 1
+        )
+    }
+
+    func encode(_ token: ScanToken) -> [UInt8] {
+        var number = UInt64(token.shard - firstShard) << positionBits | (token.isForwarded ? 1 << 63 : 0)
+        if let page = token.page {
+            number |= page.incarnation << 37 | UInt64(page.cursor.stripe) << 31
+            number |= page.cursor.position >> (64 - positionBits)
+        }
+        return withUnsafeBytes(of: number.littleEndian) { [UInt8]($0) }
+    }
+
+    /// Never 0. The successive tables of one process differ; those of two processes agree once in 65,535 times.
+    static func identity(process: UInt64, generation: UInt64) -> UInt64 { (process &+ generation) % 0xFFFF + 1 }
+
+    /// Visits the few records from `cursor` up to the next position that a number can express. So no key comes twice.
+    /// - Returns: that position; nil at the end of the store.
+    func advance(_ cursor: ScanCursor, in store: ShardStore, _ visit: (RecordView) -> Bool) -> ScanCursor? {
+        let lowBits = UInt64.max >> positionBits
+        let (sum, overflow) = cursor.position.addingReportingOverflow(lowBits)
+        let end = ScanCursor(stripe: cursor.stripe + (overflow ? 1 : 0), position: sum & ~lowBits)
+        // Only a record beyond the end counts, and so stops the scan.
+        _ = store.scan(from: cursor, maxBytes: 1, budget: .max) { record in
+            guard store.isScanned(store.pool.hash(record.key), at: end) else { return true }
+            _ = visit(record)
+            return false
+        }
+        return end.stripe < store.stripeCount ? end : nil
+    }
+}
