@@ -15,7 +15,7 @@ struct Listener: Sendable {
 
     /// For a new connection, with the certificates that are there now.
     func makeTLS() -> TLSLayer? {
-        credentials.map { TLSLayer($0.context, acceptsPlain: acceptsPlain, isHTTP2: port != nil) }
+        credentials.map { TLSLayer($0.context, acceptsPlain: acceptsPlain, port: port) }
     }
 
     /// Resolves the host, binds exactly that address and listens. Where a name has several addresses, an IPv4 one comes

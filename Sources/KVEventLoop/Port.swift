@@ -4,6 +4,9 @@ package import KVWire
 /// A protocol other than ShardKV's own. It only translates: the loop does the accepting, TLS, limits, shedding and
 /// draining, and the handler checks the permissions and executes the requests.
 package protocol Port: Sendable {
+    /// TLS must negotiate HTTP/2 for it.
+    var isHTTP2: Bool { get }
+
     /// For a new connection, on the thread of its loop.
     /// - Parameters:
     ///   - connection: its number.
@@ -17,6 +20,11 @@ package protocol Port: Sendable {
 package protocol PortSession: AnyObject {
     /// Takes all bytes that have arrived.
     func receive(_ bytes: UnsafeRawBufferPointer, now: MonotonicTime)
+    /// Whether the loop should read from the client. By default it does unless the client has answers to read first.
+    func wantsInput(hasUnsentOutput: Bool) -> Bool
+    /// The client has closed its side.
+    /// - Returns: true if the session goes on until `isOver`. By default only the requests under way are answered.
+    func finishAfterEndOfInput() -> Bool
 
     /// Shows the next requests for the handler, and answers those before them that need no handler. It shows none
     /// while it holds many answers that the client does not take.
@@ -56,8 +64,16 @@ package protocol PortSession: AnyObject {
     /// Ends calls whose bytes move too slowly.
     /// - Returns: when it wants to look again.
     func endStalledCalls(now: MonotonicTime) -> MonotonicTime
+    /// It needs `endStalledCalls` at the loop's next check of deadlines, whatever that has returned.
+    var needsTimer: Bool { get }
     /// Takes no more calls, and tells the client to make them elsewhere. Those under way go on.
     func beginDraining()
     /// Tells the client that the connection ends at once.
     func abort()
+}
+
+extension PortSession {
+    package func wantsInput(hasUnsentOutput: Bool) -> Bool { !hasUnsentOutput }
+    package func finishAfterEndOfInput() -> Bool { false }
+    package var needsTimer: Bool { false }
 }

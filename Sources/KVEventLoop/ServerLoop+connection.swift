@@ -86,7 +86,11 @@ extension ServerLoop {
             connection.pointee.readAt = eventsCameAt
             return count
         }
-        if count == 0 && connection.pointee.protocolState.owedCount > 0 && connection.pointee.phase == .open {
+        if count == 0, let session = connection.pointee.session,
+            session.finishAfterEndOfInput() || !connection.pointee.output.isEmpty
+        {
+            finish(connection, session)
+        } else if count == 0 && connection.pointee.protocolState.owedCount > 0 && connection.pointee.phase == .open {
             connection.pointee.hasEnded = true
             handler.stoppedSending(connection: connection.pointee.protocolState.number)
             settle(connection)
@@ -168,10 +172,13 @@ extension ServerLoop {
         let awaitsTurn = connection.pointee.awaitsTurn && !hasUnsent && connection.pointee.phase == .open
         if awaitsTurn { turns.append(connection) } else { turns.remove(connection) }
         let isPaused = connection.pointee.isPaused && !hasUnsent && connection.pointee.phase == .open
-        let wanted =
+        var wanted =
             awaitsTurn || isPaused
             ? Epoll.none
             : hasUnsent || connection.pointee.hasWaitingFrames ? Epoll.writable : Epoll.readable
+        if let session = connection.pointee.session, hasUnsent || wanted == Epoll.readable {
+            wanted = wanted & Epoll.writable | (session.wantsInput(hasUnsentOutput: hasUnsent) ? Epoll.readable : 0)
+        }
         if wanted != connection.pointee.interest {
             if connection.pointee.interest == Epoll.readable { waitingCount += 1 }
             if wanted == Epoll.readable { waitingCount -= 1 }

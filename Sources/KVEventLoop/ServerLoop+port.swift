@@ -13,21 +13,23 @@ extension ServerLoop {
         events: UInt32,
         handler: some RequestHandler
     ) {
-        if connection.pointee.interest == Epoll.readable {
+        let interest = connection.pointee.interest
+        if interest != Epoll.readable {
+            if events & Epoll.broken != 0 { return close(connection) }
+            guard interest != Epoll.none, sendRest(connection) else { return }
+        }
+        if interest == Epoll.readable || interest & events & Epoll.readable != 0 {
             let room = connection.pointee.isAnonymous ? anonymousReadBuffer(of: connection) : readBuffer
             guard let arrived = receive(connection, into: room, handler: handler) else { return }
             session.receive(UnsafeRawBufferPointer(rebasing: room[..<arrived]), now: clock.now)
-            for id in session.takeCancelled() { handler.cancel(id, of: connection.pointee.protocolState.number) }
             if connection.pointee.isAnonymous { _ = staysAnonymous(connection, handler) }
-        } else {
-            if events & Epoll.broken != 0 { return close(connection) }
-            guard connection.pointee.interest != Epoll.none, sendRest(connection) else { return }
         }
         if connection.pointee.trial != .none && !connection.pointee.isAnonymous {
             guard hasPlace(for: connection) else { return rejectTrial(connection) }
             endTrial(connection)
         }
         if connection.pointee.output.isEmpty { execute(connection, session, handler) }
+        for id in session.takeCancelled() { handler.cancel(id, of: connection.pointee.protocolState.number) }
         finish(connection, session)
     }
 
@@ -99,6 +101,10 @@ extension ServerLoop {
             if wasIdle, connection.pointee.hasSessionWork { connection.pointee.readAt = clock.busy }
             if session.isOver { dropSession(of: connection) }
             guard sendOutput(connection) else { return }
+        }
+        if session.needsTimer {
+            connection.pointee.nextStallCheck = clock.passStart
+            planDeadlineCheck(at: clock.passStart)
         }
         if session.takeProgress() { connection.pointee.movedAt = clock.passStart }
         guard chargeMemory(of: connection) else { return endForMemory(connection) }

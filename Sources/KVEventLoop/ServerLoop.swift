@@ -10,7 +10,8 @@ internal import Synchronization
 /// they are answered.
 ///
 /// A connection is registered for reading or for writing, never for both: while it has unsent responses nothing more
-/// is read from it. So a client that never reads costs one output limit, one response and one read.
+/// is read from it. So a client that never reads costs one output limit, one response and one read. Only a
+/// `PortSession` may ask to read ahead, within the memory budget.
 struct ServerLoop: ~Copyable {
     let configuration: ServerConfiguration
     let logger: Logger

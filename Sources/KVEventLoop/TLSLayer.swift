@@ -21,14 +21,15 @@ final class TLSLayer {
     private var unconfirmedBytes = 0
 
     private let acceptsPlain: Bool
-    /// The first byte of a client that speaks no TLS.
-    private let plainStart: UInt8?
+    /// Whether a client with this first byte speaks no TLS.
+    private let isPlainStart: (UInt8) -> Bool
 
-    /// - Parameter isHTTP2: what is spoken inside of TLS, or without it, is HTTP/2 and not ShardKV's own protocol.
-    init(_ context: TLSContext, acceptsPlain: Bool = false, isHTTP2: Bool = false) {
-        session = TLSSession(context, isHTTP2: isHTTP2)
+    /// - Parameter port: the protocol inside of TLS, or without it; nil for ShardKV's own.
+    init(_ context: TLSContext, acceptsPlain: Bool = false, port: (any Port)? = nil) {
+        session = TLSSession(context, isHTTP2: port?.isHTTP2 == true)
         self.acceptsPlain = acceptsPlain
-        plainStart = isHTTP2 ? UInt8(ascii: "P") : Preface.bytes.first
+        // A TLS record begins with its type, 20 to 23.
+        isPlainStart = port == nil ? { $0 == Preface.bytes.first } : { !(20...23).contains($0) }
     }
 
     /// For the side that dials.
@@ -36,7 +37,7 @@ final class TLSLayer {
     init(_ context: TLSContext, expectedName: String) {
         session = TLSSession(context, expectedName: expectedName)
         acceptsPlain = false
-        plainStart = nil
+        isPlainStart = { _ in false }
     }
 
     enum Greeting {
@@ -47,7 +48,7 @@ final class TLSLayer {
 
     /// What a client speaks, by the first bytes that have arrived.
     func greeting(_ arrived: UnsafeRawBufferPointer) -> Greeting {
-        if session.isEstablished || session.heldBytes > 0 || arrived.first != plainStart { return .secure }
+        if session.isEstablished || session.heldBytes > 0 || arrived.first.map(isPlainStart) != true { return .secure }
         return .plain(isAccepted: acceptsPlain)
     }
 

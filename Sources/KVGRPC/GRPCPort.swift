@@ -3,6 +3,8 @@ package import KVWire
 
 /// Standard gRPC over HTTP/2. Its requests are routed: any node answers them for the whole cluster.
 package struct GRPCPort: Port {
+    package let isHTTP2 = true
+
     package init() {}
 
     package func makeSession(

@@ -3,6 +3,7 @@ package import KVWire
 
 /// The Redis protocol, RESP2 and RESP3. Its requests are routed: any node answers them for the whole cluster.
 package struct RedisPort: Port {
+    package let isHTTP2 = false
     let discovery: Discovery
     let layouts = DatabaseLayouts()
     let scripts = ScriptCache()
