@@ -97,7 +97,8 @@ let package = Package(
             "ShardKVServer",
             [
                 "CLinux", "KVCore", "KVWire", "KVSharding", "KVStorage", "KVSecurity", "KVRegistry", "KVDiskLog",
-                "KVMembership", "KVNode", "KVEventLoop", "KVConnections", "KVGRPC", .logging, .nioCore, .nioHTTP1,
+                "KVMembership", "KVNode", "KVEventLoop", "KVConnections", "KVGRPC", "KVRedisPort", .logging, .nioCore,
+                .nioHTTP1,
                 .nioPosix,
             ],
             resources: [.embedInCode("Admin/page.html")]

@@ -6,7 +6,8 @@
 # Keeps nothing: a cluster that is started again is empty. With --data-dir each node has its records on disk, in
 # DIR/NODE.
 #
-# Each server gets an admin port from 9100 up and a gRPC port from 9200 up, where they are free.
+# Each server gets an admin port from 9100 up and a gRPC port from 9200 up, where they are free. If the map has
+# hashTags, it also gets a Redis port from 9300 up.
 #
 # Prints "ready" once every node serves all its shards. Ctrl-C or SIGTERM stops the servers, each after its drain, and
 # exits 0. If a server does not start, says why, stops the others and exits 1. A server that ends later is reported
@@ -175,6 +176,10 @@ while IFS= read -r name; do
     addresses+=$'\n'"  $name${address:+  page http://$address}"
     open_port --grpc-listen 9200
     addresses+=${address:+  gRPC $address}
+    if grep -qE '"hashTags" *: *true' "$map"; then
+        open_port --redis-listen 9300
+        addresses+=${address:+  Redis redis://$address}
+    fi
     # In a session of its own, so that Ctrl-C reaches this script alone, which then stops all servers.
     setsid "$shardkv" server --shardmap "$map" --node="$name" ${data:+--data-dir "$data/${name//\//_}"} "${options[@]}" >"$(log_of "$name")" 2>&1 </dev/null &
     servers[$!]=$name

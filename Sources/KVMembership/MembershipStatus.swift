@@ -50,6 +50,13 @@ package struct MembershipStatus: Sendable {
         Set(roster.registrations.keys).union(map?.nodeNames ?? []).reduce(into: [:]) { $0[$1] = roster.address(of: $1) }
     }
 
+    /// The Redis ports of this node and of the map's nodes, where they have one.
+    package var redisAddresses: [String: NodeAddress] {
+        roster.registrations.filter { $0.key == roster.node || roster.isInMap($0.key) }.compactMapValues(
+            \.node.redisAddress
+        )
+    }
+
     // MARK: Other nodes
 
     /// One observation for each other node of the map, and for each that a shard waits for.

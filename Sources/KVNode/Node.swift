@@ -165,6 +165,14 @@ package final class Node: Sendable {
         NodeHandler(node: self, answers: answers, rules: rules)
     }
 
+    /// The Redis ports of the cluster's nodes, by name.
+    package var redisAddresses: [String: NodeAddress] { membership { $0.redisAddresses } }
+
+    /// The members of the shard that has a key, the primary first.
+    package func members(holding key: [UInt8]) -> [String] {
+        directory.view(of: key.withUnsafeBytes(cluster.routing.shard))?.members.map(\.node) ?? []
+    }
+
     /// What was answered since the start, by method.
     package var requestTotals: [RequestMeter.Total] { info.requestTotals }
 

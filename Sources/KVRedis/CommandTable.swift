@@ -62,7 +62,7 @@ package enum CommandTable {
                 session("auth", -2, .auth),
                 session("hello", -1, .hello),
                 command("ping", -1, keys: .none, session: .ping, run: ServerCommands.ping),
-                command("echo", 2, keys: .none) { $0.reply.bulk($0[1]) },
+                command("echo", 2, keys: .none, session: .echo) { $0.reply.bulk($0[1]) },
                 command("time", 1, keys: .none, run: ServerCommands.time),
                 session("quit", -1, .quit),
                 session("reset", 1, .reset),

@@ -64,11 +64,14 @@ package struct Membership: Sendable {
 
     /// Publishes the node's address, and the process that serves as the node from now on.
     /// - Returns: the node's incarnation.
-    func register(at address: NodeAddress, zone: String?, disk: UInt64?) async throws(RegistryError)
+    func register(at address: NodeAddress, redis: NodeAddress?, zone: String?, disk: UInt64?)
+        async throws(RegistryError)
         -> UInt64
     {
         let key = "node/\(node)"
-        let value = NodeRegistration(address: address, process: process, zone: zone, disk: disk).json
+        var registration = NodeRegistration(address: address, process: process, zone: zone, disk: disk)
+        registration.redisAddress = redis
+        let value = registration.json
         while true {
             let expected = try await entry(key)?.revision ?? 0
             let outcomes = try await registry.replace([RegistryChange(key: key, expected: expected, value: value)])

@@ -32,6 +32,7 @@ package final class NodeServer: Sendable {
         /// In a planned cluster; nil = the node's host.
         package var zone: String?
         package var grpcListen: ListenAddress?
+        package var redis: RedisListener?
         /// Nil = the registry has the cluster's secret.
         package var fileSecret: String?
         /// The loops' threads and limits. The listeners follow from the shard map and from `security`, and the sizes
@@ -143,6 +144,9 @@ package final class NodeServer: Sendable {
             fileSecret: configuration.fileSecret
         )
         .unlocked(by: configuration.fileSecret)
+        if let objection = configuration.redis?.objection(to: identity.routing) {
+            throw RegistryError(.unusable, objection)
+        }
         var mapError = found.isPlanned ? "" : fault ?? ""
         if let map {
             switch try await publisher.publish(map, isChange: false, routing: identity.routing) {
@@ -203,11 +207,18 @@ package final class NodeServer: Sendable {
         )
         server = Self.makeServer(configuration, at: listen, logger, node, environment.dialer)
         server.setServing(false)
-        try Self.listen(server, configuration, membership, logger)
+        let redisAddress = try Self.listen(server, configuration, membership, logger).flatMap {
+            configuration.redis?.address(boundTo: $0, nodeHost: address.host)
+        }
         try await settings.join()
         // The disk has its id before the registry does.
         node.flushLog()
-        let incarnation = try await membership.register(at: address, zone: configuration.zone, disk: node.diskID)
+        let incarnation = try await membership.register(
+            at: address,
+            redis: redisAddress,
+            zone: configuration.zone,
+            disk: node.diskID
+        )
         guard node.claimDisk(incarnation: incarnation) else {
             let reason = data?.log.state.reason ?? "the disk fails"
             throw RegistryError(.unusable, "\(configuration.node) can't write to its data directory: \(reason)")
@@ -255,20 +266,25 @@ package final class NodeServer: Sendable {
             listener.translator = GRPCPort()
             serverConfiguration.listeners.append(listener)
         }
+        if let redis = configuration.redis {
+            serverConfiguration.listeners.append(redis.configuration(for: node, configuration.security))
+        }
         let rules = configuration.security.rules?.rules
         return EpollServer(configuration: serverConfiguration, logger: logger, dialer: dialer) { _, answers in
             node.makeHandler(answers: answers, rules: rules)
         }
     }
 
+    /// - Returns: the Redis port, if there is one.
     private static func listen(
         _ server: EpollServer,
         _ configuration: Configuration,
         _ membership: Membership,
         _ logger: Logger
-    ) throws(RegistryError) {
+    ) throws(RegistryError) -> BoundAddress? {
         do throws(ServerError) {
             var bound = try server.start()
+            let redis = configuration.redis.map { _ in bound.removeLast() }
             let grpc = configuration.grpcListen.map { _ in bound.removeLast() }
             logger.info(
                 "listening on \(bound.map(\.description).joined(separator: " and "))",
@@ -278,6 +294,8 @@ package final class NodeServer: Sendable {
                 ]
             )
             if let grpc { logger.info("serving gRPC on \(grpc)") }
+            if let redis { logger.info("serving Redis on \(redis)") }
+            return redis
         } catch {
             let advice = error.cause == .notPermitted ? ": \(configuration.security.advice)" : ""
             throw RegistryError(.unusable, "\(configuration.node) cannot listen: \(error)\(advice)")

@@ -8,6 +8,7 @@ x-node: &node
     SHARDKV_SERVER_INSECURE: "true"
     SHARDKV_SERVER_ADMIN_LISTEN: 0.0.0.0:9100
     SHARDKV_SERVER_GRPC_LISTEN: 0.0.0.0:9101
+    SHARDKV_SERVER_REDIS_LISTEN: 0.0.0.0:6379
   # A node takes three quarters of this limit as its --max-memory.
   mem_limit: 512m
   read_only: true
@@ -36,17 +37,17 @@ services:
     <<: *node
     hostname: n1
     volumes: ["n1:/data"]
-    ports: ["127.0.0.1:9100:9100", "127.0.0.1:9101:9101"]
+    ports: ["127.0.0.1:9100:9100", "127.0.0.1:9101:9101", "127.0.0.1:9301:6379"]
   n2:
     <<: *node
     hostname: n2
     volumes: ["n2:/data"]
-    ports: ["127.0.0.1:9102:9101"]
+    ports: ["127.0.0.1:9102:9101", "127.0.0.1:9302:6379"]
   n3:
     <<: *node
     hostname: n3
     volumes: ["n3:/data"]
-    ports: ["127.0.0.1:9103:9101"]
+    ports: ["127.0.0.1:9103:9101", "127.0.0.1:9303:6379"]
 
 volumes:
   etcd:

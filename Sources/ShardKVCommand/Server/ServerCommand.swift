@@ -61,6 +61,12 @@ struct ServerCommand: AsyncParsableCommand {
     @Option(help: "Also serve gRPC here, HOST:PORT: any node answers for the whole cluster (docs/grpc.md).")
     var grpcListen: ListenAddress?
 
+    @Option(help: "Also serve the Redis protocol here, HOST:PORT: any node executes every command (docs/redis.md).")
+    var redisListen: ListenAddress?
+
+    @Option(help: "The HOST:PORT that Sentinel and Cluster clients are told for this node, if not --redis-listen.")
+    var redisAddress: ListenAddress?
+
     @Option(parsing: .unconditional, help: "How many event loops, each on a thread of its own.")
     var threads = 1
 
@@ -211,6 +217,8 @@ extension ServerCommand {
         server.address = address
         server.zone = zone
         server.grpcListen = grpcListen
+        if redisListen == nil, redisAddress != nil { throw ValidationError("--redis-address needs --redis-listen") }
+        server.redis = redisListen.map { RedisListener(listen: $0, advertised: redisAddress) }
         server.fileSecret = try secret.read()
         server.loops = ServerConfiguration(listeners: [], threadCount: threads)
         server.loops.maxWaitMilliseconds = UInt64(maxWait / .milliseconds(1))

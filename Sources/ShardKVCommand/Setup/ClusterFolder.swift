@@ -162,6 +162,7 @@ final class ClusterFolder {
         SHARDKV_SERVER_LISTEN=none
         SHARDKV_SERVER_TLS_LISTEN=\(host.address.listener(Inventory.Port.native))
         SHARDKV_SERVER_GRPC_LISTEN=\(host.address.listener(Inventory.Port.grpc))
+        SHARDKV_SERVER_REDIS_LISTEN=\(host.address.listener(Inventory.Port.redis))
         SHARDKV_SERVER_ADMIN_LISTEN=127.0.0.1:\(Inventory.Port.admin)
         SHARDKV_SERVER_ZONE=\(host.zone ?? "")
         SHARDKV_SERVER_DATA_DIR=/var/lib/shardkv/\(host.node)

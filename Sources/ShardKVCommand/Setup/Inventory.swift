@@ -34,6 +34,7 @@ struct Inventory: Codable, Equatable {
         static let native = 9000
         static let admin = 9100
         static let grpc = 9101
+        static let redis = 9102
         static let etcdClient = 9379
         static let etcdPeer = 9380
     }

@@ -19,6 +19,7 @@ spec:
     - {name: native, port: 9000}
     - {name: admin, port: 9100}
     - {name: grpc, port: 9101}
+    - {name: redis, port: 6379}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -62,6 +63,7 @@ spec:
             - --registry={{ include "shardkv.registry" . }}
             - --admin-listen=0.0.0.0:9100
             - --grpc-listen=0.0.0.0:9101
+            - --redis-listen=0.0.0.0:6379
             - --drain-timeout={{ $drain }}s
             {{- if .Values.tlsSecret }}
             - --tls-certificate=/tls/$(POD).pem
@@ -78,6 +80,7 @@ spec:
             - {name: native, containerPort: 9000}
             - {name: admin, containerPort: 9100}
             - {name: grpc, containerPort: 9101}
+            - {name: redis, containerPort: 6379}
           readinessProbe:
             httpGet: {path: /readyz, port: admin}
             periodSeconds: 2

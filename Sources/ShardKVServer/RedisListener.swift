@@ -1,0 +1,37 @@
+import KVEventLoop
+import KVNode
+import KVRedisPort
+import KVSharding
+
+/// Where a server offers the Redis protocol.
+package struct RedisListener: Sendable {
+    private let listen: ListenAddress
+    private let advertised: ListenAddress?
+
+    /// - Parameter advertised: where clients reach the port, if that differs from `listen`.
+    package init(listen: ListenAddress, advertised: ListenAddress?) {
+        self.listen = listen
+        self.advertised = advertised
+    }
+
+    /// Why a cluster with this routing cannot have the port; nil if it can.
+    func objection(to routing: KeyRouting) -> String? {
+        if routing.hashTags || routing.shardCount == 1 { return nil }
+        return "--redis-listen needs a cluster with hash tags: create it with shardkv init, or from a map with "
+            + "\"hashTags\": true"
+    }
+
+    func configuration(for node: Node, _ security: ServerSecurity) -> ListenerConfiguration {
+        var listener = security.bestListener(at: listen)
+        listener.translator = RedisPort { key in
+            RedisTopology(node: node.name, members: node.members(holding: key), addresses: node.redisAddresses)
+        }
+        return listener
+    }
+
+    /// The address that SENTINEL and CLUSTER give to clients.
+    func address(boundTo bound: BoundAddress, nodeHost: String) -> NodeAddress {
+        let host = advertised?.host ?? (["0.0.0.0", "::"].contains(listen.host) ? nodeHost : listen.host)
+        return NodeAddress(host: host, port: Int(advertised?.port ?? bound.port))
+    }
+}
