@@ -1,0 +1,114 @@
+"""Sentinel and Cluster clients, and what a connection sees when nodes fail."""
+
+from __future__ import annotations
+
+import signal
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+import redis
+from harness import Cluster, HarnessError, eventually
+from servers import client_options, connect
+from wire import Wire
+
+
+def sentinel(cluster: Cluster, **options: object) -> redis.Sentinel:
+    options |= client_options(cluster)
+    addresses = [(node.host, node.redis_port) for node in cluster.nodes.values()]
+    return redis.Sentinel(addresses, min_other_sentinels=1, sentinel_kwargs=options, **options)
+
+
+def primary_first(cluster: Cluster) -> list[str]:
+    _, port = sentinel(cluster).discover_master("db0")
+    return sorted(cluster.nodes, key=lambda name: cluster.nodes[name].redis_port != port)
+
+
+@pytest.fixture
+def own() -> Iterator[Cluster]:
+    with Cluster(redis=True, policy={"shards": 4}) as cluster:
+        yield cluster
+
+
+@pytest.mark.parametrize("protocol", [2, 3])
+def test_sentinel_and_cluster_clients(cluster: Cluster, client: redis.Redis, protocol: int) -> None:
+    sentinels = sentinel(cluster, protocol=protocol)
+    assert sentinels.master_for("mymaster").set("a", 1)
+    assert len(sentinels.discover_slaves("db0")) == 2
+    assert len({sentinels.discover_master(f"db{number}") for number in range(16)}) > 1
+    seed = cluster.nodes["n2"]
+    with redis.RedisCluster(seed.host, seed.redis_port, protocol=protocol, **client_options(cluster)) as clustered:
+        assert clustered.mget_nonatomic("a", "b") == [b"1", None]
+        assert [(node.host, node.port) for node in clustered.get_primaries()] == [sentinels.discover_master("db0")]
+        assert len(clustered.cluster_nodes()) == 3
+        assert len(clustered.cluster_shards()) == 1
+        assert clustered.cluster_info()["cluster_state"] == "ok"
+
+
+def test_the_port_needs_hash_tags() -> None:
+    with pytest.raises(HarnessError, match="hashTags"):
+        Cluster(1, shard_map=[["n1"], ["n1"]], redis=True, etcd_members=0, secure=False, disks=False)
+
+
+@pytest.mark.long
+def test_the_failover_of_another_node_is_a_pause(own: Cluster) -> None:
+    primary, other, _ = primary_first(own)
+    client = connect(own, other)
+    keys = {b"key%d" % number for number in range(300)}
+    client.mset(dict.fromkeys(keys, 1))
+    cursor, scanned = client.scan(0, "key*")
+    with Wire(own, other) as switches, Wire(own, other) as subscriber, Wire(own, other) as waiter:
+        old = switches.ask("SENTINEL get-master-addr-by-name shop", "SUBSCRIBE +switch-master")[0][1:-1]
+        subscriber.ask("SUBSCRIBE news")
+        waiter.send("BLPOP q 0")
+        for number in range(1, 41):
+            if number == 20:
+                own.send(signal.SIGSTOP, primary)
+            assert client.pipeline().incr("count").publish("news", number).execute()[0] == number
+        assert [subscriber.read() for _ in range(40)] == [f"[message news {number}]" for number in range(1, 41)]
+        client.rpush("q", "a")
+        assert waiter.read() == "[q a]"
+        new = waiter.ask("SENTINEL get-master-addr-by-name shop")[0][1:-1]
+        assert f"[message +switch-master shop {old} {new}]" in iter(switches.read, "")
+    while cursor:
+        cursor, page = client.scan(cursor, "key*")
+        scanned += page
+    assert set(scanned) == keys
+
+
+@pytest.mark.long
+def test_a_write_in_doubt_fails_the_commands_behind_it(own: Cluster) -> None:
+    primary, other, third = primary_first(own)
+    with Wire(own, other) as wire:
+        assert wire.ask("SET a 0") == ["+OK"]
+        assert own.etcd
+        frozen = [own.nodes[primary].process, own.nodes[third].process, *own.etcd.processes.values()]
+        for process in frozen:
+            process.send(signal.SIGSTOP)
+        replies = wire.ask("SET a 1", "GET a", "PING", "SET b 1", "MULTI", "SET b 2", "EXEC")
+        assert replies == ["-INDETERMINATE", "-TRYAGAIN", "+PONG", "-TRYAGAIN", "+OK", "+QUEUED", "-TRYAGAIN"]
+        for process in frozen:
+            process.send(signal.SIGCONT)
+        own.wait_ready()
+        assert wire.ask("GET b") == ["$-1"]
+
+
+@pytest.mark.long
+def test_a_drain_answers_all_that_it_has_executed(own: Cluster) -> None:
+    primary, other, _ = primary_first(own)
+
+    def count() -> int:
+        client, acknowledged = connect(own, primary), 0
+        try:
+            while True:
+                acknowledged = client.incr("count")
+        except redis.ConnectionError:
+            return acknowledged
+
+    with ThreadPoolExecutor() as pool, Wire(own, primary) as waiter, connect(own, other) as client:
+        waiter.send("BLPOP q 0")
+        counting = pool.submit(count)
+        eventually("the client counts", lambda: client.get("count"))
+        own.stop(primary)
+        assert counting.result() == int(client.get("count"))
+        assert waiter.read() == ""

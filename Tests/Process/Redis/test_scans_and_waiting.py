@@ -1,0 +1,112 @@
+"""Scans, SUBSCRIBE and BLPOP, in an ordinary database and in a sharded one."""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Iterator
+
+import pytest
+import redis
+from harness import Cluster
+from servers import connect
+from wire import Wire
+
+
+@pytest.fixture(scope="module")
+def sharded(cluster: Cluster) -> int:
+    cluster.run("redis", "shard", 13)
+    return 13
+
+
+@pytest.fixture(params=["ordinary", "sharded"])
+def database(request: pytest.FixtureRequest) -> int:
+    return 0 if request.param == "ordinary" else int(request.getfixturevalue("sharded"))
+
+
+@pytest.fixture
+def client(cluster: Cluster, database: int) -> Iterator[redis.Redis]:
+    with connect(cluster, db=database, decode_responses=True) as connected:
+        connected.flushdb()
+        yield connected
+
+
+def test_a_cursor_works_at_every_node(cluster: Cluster, client: redis.Redis, database: int) -> None:
+    keys = sorted(f"{{{tag}}}:{number}" for tag in range(10) for number in range(50))
+    for _, group in itertools.groupby(keys, lambda key: key[:3]):
+        client.mset(dict.fromkeys(group, 1))
+    pages, cursor = [], 0
+    for other in itertools.cycle([connect(cluster, node, db=database) for node in cluster.nodes]):
+        cursor, page = other.scan(cursor, count=20)
+        pages.append(page)
+        assert cursor < 2**53
+        if cursor == 0:
+            break
+    assert len(pages) > 3
+    assert sorted(key.decode() for page in pages for key in page) == keys
+    client.hset("hash", "a", "1")
+    assert list(client.scan_iter(_type="hash", count=1000)) == ["hash"]
+    assert sorted(client.keys("{[12]}:7")) == ["{1}:7", "{2}:7"]
+    assert client.dbsize() == 501
+
+
+def test_a_flush_spares_other_records(cluster: Cluster, client: redis.Redis) -> None:
+    other = connect(cluster, db=1)
+    other.set("kept", 1)
+    client.set("a", 1)
+    sha = client.script_load("return KEYS[1]")
+    client.flushdb()
+    assert (client.get("a"), other.get("kept"), client.evalsha(sha, 1, "a")) == (None, b"1", "a")
+    client.script_flush()
+    with pytest.raises(redis.exceptions.NoScriptError):
+        client.evalsha(sha, 1, "a")
+    client.flushall()
+    assert other.get("kept") is None
+
+
+def test_subscribe(cluster: Cluster, client: redis.Redis, database: int) -> None:
+    client.publish("a", "too early")
+    with Wire(cluster, "n2") as wire:
+        assert wire.ask(f"SELECT {database}", "SUBSCRIBE a b")[1] == "[subscribe a :1]"
+        assert wire.read() == "[subscribe b :2]"
+        assert wire.ask("GET a", "PING", "UNSUBSCRIBE b") == ["-ERR", "[pong ]", "[unsubscribe b :1]"]
+        pipeline = client.pipeline(transaction=False).publish("b", "left").publish("aa", "other")
+        for number in range(300):
+            pipeline.publish("a", number)
+        pipeline.execute()
+        assert [wire.read() for _ in range(300)] == [f"[message a {number}]" for number in range(300)]
+        assert wire.ask("UNSUBSCRIBE", "UNSUBSCRIBE") == ["[unsubscribe a :0]", "[unsubscribe $-1 :0]"]
+        assert wire.ask("HELLO 3", "SUBSCRIBE a", "GET a")[1:] == [">[subscribe a :1]", "_"]
+        client.publish("a", "push")
+        assert wire.read() == ">[message a push]"
+
+
+def test_blpop(cluster: Cluster, client: redis.Redis, database: int) -> None:
+    with Wire(cluster, "n1") as gone, Wire(cluster, "n2") as first, Wire(cluster, "n3") as second:
+        for wire in (gone, first, second):
+            assert wire.ask(f"SELECT {database}", "BLPOP q 0.05", "BLPOP q -1") == ["+OK", "*-1", "-ERR"]
+            wire.send("BLPOP q 0", "PING")
+        gone.stop_sending()
+        assert gone.read() == ""
+        client.rpush("q", "a")
+        client.rpush("q", "b", "c")
+        assert {first.read(), second.read()} == {"[q a]", "[q b]"}
+        assert first.read() == second.read() == "+PONG"
+    assert client.lrange("q", 0, -1) == ["c"]
+
+
+def test_keys_of_several_slots(cluster: Cluster, sharded: int) -> None:
+    with Wire(cluster, "n3") as wire:
+        wire.ask(f"SELECT {sharded}", "FLUSHDB", "SET a 1", "SET b 2", "MSET {a}x 3 {a}y 4")
+        assert wire.ask("MGET a b none {a}x", "EXISTS a b a none", "DEL a b a") == ["[1 2 $-1 3]", ":3", ":2"]
+        assert wire.ask("MSET a 1 b 2", "RENAME {a}x b") == ["-CROSSSLOT"] * 2
+        assert wire.ask("MULTI", "SET a 1", "SET b 1", "EXEC", "GET a")[-2:] == ["-CROSSSLOT", "$-1"]
+        assert wire.ask("WATCH b", "MULTI", "SET a 1", "EXEC")[-1] == "-CROSSSLOT"
+        assert wire.ask("WATCH a", "MULTI", "INCR {a}x", "PING", "EXEC")[-1] == "[:4 +PONG]"
+
+
+def test_a_script_is_known_in_all_slots_and_at_all_nodes(cluster: Cluster, sharded: int) -> None:
+    first, second = connect(cluster, "n1", db=sharded), connect(cluster, "n2", db=sharded)
+    script = first.register_script("return {KEYS[1]}")
+    assert first.eval(script.script, 1, "a") == [b"a"]
+    assert second.pipeline().evalsha(script.sha, 1, "b").execute() == [[b"b"]]
+    assert second.evalsha(script.sha, 1, "c") == [b"c"]
