@@ -15,12 +15,15 @@ package struct Glob: Sendable {
     private var loops: [UInt64]
     /// For each of the 256 bytes, the states that it advances.
     private var steps: [UInt64]
+    /// In Redis, `*` matches the empty text, but `**` does not.
+    private let matchesEmptyText: Bool
 
     /// Returns nil if the pattern is too long.
     package init?(_ pattern: Bytes) {
         guard pattern.count <= Self.maxBytes else { return nil }
         loops = Array(repeating: 0, count: pattern.count / 64 + 1)
         steps = Array(repeating: 0, count: 256 * loops.count)
+        matchesEmptyText = pattern.isEmpty || pattern.spells("*")
         var rest = pattern[...]
         var isInPrefix = true
         while let byte = rest.popFirst() {
@@ -38,7 +41,8 @@ package struct Glob: Sendable {
     }
 
     package func matches(_ text: Bytes) -> Bool {
-        withUnsafeTemporaryAllocation(of: UInt64.self, capacity: loops.count) { states in
+        if text.isEmpty { return matchesEmptyText }
+        return withUnsafeTemporaryAllocation(of: UInt64.self, capacity: loops.count) { states in
             states.initialize(repeating: 0)
             states[0] = 1
             for byte in text {

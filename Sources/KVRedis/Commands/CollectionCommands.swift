@@ -28,7 +28,9 @@ enum CollectionCommands {
 
     /// Returns all matches in one page, as Redis does for its small collections.
     static func scan(_ call: Call, _ type: ValueType) throws {
-        guard call[2].integer != nil || UInt64(call.excerpt(2)) != nil else { throw CommandError("ERR invalid cursor") }
+        guard call[2].isEmpty || call[2].integer != nil || UInt64(call.excerpt(2)) != nil else {
+            throw CommandError("ERR invalid cursor")
+        }
         var items = try call.collection(type).items
         if !items.isEmpty, let pattern = try scanPattern(call) {
             guard let glob = Glob(pattern) else { throw CommandError(Glob.tooLong) }

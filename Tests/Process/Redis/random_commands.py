@@ -10,8 +10,8 @@ Command = list[str]
 """Each character stands for one byte."""
 
 # An uppercase word stands for itself, and a lowercase one for a random word of that kind. `a|b` is a choice, `a,b` a
-# sequence, and `?`, `*` and `+` repeat a whole term. After `!` come forms that are never mutated, because Redis' reply
-# could then be undefined.
+# sequence, and `?`, `*` and `+` repeat a whole term. A form with `!` is never mutated, because its effect could then
+# be undefined, or differ between Redis 7.0 and Valkey.
 FORMS = """
     DEL|UNLINK|EXISTS|TOUCH|MGET key+
     TYPE|PERSIST|TTL|PTTL|EXPIRETIME|PEXPIRETIME key
@@ -43,13 +43,15 @@ FORMS = """
     LPOP|RPOP list integer?
     LLEN,list|LINDEX,list,integer
     LRANGE|LRANGE|LTRIM list integer integer
-    LREM|LSET list integer name
+    ! LREM list integer name
+    ! LSET list 0|1|4|-1|-3|100|-100|X name
     LINSERT list BEFORE|AFTER name name
     ZADD zset float,name+
     ZADD zset NX|XX|GT|LT|CH|INCR* float,name+
     ZINCRBY zset float name
     ZREM|ZMSCORE zset name+
-    ZSCORE|ZRANK|ZREVRANK zset name
+    ZSCORE zset name
+    ! ZRANK|ZREVRANK zset name
     ZCARD,zset|ZCOUNT,zset,score,score
     ZRANGE|ZREVRANGE zset integer integer REV|WITHSCORES*
     ZRANGE zset score score BYSCORE REV|WITHSCORES|LIMIT,integer,integer*

@@ -85,6 +85,11 @@ def change_since_redis_7_0(command: Command, ours: Reply, theirs: Reply) -> str 
     name = command[0].upper()
     if name.startswith("Z") and have_equal_scores(ours, theirs):
         return "digits of a score"
+    if name == "GETEX" and theirs.marker == "-" and theirs.content.startswith(("ERR invalid expire", "ERR value is")):
+        is_about_key = ours in (("$", None), ("_", "")) or ours.content.startswith("WRONGTYPE")
+        return "GETEX checks its expiry first" if is_about_key else None
+    if name in ("HSCAN", "ZSCAN") and theirs == ("-", "ERR invalid cursor") and command[2][:1] in ("", "-"):
+        return "empty or negative cursor"
     return None
 
 
