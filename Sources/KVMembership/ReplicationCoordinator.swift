@@ -74,8 +74,7 @@ package struct ReplicationCoordinator: Sendable {
     /// - Parameters:
     ///   - process: a random id for this process, greater than 0.
     ///   - intactSince: the earliest incarnation since which each process of the node has closed a complete log, or nil
-    ///     if
-    ///     the last one has not.
+    ///     if the last one has not.
     ///   - copies: called during steps, so it must not call the coordinator.
     package init(
         node: String,
