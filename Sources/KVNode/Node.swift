@@ -1,70 +1,67 @@
-import KVCore
+package import KVCore
 package import KVDiskLog
 package import KVMembership
+package import KVRegistry
 package import KVSecurity
 package import KVSharding
 package import KVStorage
 package import KVWire
 import Synchronization
 
-/// One server of the cluster without its sockets: the shards that it has replicas of, and all that it answers.
+/// One server of the cluster, without its sockets and threads. This type assembles the node's parts, and is their
+/// interface to the server and to the simulation.
 ///
-/// Requests come in through handlers, one for each thread (`makeHandler`). Which replicas there are, and what they may
-/// do, is decided by the node's `ReplicationCoordinator`; requests only read the outcome, in `table` and `directory`.
+/// `LocalReplicas` has the data. `MembershipDriver` decides which replicas exist, and what they may do. `NodeDisk` and
+/// `Checkpointer` make them durable, `StatusReporter` describes them, and `PlannerDriver` moves shards between nodes.
+/// No part refers back to the node. Requests arrive through one `NodeHandler` for each event loop.
 package final class Node: Sendable {
-    package let name: String
-    /// A random number that distinguishes the processes of one node.
-    package let process: UInt64
-    package let cluster: ClusterIdentity
-    package let settings: NodeSettings
-    package let pool: MemoryPool
-    package let budget: MemoryBudget
-    package let redis: RedisSupport
-    /// The number of buckets in each store's digests.
-    let bucketCount: Int
-    let times: ReplicationTimes
-    let ablations: Ablations
-
-    /// Nil = the node keeps its records in memory only.
-    let log: NodeLog?
-    let environment: any NodeEnvironment
-    let proofs: MembershipProofs
-    let info: NodeInfo
-
-    let table: ShardTable
-    let reclamation = EpochReclamation()
-    /// For threads that have no handler: one at a time.
-    private let readSection: Mutex<EpochReclamation.ReadSection>
-    let report: @Sendable (ReplicationEvent) -> Void
-    let replication: Mutex<ReplicationCoordinator>
-    let directory: ShardDirectory
-    let forwarder: Forwarder
-    let lockQueues = LockQueues()
-    let inboxes = LoopInboxes()
-    let copies: Copies
-    let kept: KeptCopies
-    let upkeep = Upkeep()
-
-    package var shardCount: Int { table.shardCount }
-
     /// How a node copies shards.
     package struct CopyOptions: Sendable {
-        /// The rate limit of all copies together. 0 = unlimited.
+        /// The rate limit of all copies together, or 0 for no limit.
         package var bytesPerSecond = 0
         package var pageBytes = 256 << 10
 
         package init() {}
     }
 
-    /// A node without replicas until it has read the registry (`registryChanged`).
+    let context: NodeContext
+    let replicas: LocalReplicas
+    let membership: MembershipDriver
+    let disk: NodeDisk
+    let reporter: StatusReporter
+    let info: NodeInfo
+    let forwarder: Forwarder
+    let proofs: MembershipProofs
+    let lockQueues = LockQueues()
+    package let redis: RedisSupport
+    private let aside: AsideWriter
+    private let checkpointer: Checkpointer?
+    private let planner: PlannerDriver
+
+    package var name: String { context.name }
+    package var process: UInt64 { context.process }
+    package var cluster: ClusterIdentity { context.cluster }
+    package var shardCount: Int { context.shardCount }
+    package var settings: NodeSettings { context.settings }
+    package var pool: MemoryPool { context.pool }
+    package var budget: MemoryBudget { context.budget }
+    var times: ReplicationTimes { context.times }
+    var ablations: Ablations { context.ablations }
+    var log: NodeLog? { context.log }
+    var environment: any NodeEnvironment { context.environment }
+    var table: ShardTable { replicas.table }
+    var directory: ShardDirectory { replicas.directory }
+
+    /// Creates a node. It has no replicas until `registryChanged` gives it the registry's contents.
     /// - Parameters:
-    ///   - process: random, greater than 0; the one under which the node is registered.
-    ///   - settings: the cluster's, until the node reads newer ones from the registry.
-    ///   - log: where its records go too.
-    ///   - found: what the log held at the start, in stores of `pool`.
-    ///   - asideFolder: where the node writes the copies that it sets aside.
-    ///   - bucketCount: of each store's digests, the same on all nodes; nil = what suits the number of shards.
-    ///   - report: told what an operator may want to know; called by any thread that works for the node.
+    ///   - process: the random number, greater than 0, under which this process is registered.
+    ///   - settings: the cluster's settings, until the node reads newer ones from the registry.
+    ///   - bucketCount: the number of buckets in each store's digests. It must be the same on all nodes, and by default
+    ///     follows from the number of shards.
+    ///   - log: the write-ahead log, or nil to keep records in memory only.
+    ///   - found: the records that were recovered from the log, in stores of `pool`.
+    ///   - asideFolder: where to save copies with writes that their shard lost in a recovery.
+    ///   - report: receives events for the operator, on any thread.
     package init(
         name: String,
         process: UInt64,
@@ -83,101 +80,84 @@ package final class Node: Sendable {
         environment: any NodeEnvironment,
         report: @escaping @Sendable (ReplicationEvent) -> Void = { _ in }
     ) {
-        self.name = name
-        self.process = process
-        self.cluster = cluster
-        self.settings = NodeSettings(settings)
-        self.pool = pool
-        budget = MemoryBudget(pool: pool)
-        redis = RedisSupport(budget: budget)
-        self.bucketCount = bucketCount ?? BucketLayout.bucketCount(shardCount: cluster.shardCount)
-        self.times = times
-        self.ablations = ablations
-        self.environment = environment
-        self.log = log.map {
-            NodeLog(
-                $0,
-                process: process,
-                routing: cluster.routing,
-                asideFolder: asideFolder,
-                now: environment.now
-            )
-        }
-        self.report = report
-        proofs = MembershipProofs(secret: ClusterSecret(cluster.secret))
-        let startedAt = environment.now
-        info = NodeInfo(serverVersion: serverVersion, registry: registry, startedAt: startedAt)
-        directory = ShardDirectory(node: name, shardCount: cluster.shardCount)
-        forwarder = Forwarder(
-            directory: directory,
-            environment: environment,
-            times: times,
-            client: Self.randomNumber(1, of: process) | 1 << 63,
-            budget: budget
-        )
-        kept = KeptCopies(found?.copies ?? [:])
-        copies = Copies(copyOptions)
-        readSection = Mutex(reclamation.makeReadSection())
-        let streams = StreamSettings(
-            pool: pool,
-            budget: budget,
-            log: self.log,
-            ablations: ablations,
-            seed: Self.randomNumber(0, of: process),
-            routing: cluster.routing,
-            cluster: self.settings,
-            observer: environment.streamObserver
-        )
-        streams.clockOffset.set(wall: environment.wall, at: startedAt)
-        table = ShardTable(shardCount: cluster.shardCount, settings: streams)
         precondition(
             Sweeper.tombstoneRetentionMilliseconds > times.longestCall + 2 * times.bulk,
-            "a tombstone outlives what may be under way"
+            "a tombstone must outlive every request in flight"
         )
-        let lookUpCopy: ReplicationCoordinator.CopyLookup = { [kept, table, inboxes] shard in
-            if let copy = kept[shard] { return copy.state }
-            let (state, loops) = table.withStream(shard) { $0.copyState }
-            if loops != 0 { inboxes.tell(loops, of: shard) }
-            return state
-        }
-        replication = Mutex(
-            ReplicationCoordinator(
-                node: name,
-                process: process,
-                shardCount: cluster.shardCount,
-                times: times,
-                disabled: ablations.ofMembership,
-                intactSince: found?.intactSince,
-                now: startedAt,
-                copies: lookUpCopy
-            )
+        let now = environment.now
+        context = NodeContext(
+            name: name,
+            process: process,
+            cluster: cluster,
+            settings: settings,
+            pool: pool,
+            times: times,
+            ablations: ablations,
+            log: log.map { NodeLog($0, process: process, routing: cluster.routing, now: now) },
+            environment: environment,
+            report: report
         )
+        let bucketCount = bucketCount ?? BucketLayout.bucketCount(shardCount: cluster.shardCount)
+        let copies = Copies(copyOptions)
+        replicas = LocalReplicas(context, copies: found?.copies ?? [:], bucketCount: bucketCount, now: now)
+        aside = AsideWriter(context, replicas: replicas, folder: asideFolder)
+        membership = MembershipDriver(
+            context,
+            replicas: replicas,
+            copies: copies,
+            aside: aside,
+            intactSince: found?.intactSince,
+            now: now
+        )
+        checkpointer = Checkpointer(context, replicas: replicas, membership: membership)
+        disk = NodeDisk(context, replicas: replicas, membership: membership, checkpointer: checkpointer)
+        info = NodeInfo(serverVersion: serverVersion, registry: registry, startedAt: now)
+        reporter = StatusReporter(
+            context,
+            info: info,
+            replicas: replicas,
+            membership: membership,
+            copies: copies,
+            disk: disk,
+            aside: aside
+        )
+        planner = PlannerDriver(context, membership: membership, reporter: reporter)
+        forwarder = Forwarder(
+            directory: replicas.directory,
+            environment: environment,
+            times: times,
+            client: context.randomNumber(1) | 1 << 63,
+            budget: context.budget
+        )
+        proofs = MembershipProofs(secret: ClusterSecret(cluster.secret))
+        redis = RedisSupport(budget: context.budget)
     }
 
-    deinit { table.deallocate() }
-
-    /// A handler for one thread; the thread calls its `maintain`, which does that thread's share of the background
-    /// work.
+    /// Creates the handler of one event loop. The loop must also call its `maintain`, for background work.
     /// - Parameters:
-    ///   - answers: takes what comes later than its batch.
-    ///   - rules: nil = clients need no token.
+    ///   - answers: receives the responses that are not ready by the end of their batch.
+    ///   - rules: the ACL, or nil if clients need no token.
     package func makeHandler(answers: any LateAnswers, rules: AccessRules? = nil) -> NodeHandler {
         NodeHandler(node: self, answers: answers, rules: rules)
     }
 
-    /// The Redis ports of the cluster's nodes, by name.
-    package var redisAddresses: [String: NodeAddress] { membership { $0.redisAddresses } }
-
-    /// The members of the shard that has a key, the primary first.
-    package func members(holding key: [UInt8]) -> [String] {
-        directory.view(of: key.withUnsafeBytes(cluster.routing.shard))?.members.map(\.node) ?? []
+    /// Runs the node's timers. Call it about every 50 ms.
+    package func tick() {
+        membership.step(.tick(memoryPercent: context.memoryPercent))
+        tickStreams()
+        if !context.hasRoom { reporter.reportFullMemory() }
+        budget.tick(now: environment.now)
+        budget.peerHasCrowdedCalls.store(membership.read { $0.peerHasCrowdedCalls }, ordering: .relaxed)
+        if let log {
+            budget.log.store(log.records.bufferedBytes, ordering: .relaxed)
+            log.records.limitBuffer(to: 2 * budget.maxUnflushedBytes)
+        }
+        planner.planIfDue()
+        disk.checkHealth()
+        log?.noteClocks(now: environment.now, wall: environment.wall)
     }
 
-    /// What was answered since the start, by method.
-    package var requestTotals: [RequestMeter.Total] { info.requestTotals }
-
-    /// The requests since the start, by the name in the access list.
-    package var requestsByToken: [String: Int] { info.requestsByToken }
+    func tickStreams() { replicas.tick(notifying: membership.step) }
 
     func isShard(_ number: Int) -> Bool { number >= 1 && number <= shardCount }
 
@@ -187,22 +167,154 @@ package final class Node: Sendable {
         }
     }
 
-    /// One of a series of numbers that are as random as the process's own.
-    func randomNumber(_ index: UInt64) -> UInt64 { Self.randomNumber(index, of: process) }
+    // MARK: Membership
 
-    private static func randomNumber(_ index: UInt64, of process: UInt64) -> UInt64 {
-        var random = SeededRandom(seed: process)
-        for _ in 0..<index { _ = random.next() }
-        return random.next()
+    /// Applies entries of the registry: all of them at first, and later the changed ones.
+    package func registryChanged(_ entries: [RegistryEntry]) { membership.registryChanged(entries) }
+
+    /// The shard map in force, or nil before the first one.
+    package var map: ShardMap? { membership.read { $0.map } }
+
+    /// The number of the shard map in force, or 0 before the first one.
+    package var mapEpoch: UInt64 { membership.read { $0.epoch } }
+
+    /// The addresses of all registered nodes, including those that the shard map no longer names.
+    package var addresses: [String: NodeAddress] { membership.read { $0.addresses } }
+
+    /// The Redis ports of the cluster's nodes, by name.
+    package var redisAddresses: [String: NodeAddress] { membership.read { $0.redisAddresses } }
+
+    /// The members of the key's shard, the primary first.
+    package func members(holding key: [UInt8]) -> [String] {
+        directory.view(of: key.withUnsafeBytes(cluster.routing.shard))?.members.map(\.node) ?? []
     }
 
-    /// For threads without a handler: runs `body`, which is short, where no store that it finds in the table is
-    /// released.
-    func withStores<Result>(_ body: () -> Result) -> Result {
-        readSection.withLock { readSection in
-            readSection.begin()
-            defer { readSection.end() }
-            return body()
+    /// Whether another process has registered under this node's name. If so, this process must exit.
+    package var isReplaced: Bool { membership.read { $0.isReplaced } }
+
+    /// This node's role in a shard.
+    package func state(of shard: Int) -> ShardState { membership.read { $0.state(of: shard) } }
+
+    /// The planner's policy, or nil if the cluster follows a map file.
+    package var policy: ClusterPolicy? { membership.read { $0.policy } }
+
+    /// The condition of all nodes as this node sees it, which is the planner's input.
+    package var plannerObservation: Planner.Observation { membership.read { $0.plannerObservation } }
+
+    /// Collects the status of this node, and of every other node that responds.
+    package func survey(
+        _ conditions: [String: Planner.Condition],
+        _ completion: @escaping @Sendable ([GetStatusResponse]) -> Void
+    ) {
+        planner.survey(conditions, completion)
+    }
+
+    // MARK: Draining
+
+    /// Starts a graceful shutdown: the node gives up each replica whose shard has other members. The caller should wait
+    /// while `isHandoverPending`, for at most `milliseconds`.
+    package func beginDraining(milliseconds: UInt64 = 10_000) {
+        reporter.update { $0.isDraining = true }
+        membership.step(.leave(by: environment.now + milliseconds))
+    }
+
+    package var isHandoverPending: Bool { membership.read { $0.isHandoverPending } }
+
+    /// The shards that would have no member left if this process exited now.
+    package var lastHeldShards: [Int] { membership.read { $0.lastHeldShards } }
+
+    /// The `lastHeldShards` that are not empty.
+    package var lastCopies: [Int] {
+        lastHeldShards.filter { shard in
+            replicas.withStores { table.store(shard)?.takeUnretainedValue().statistics.liveCount ?? 0 > 0 }
         }
     }
+
+    // MARK: Disk
+
+    /// The id of the node's data directory, or nil if it has none.
+    package var diskID: UInt64? { log?.label.id }
+
+    /// Labels the disk with this process's incarnation. Other nodes may rely on the disk only afterwards.
+    /// - Returns: false if the disk fails.
+    package func claimDisk(incarnation: UInt64) -> Bool { disk.claim(incarnation: incarnation) }
+
+    /// Sets the function that wakes the thread which calls `flushLog`.
+    package func onWaitingForDisk(_ wakeUp: (@Sendable () -> Void)?) { log?.onWaiting(wakeUp) }
+
+    /// Writes and syncs all new records of the log, and blocks meanwhile.
+    /// - Returns: whether the disk now has everything that was in the log before the call.
+    @discardableResult
+    package func flushLog() -> Bool { disk.flushLog() }
+
+    /// Does one step of the disk's background work, and blocks meanwhile. It saves a copy that has to be set aside, or
+    /// else advances a checkpoint if one is due.
+    /// - Parameter isWanted: start a checkpoint however short the log is.
+    /// - Returns: whether there is more to do now.
+    package func advanceCheckpoint(isWanted: Bool = false) -> Bool {
+        guard let shard = aside.writeNext() else { return checkpointer?.advance(isWanted: isWanted) ?? false }
+        membership.step(.setAside(shard: shard))
+        return true
+    }
+
+    /// Records a clean stop in the log. Call it after the last request, and before the log is closed.
+    package func noteCleanStop() { disk.noteCleanStop() }
+
+    // MARK: Status and metrics
+
+    /// The status without the shards' digests and the load history.
+    package func status(now: MonotonicTime) -> GetStatusResponse { reporter.status(now: now) }
+
+    /// The status with the digests and the load history. It is too slow for an event loop.
+    package func fullStatus(now: MonotonicTime) -> GetStatusResponse { reporter.fullStatus(now: now) }
+
+    /// The problems that this node can detect on its own, in the order of `shardkv status`.
+    package var problems: [Problem] { reporter.problems }
+
+    /// Read it several times a second, because it also measures how long the node has been unable to serve.
+    package var readiness: Readiness { reporter.readiness }
+
+    package var replicationGauges: ReplicationGauges { reporter.replicationGauges }
+
+    package var checkpointSlices: CheckpointSlices { checkpointer?.slices ?? CheckpointSlices() }
+
+    /// The requests since the start, by method.
+    package var requestTotals: [RequestMeter.Total] { info.requestTotals }
+
+    /// The requests since the start, by the name of their token in the ACL.
+    package var requestsByToken: [String: Int] { info.requestsByToken }
+
+    /// How often to call `sampleLoad`. The load history then covers five minutes.
+    package static let loadSampleMilliseconds = 5000
+
+    package func sampleLoad() {
+        let (totals, now) = (requestTotals, environment.now)
+        info.load.withLock { $0.add(totals, memoryBytes: pool.allocatedBytes, now: now) }
+    }
+
+    /// Replaces the problems that one part of the server has found.
+    /// - Parameter source: the name of that part, such as `registry`.
+    package func setProblems(_ problems: [Problem], from source: String) {
+        reporter.update { $0.problems[source] = problems }
+    }
+
+    /// Reports why the newest shard map was rejected. An empty message clears the error.
+    package func setMapError(_ message: String) { reporter.update { $0.mapError = message } }
+
+    /// Reports why the registry cannot be read. Nil clears the failure.
+    package func setRegistryFailure(_ message: String?) {
+        setProblems(message.map { [.registryFails(at: name, $0)] } ?? [], from: "registry")
+    }
+
+    /// Reports the result of the last probe of etcd.
+    package func setEtcdMembers(_ members: [EtcdMember]) { reporter.update { $0.etcdMembers = members } }
+
+    /// Reports the memory of the server's connections, which counts against the node's budget.
+    package func setConnections(_ usage: ConnectionUsage) {
+        reporter.update { $0.connections = usage }
+        budget.connections.store(usage.bytes + usage.count * Self.idleConnectionBytes, ordering: .relaxed)
+    }
+
+    /// The approximate memory of an idle TLS connection.
+    private static var idleConnectionBytes: Int { 16 << 10 }
 }

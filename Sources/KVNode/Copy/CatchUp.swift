@@ -32,13 +32,13 @@ final class CatchUp: Sendable {
     private let hasComparedDigests = Atomic(false)
     private let hasWrongDeadlines = Atomic(false)
 
-    private var node: Node { copier.node }
+    private var node: NodeContext { copier.replica.node }
 
     init(_ copier: ShardCopier, _ mark: CopyMark, view: UInt64) {
         self.copier = copier
         self.mark = mark
         self.view = view
-        suspects = ShardStore(pool: copier.node.pool, stripeCount: 1, bucketCount: 16)
+        suspects = ShardStore(pool: copier.replica.node.pool, stripeCount: 1, bucketCount: 16)
     }
 
     /// After a failure another catch-up begins with the same mark.
@@ -60,7 +60,7 @@ final class CatchUp: Sendable {
             },
         ]
         ShardCopier.run(steps[...]) { [self] result in
-            node.reclamation.retire(suspects)
+            copier.replica.replicas.reclamation.retire(suspects)
             completion(result)
         }
     }
@@ -77,7 +77,7 @@ final class CatchUp: Sendable {
             [self] result in
             let (buckets, hasWrongDeadlines) = (buckets.withLock { $0 }, hasWrongDeadlines.load(ordering: .relaxed))
             guard case .success = result, !buckets.isEmpty || hasWrongDeadlines else { return completion(result) }
-            guard let store = copier.withStore({ $0 }) else { return completion(.failure(.replicaEnded)) }
+            guard let store = copier.replica.withStore({ $0 }) else { return completion(.failure(.replicaEnded)) }
             forEachSlice(
                 of: store,
                 where: { [copier] record in
@@ -97,7 +97,7 @@ final class CatchUp: Sendable {
             theirs < askedAt.earlier(by: tolerance).milliseconds
             || theirs > (node.environment.now + tolerance).milliseconds
         hasWrongDeadlines.store(mark.hasDiskDeadlines && isClockOff, ordering: .relaxed)
-        guard let differences = copier.withStore({ $0.differences(from: page.digests) }) else { return }
+        guard let differences = copier.replica.withStore({ $0.differences(from: page.digests) }) else { return }
         buckets.withLock { $0 = differences }
     }
 
@@ -130,10 +130,10 @@ final class CatchUp: Sendable {
     /// The page is merged already, so a suspect is in place only if it is right, or hides the right record.
     @Sendable private func settle(_ page: GetShardContentsResponse) {
         horizon.withLock { $0 = max($0, page.horizon) }
-        let (context, hasWrongDeadlines) = (node.context, hasWrongDeadlines.load(ordering: .relaxed))
+        let (context, hasWrongDeadlines) = (node.streamContext, hasWrongDeadlines.load(ordering: .relaxed))
         for value in page.values {
             guard let version = withStripe(of: value.key, in: suspects, { $0.remove($1, hash: $2) }) else { continue }
-            _ = copier.change { stream, store in
+            _ = copier.replica.change { stream, store in
                 let isRemoved = remove(value.key, version, from: store) { own in
                     own.version != value.version || own.kind != value.kind
                         || hasWrongDeadlines && own.expiresAt != 0
@@ -147,7 +147,7 @@ final class CatchUp: Sendable {
 
     /// The member has no record of this key.
     @Sendable private func discard(_ key: [UInt8], _ version: Version, _: ShardStore) {
-        _ = copier.change { stream, store in
+        _ = copier.replica.change { stream, store in
             guard remove(key, version, from: store, if: { _ in true }), stream.keeps(.suspects) else { return }
             let log = stream.log
             key.withUnsafeBytes { log?.append(StreamEntry.Record(key: $0), version) }
@@ -189,7 +189,7 @@ final class CatchUp: Sendable {
         _ completion: @escaping ShardCopier.Completion
     ) {
         var next: ScanCursor?
-        let done: Void? = copier.withStore { store in
+        let done: Void? = copier.replica.withStore { store in
             var records: [(key: [UInt8], version: Version)] = []
             next = source.scan(from: cursor, maxBytes: .max, budget: ShardCopier.sliceBudget) { record in
                 if isChosen(record) { records.append((Array(record.key), record.version)) }

@@ -11,7 +11,7 @@ final class ContentsAnswer: LongAnswer {
     /// What a record takes in a response beside its key and value, at most.
     private static let recordBytes = 48
 
-    private let handler: NodeHandler
+    private let loop: LoopContext
     private let request: GetShardContentsRequest
     /// Without its payload.
     private let frame: RequestFrame
@@ -31,14 +31,14 @@ final class ContentsAnswer: LongAnswer {
     private var start: Int?
 
     init(
-        _ handler: NodeHandler,
+        _ loop: LoopContext,
         _ request: GetShardContentsRequest,
         _ frame: RequestFrame,
         store: ShardStore,
         generation: UInt64,
         from cursor: ScanCursor
     ) {
-        self.handler = handler
+        self.loop = loop
         self.request = request
         self.frame = frame
         self.store = store
@@ -53,7 +53,7 @@ final class ContentsAnswer: LongAnswer {
     func step(now: MonotonicTime, output: OutputBuffer) -> Bool {
         if start == nil {
             start = output.count
-            handler.frames.beginFrame(in: output)
+            loop.frames.beginFrame(in: output)
         }
         do throws(RPCError) {
             guard let position = cursor, bytesLeft > 0, stepsLeft > 0 else {
@@ -65,11 +65,11 @@ final class ContentsAnswer: LongAnswer {
                 $0 + $1.key.count + $1.value.count + Self.recordBytes
             }
             // The repeated fields of messages that follow each other are put together.
-            if bytes + 128 <= handler.settings.maxResponseBytes { part.append(to: output) } else { try retry(output) }
+            if bytes + 128 <= loop.settings.maxResponseBytes { part.append(to: output) } else { try retry(output) }
             return false
         } catch {
             if let start { output.truncate(to: start) }
-            handler.frames.error(frame.requestID, error, to: output)
+            loop.frames.error(frame.requestID, error, to: output)
             return true
         }
     }
@@ -79,8 +79,8 @@ final class ContentsAnswer: LongAnswer {
         var part = GetShardContentsResponse()
         let buckets = request.copy.flatMap { $0.buckets.isEmpty ? nil : BucketSet(bits: $0.buckets) }
         let since = request.copy?.since ?? .none
-        let budget = request.copy == nil ? NodeHandler.stepBudget : 16 * NodeHandler.stepBudget
-        let isThere = handler.withStores {
+        let budget = request.copy == nil ? LoopContext.stepBudget : 16 * LoopContext.stepBudget
+        let isThere = loop.withStores {
             guard isStillThere else { return false }
             cursor = store.scan(from: position, since: since, maxBytes: bytesLeft, budget: budget) { record in
                 // That a record is left out depends on it too.
@@ -97,34 +97,34 @@ final class ContentsAnswer: LongAnswer {
             }
             return true
         }
-        guard isThere else { throw handler.stale(request.shard) }
+        guard isThere else { throw .stalePage(of: request.shard) }
         stepsLeft -= 1
         return part
     }
 
     private var isStillThere: Bool {
         // The next replica may have the same store.
-        handler.withStream(request.shard) { $0.generation == generation }
+        loop.withStream(request.shard) { $0.generation == generation }
     }
 
     /// A page ends with the record that fills it. If that record is very large, it gets a page of its own.
     private func retry(_ output: OutputBuffer) throws(RPCError) {
-        if request.maxPageBytes == 0 { throw handler.tooLarge(request.shard) }
+        if request.maxPageBytes == 0 { throw .shardTooLarge(request.shard, limit: loop.settings.maxResponseBytes) }
         if isRetry { throw RPCError(.internal, "a record of shard \(request.shard) is larger than a response can be") }
         output.truncate(to: start!)
         (isRetry, start, cursor, bytesLeft, stepsLeft) = (true, nil, first, 1, 4)
     }
 
     private func finish(now: MonotonicTime, _ output: OutputBuffer) throws(RPCError) {
-        guard isStillThere else { throw handler.stale(request.shard) }
-        let token = cursor.map { PageToken(incarnation: handler.node.process, store: generation, cursor: $0) }
+        guard isStillThere else { throw .stalePage(of: request.shard) }
+        let token = cursor.map { PageToken(incarnation: loop.node.process, store: generation, cursor: $0) }
         var end = GetShardContentsResponse(nextPageToken: token?.bytes ?? [])
         if request.copy != nil {
-            (end.horizon, end.wallMilliseconds) = (store.horizon, handler.node.environment.wall.milliseconds)
+            (end.horizon, end.wallMilliseconds) = (store.horizon, loop.node.environment.wall.milliseconds)
         }
         end.append(to: output)
-        handler.frames.endFrame(frame.requestID, from: start!, in: output)
-        handler.holdPage(frame, from: start!, in: output, of: request.shard, generation, until: newest, now: now)
+        loop.frames.endFrame(frame.requestID, from: start!, in: output)
+        loop.holdPage(frame, from: start!, in: output, of: request.shard, generation, until: newest, now: now)
     }
 }
 

@@ -96,31 +96,3 @@ extension ShardStream {
         return next
     }
 }
-
-extension Node {
-    /// The shard's replica or its kept copy: a node never has both. Use the store only in `withStores`, and only while
-    /// it is not retired.
-    /// - Returns: the store, and the position that the log has for it.
-    func copy(of shard: Int) -> (store: ShardStore, loggedPosition: CopyPosition)? {
-        replication.withLock { _ in
-            kept[shard].map { ($0.store, $0.position) }
-                ?? withStream(shard) { stream in
-                    let position = stream.loggedPosition
-                    return stream.store.map { ($0, position) }
-                }
-        }
-    }
-
-    /// Whether the deadlines in one of a shard's stores are by the wall clock.
-    func isByWallClock(_ store: ShardStore, of shard: Int) -> Bool {
-        kept[shard].map { $0.store === store && $0.isByWallClock } ?? false
-    }
-
-    /// Erases a kept copy. `NodeHandler.maintain` frees its records in slices.
-    func eraseCopy(_ shard: Int) {
-        guard let copy = kept[shard] else { return }
-        kept.set(nil, of: shard)
-        reclamation.retire(copy.store)
-        if !ablations.contains(.erasedMark) { withStream(shard) { $0.log?.append(.isErased) } }
-    }
-}

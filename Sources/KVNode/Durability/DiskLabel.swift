@@ -70,37 +70,3 @@ struct SavedSet {
         return sets
     }
 }
-
-extension Node {
-    /// The id of the node's data directory, for its registration; nil = it has none.
-    package var diskID: UInt64? { log?.label.id }
-
-    /// Notes on the disk whose records it has from now on. Other nodes may rely on it only after that.
-    /// - Returns: false = the disk fails.
-    package func claimDisk(incarnation: UInt64) -> Bool {
-        guard let log else { return true }
-        log.records.setNote(NodeNote.label, to: DiskLabel(id: log.label.id, incarnation: incarnation).bytes)
-        log.records.setNote(NodeNote.cleanStop, to: [])
-        return log.records.flush(now: environment.now.milliseconds)
-    }
-
-    /// Call it when no request arrives any more, before the log is closed.
-    package func noteCleanStop() {
-        guard let log else { return }
-        let stop = replication.withLock { coordinator in
-            let sets = (1...shardCount).flatMap { shard in
-                let copy = kept[shard]
-                let (sets, position) =
-                    copy.map { ($0.mark.sets, $0.position) } ?? withStream(shard) { ($0.keptSets, $0.loggedPosition) }
-                return sets.map { set in
-                    let set = copy?.isByWallClock == true ? set : set.taken(at: log.byWallClock(set.takenAt))
-                    return SavedSet(set: set, position: position.version)
-                }
-            }
-            log.records.setNote(NodeNote.savedSets, to: sets.flatMap(\.bytes))
-            let ceilings = (1...shardCount).map { kept[$0]?.mark.callCeiling ?? withStream($0) { $0.callCeiling } }
-            return coordinator.intactSince.map { CleanStop(intactSince: $0, callCeilings: ceilings) }
-        }
-        if let stop { log.records.setNote(NodeNote.cleanStop, to: stop.bytes) }
-    }
-}

@@ -34,17 +34,7 @@ final class NodeLog: Sendable {
 
     let records: RecordLog
     let label: DiskLabel
-    let asideFolder: (any AsideFolder)?
-    let aside = Mutex(AsideWork())
     private let appenders: [LogAppender]
-    let checkpoint = Mutex<CheckpointRun?>(nil)
-    let slices = Mutex(CheckpointSlices())
-    /// The memory of all records when they were last counted for `NodeNote.recordCounts`.
-    let countedAtBytes = Atomic(0)
-    /// The size of the last checkpoint if it did not fit, and when the next one may begin.
-    let shortage = Mutex<(bytes: Int, retryAt: MonotonicTime)?>(nil)
-    /// The operator has been told that the disk lacks records.
-    let isReported = Atomic(false)
     private let state = Mutex(State())
     /// When the disk last had everything.
     private let completeAt: Atomic<MonotonicTime>
@@ -64,11 +54,9 @@ final class NodeLog: Sendable {
         _ records: RecordLog,
         process: UInt64,
         routing: KeyRouting,
-        asideFolder: (any AsideFolder)?,
         now: MonotonicTime
     ) {
         self.records = records
-        self.asideFolder = asideFolder
         appenders = (0..<min(routing.shardCount, Self.maxAppenders)).map { _ in records.makeAppender() }
         records.note(routing)
         label = DiskLabel(records.note(NodeNote.label)) ?? DiskLabel(id: process)

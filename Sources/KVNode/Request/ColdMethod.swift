@@ -33,7 +33,7 @@ struct ColdMethod: Sendable {
         now: MonotonicTime,
         _ output: OutputBuffer
     ) throws(RPCError) -> (any LongAnswer)? {
-        try Self.check(request, size, handler.settings.storedLimits)
+        try Self.check(request, size, handler.loop.settings.storedLimits)
         return try body(handler, request, now, output)
     }
 
@@ -53,46 +53,50 @@ struct ColdMethod: Sendable {
     /// transport.
     private static let byName: [String: ColdMethod] = [
         "kv.Kv.GetShardContents": ColdMethod(.medium) { (handler, frame, now, output) throws(RPCError) in
-            try handler.contents(frame, now: now, output)
+            try ContentsService(handler.loop, router: handler.router).contents(frame, now: now, output)
         },
         "kv.Kv.Scan": ColdMethod(.medium) { (handler, frame, now, output) throws(RPCError) in
-            try handler.scan(frame, now: now)
+            try ScanService(handler.loop, router: handler.router).scan(frame, now: now)
         },
         "kv.Kv.Watch": ColdMethod(.large) { (handler, frame, now, output) throws(RPCError) in
-            try handler.watch(frame, now: now)
+            try WatchService(handler.loop, waiting: handler.waiting).watch(frame, now: now)
             return nil
         },
         "kv.AdminService.RaiseVersions": ColdMethod { (handler, frame, now, output) throws(RPCError) in
             let request = try RaiseVersionsRequest(decoding: frame.payload)
             let isRouted = frame.isRouted && handler.node.isShard(request.shard)
             let primary = isRouted ? handler.node.directory.view(of: request.shard)?.members.first?.node : nil
-            if try handler.relay(request, frame, to: primary ?? "", now: now) { return nil }
-            handler.frames.response(frame.requestID, try handler.node.raiseVersions(request), to: output)
+            if try handler.router.relay(request, frame, to: primary ?? "", now: now) { return nil }
+            handler.loop.frames.response(
+                frame.requestID,
+                try ClusterService(handler.loop).raiseVersions(request),
+                to: output
+            )
             return nil
         },
         "kv.AdminService.GetStatus": ColdMethod { (handler, frame, now, output) throws(RPCError) in
             let request = try GetStatusRequest(decoding: frame.payload)
-            if try handler.relay(request, frame, to: request.node, now: now) { return nil }
-            return StatusAnswer(handler, frame.requestID, request)
+            if try handler.router.relay(request, frame, to: request.node, now: now) { return nil }
+            return StatusAnswer(handler.loop, frame.requestID, request)
         },
         "kv.AdminService.GetTop": ColdMethod { (handler, frame, now, output) throws(RPCError) in
             let request = try GetTopRequest(decoding: frame.payload)
-            if try handler.relay(request, frame, to: request.node, now: now) { return nil }
-            return TopAnswer(handler, frame.requestID, now: now)
+            if try handler.router.relay(request, frame, to: request.node, now: now) { return nil }
+            return TopAnswer(handler.loop, frame.requestID, now: now)
         },
         "kv.Kv.GetShardMap": unary { (handler, request: GetShardMapRequest, now) throws(RPCError) in
-            try handler.node.shardMap(request)
+            try ClusterService(handler.loop).shardMap(request)
         },
         "kv.Kv.GetView": unary { (handler, request: GetViewRequest, now) throws(RPCError) in
-            try handler.node.view(request)
+            try ClusterService(handler.loop).view(request)
         },
         "kv.AdminService.Recover": ColdMethod(.medium) { (handler, frame, now, output) throws(RPCError) in
             let request = try RecoverRequest(decoding: frame.payload)
             guard !request.node.isEmpty || request.withoutDisks || request.acknowledgedView > 0 else {
                 throw RPCError(.invalidArgument, "say what is lost: set without, without_disks or acknowledged_view")
             }
-            if try handler.relay(request, frame, to: request.recipient, now: now) { return nil }
-            handler.frames.response(frame.requestID, handler.node.recover(request), to: output)
+            if try handler.router.relay(request, frame, to: request.recipient, now: now) { return nil }
+            handler.loop.frames.response(frame.requestID, handler.node.membership.recover(request), to: output)
             return nil
         },
         "kv.AdminService.ChangeSettings": ColdMethod { (handler, frame, now, output) throws(RPCError) in
@@ -112,33 +116,33 @@ struct ColdMethod: Sendable {
         },
         "kv.AdminService.GetPlan": ColdMethod { (handler, frame, now, output) throws(RPCError) in
             var request = try GetPlanRequest(decoding: frame.payload)
-            if request.node.isEmpty { request.node = handler.node.membership { $0.firstPlanner } }
-            if try handler.relay(request, frame, to: request.node, now: now) { return nil }
+            if request.node.isEmpty { request.node = handler.node.membership.read { $0.firstPlanner } }
+            if try handler.router.relay(request, frame, to: request.node, now: now) { return nil }
             handler.node.environment.forecast(request, at: handler.node, reply(to: frame, handler))
             return nil
         },
         "kv.Kv.Authenticate": ColdMethod { (handler, frame, now, output) throws(RPCError) in
             try handler.access.authenticate(AuthenticateRequest(decoding: frame.payload), on: frame.connection)
-            handler.frames.response(frame.requestID, AuthenticateResponse(), to: output)
+            handler.loop.frames.response(frame.requestID, AuthenticateResponse(), to: output)
             return nil
         },
         "kv.PeerService.Introduce": ColdMethod { (handler, frame, now, output) throws(RPCError) in
             let request = try IntroduceRequest(decoding: frame.payload)
-            let response = try handler.introduce(request, connection: frame.connection)
-            handler.frames.response(frame.requestID, response, to: output)
+            let response = try ClusterService(handler.loop).introduce(request, connection: frame.connection)
+            handler.loop.frames.response(frame.requestID, response, to: output)
             return nil
         },
         "kv.PeerService.Heartbeat": unary(.medium) { (handler, request: HeartbeatRequest, now) in
-            handler.heartbeat(request)
+            handler.node.membership.heartbeat(request)
         },
         "kv.PeerService.GetPositions": unary(.medium) { (handler, request: GetPositionsRequest, now) in
-            handler.node.positions(request)
+            handler.node.membership.positions(request)
         },
         "kv.PeerService.GetCommits": unary(.medium) { (handler, request: GetCommitsRequest, now) in
-            handler.commits(request)
+            ClusterService(handler.loop).commits(request)
         },
         "kv.PeerService.Gather": unary(.medium) { (handler, request: GatherRequest, now) throws(RPCError) in
-            try handler.gather(request, now: now)
+            try ClusterService(handler.loop).gather(request, now: now)
         },
     ]
 
@@ -160,7 +164,7 @@ struct ColdMethod: Sendable {
     private static func reply<Response: Message>(to frame: RequestFrame, _ handler: NodeHandler)
         -> @Sendable (Result<Response, RPCError>) -> Void
     {
-        let address = handler.address(of: frame)
+        let address = handler.loop.responder.address(of: frame)
         return { result in
             switch result {
             case .success(let response): address.send(response)
@@ -175,7 +179,7 @@ struct ColdMethod: Sendable {
     ) -> ColdMethod {
         ColdMethod(size) { (handler, frame, now, output) throws(RPCError) in
             let response = try body(handler, Request(decoding: frame.payload), now)
-            handler.frames.response(frame.requestID, response, to: output)
+            handler.loop.frames.response(frame.requestID, response, to: output)
             return nil
         }
     }

@@ -1,115 +1,67 @@
+import CKeyValueProto
 package import KVCore
+import KVDiskLog
 import KVMembership
 import KVSecurity
 import KVSharding
-import KVStorage
 package import KVWire
-import Synchronization
 
-/// Answers the requests that one thread reads: Gets and writes in batches, all others in turns.
+/// Answers the requests of one event loop, by dispatching each to the service for its method.
 ///
-/// A batch goes through the files beside this one: `+decode`, `+dispatch`, then `+read`, `+write` or `+store`, and at
-/// the end of the event loop's pass `+pass`. That way allocates nothing for a request.
+/// Gets, writes and Stores are the hot path: `BatchDecoder` decodes them in batches, and they allocate nothing. All
+/// other methods are listed in `ColdMethod`. At the end of each pass of the loop, the handler sends new entries to the
+/// other replicas, and releases the held answers that have been committed.
 package final class NodeHandler: RequestHandler {
     let node: Node
-    let index: Int
-    /// Copied from the node, to save each request an indirection.
-    let table: ShardTable
-    let pool: MemoryPool
-    let settings: NodeSettings
-    let routing: KeyRouting
-    let longestCall: UInt64
-
-    let decoder = RequestDecoder()
-    let commands = UnsafeMutablePointer<Command>.allocate(capacity: ServerConnection.batchLimit)
-    let coldMethods = ColdMethod.table()
-    let runs: RunExecutor
-    let frames = ResponseFrames()
-    let meter: RequestMeter
+    let loop: LoopContext
     let access: AccessControl
-    /// The server has an access list.
-    let needsTokens: Bool
-    @exclusivity(unchecked) var observer: LoadObserver
-    private let readSection: EpochReclamation.ReadSection
+    let router: RequestRouter
+    let waiting: LazyWaitingRoom
 
-    /// Takes what comes later than its batch.
-    let answers: any LateAnswers
-    let held = UnsafeMutablePointer<HeldAnswers>.allocate(capacity: 1)
-    /// `LoopSignals.bit` of this loop.
-    let loopBit: UInt64
-    let inbox: LoopInboxes.Inbox
-    /// Only the first loop has one.
-    @exclusivity(unchecked) private(set) var sender: StreamSender?
-    @exclusivity(unchecked) private(set) var commitQuestions: CommitQuestions?
-    /// The shards that this loop looks at before its pass ends.
-    @exclusivity(unchecked) var dueShards: [Int] = []
-    @exclusivity(unchecked) var deadlineCheckAt = MonotonicTime.zero
-    /// Memory for the next answer to a Store.
-    @exclusivity(unchecked) var spareBytes: [UInt8] = []
+    private let decoder: BatchDecoder
+    private let reads: ReadService
+    private let writes: WriteService
+    private let locks: LockService
+    private let runs: RunService
+    private let runExecutor: RunExecutor
+    private let receiver: StreamReceiver
+    private let coldMethods = ColdMethod.table()
+    /// Only the node's first loop sends the replication streams.
+    private let sender: StreamSender?
+    private let commitQuestions: CommitQuestions
+    private let maintenance: LoopMaintenance
+    @exclusivity(unchecked) private var observer: LoadObserver
 
-    @exclusivity(unchecked) package internal(set) var lateCount = 0
-    @exclusivity(unchecked) package internal(set) var lateBytes = 0
-    /// When the batch began, if its answers are timed; otherwise `.zero`.
-    @exclusivity(unchecked) var batchStart = StopwatchTime.zero
-
-    var sweeper = Sweeper()
-    var sweepDueAt = MonotonicTime.zero
-    var trimAt = MonotonicTime.zero
-
-    /// Connections whose requests were forwarded.
-    var waitingConnections: [UInt64: ConnectionLiveness] = [:]
-    /// The watchers and lock waiters; nil = there never was one.
-    @exclusivity(unchecked) var room: WaitingRoom?
+    // Copied from the parts above, to save each request an indirection.
+    private let commands: UnsafePointer<Command>
+    private let responder: Responder
+    private let meter: RequestMeter
+    private let needsTokens: Bool
 
     init(node: Node, answers: any LateAnswers, rules: AccessRules?) {
         self.node = node
-        self.answers = answers
-        (table, pool, settings, longestCall) = (node.table, node.pool, node.settings, node.times.longestCall)
-        routing = node.cluster.routing
-        (index, inbox) = node.inboxes.add(answers)
-        loopBit = LoopSignals.bit(ofLoop: index)
-        meter = node.info.makeMeter { [environment = node.environment] in environment.stopwatch }
-        let trustsStrangers = node.ablations.contains(.membership)
-        access = AccessControl(rules: rules, node: node.name, meter: meter, trustsStrangers: trustsStrangers)
-        needsTokens = rules != nil
-        runs = RunExecutor(node.redis, table)
-        observer = LoadObserver(node, access: access, runs: runs, seed: node.process &+ UInt64(index))
-        readSection = node.reclamation.makeReadSection()
-        held.initialize(
-            to: HeldAnswers(
-                shardCount: node.shardCount,
-                client: node.randomNumber(UInt64(index) + 2),
-                budget: node.budget
-            )
-        )
-        commitQuestions = CommitQuestions(self)
-        if index == 0 { sender = StreamSender(self) }
+        loop = LoopContext(node, answers: answers, rules: rules)
+        (access, responder, meter, needsTokens) = (loop.access, loop.responder, loop.responder.meter, loop.needsTokens)
+        waiting = LazyWaitingRoom(loop)
+        router = RequestRouter(loop, waiting: waiting)
+        decoder = BatchDecoder(loop)
+        commands = decoder.decoded
+        reads = ReadService(loop, router: router)
+        writes = WriteService(loop, router: router)
+        locks = LockService(loop, writes: writes, router: router, waiting: waiting)
+        runExecutor = RunExecutor(node.redis, node.table)
+        runs = RunService(loop, executor: runExecutor, writes: writes, router: router)
+        receiver = StreamReceiver(loop)
+        sender = loop.index == 0 ? StreamSender(loop) : nil
+        commitQuestions = CommitQuestions(loop)
+        maintenance = LoopMaintenance(loop)
+        observer = LoadObserver(node, access: access, runs: runExecutor, seed: node.process &+ UInt64(loop.index))
     }
 
-    deinit {
-        commands.deallocate()
-        held.deinitialize(count: 1).deallocate()
-    }
+    // MARK: Requests
 
-    @inline(__always)
-    func context(_ now: MonotonicTime) -> StreamContext { StreamContext(now: now) }
-
-    /// Where the answer to a request goes that comes later; once for each.
-    func address(of request: RequestFrame) -> ReplyAddress {
-        lateCount += 1
-        var address = ReplyAddress(answers: answers, connection: request.connection, requestID: request.requestID)
-        address.observer = (meter, request.method, batchStart)
-        return address
-    }
-
-    package func beginPass() {
-        frames.load = 0
-        runs.beginPass()
-        // The callers of waiting requests ask again, and meet the new access list.
-        if needsTokens, access.followRules() { room?.endWaits(isDraining: false) }
-    }
-
-    package func loopWasBusy(milliseconds: UInt64) { observer.loopWaitMilliseconds = milliseconds }
+    package var lateCount: Int { responder.lateCount }
+    package var lateBytes: Int { responder.lateBytes }
 
     package func handle(
         _ requests: UnsafeBufferPointer<RequestFrame>,
@@ -117,11 +69,11 @@ package final class NodeHandler: RequestHandler {
         outputLimit: Int,
         output: OutputBuffer
     ) -> Int {
-        readSection.begin()
-        defer { readSection.end() }
-        batchStart = meter.beginBatch()
-        lateBytes = 0
-        let count = decode(requests)
+        loop.beginBatch()
+        defer { loop.endBatch() }
+        responder.startTiming()
+        responder.resetLateBytes()
+        let count = decoder.decode(requests)
         var answered = 0
         repeat {
             dispatch(answered, Exchange(request: requests.baseAddress! + answered, now: now, output: output))
@@ -130,31 +82,20 @@ package final class NodeHandler: RequestHandler {
         return answered
     }
 
-    package func begin(_ request: RequestFrame, now: MonotonicTime, output: OutputBuffer) -> (any LongAnswer)? {
-        let start = meter.beginBatch()
-        (batchStart, lateBytes) = (start, 0)
-        meter.count(request.method)
-        if needsTokens { access.count(on: request.connection) }
-        withUnsafePointer(to: request) { observer.note($0, .cold, now: now) }
-        let rest = withStores { beginCold(request, now: now, output: output) }
-        if start != .zero && rest == nil && output.count > 0 { meter.time(request.method, since: start) }
-        return rest
-    }
-
     package func handleEach(
         _ requests: UnsafeBufferPointer<RequestFrame>,
         now: MonotonicTime,
         output: OutputBuffer,
         answered: (_ index: Int, _ lateBytes: Int) -> Void
     ) {
-        readSection.begin()
-        defer { readSection.end() }
-        batchStart = meter.beginBatch()
+        loop.beginBatch()
+        defer { loop.endBatch() }
+        responder.startTiming()
         var first = 0
         while first < requests.count {
-            let count = decode(UnsafeBufferPointer(rebasing: requests[first...]))
+            let count = decoder.decode(UnsafeBufferPointer(rebasing: requests[first...]))
             for index in 0..<count {
-                lateBytes = 0
+                responder.resetLateBytes()
                 dispatch(index, Exchange(request: requests.baseAddress! + first + index, now: now, output: output))
                 answered(first + index, lateBytes)
             }
@@ -162,25 +103,126 @@ package final class NodeHandler: RequestHandler {
         }
     }
 
+    package func begin(_ request: RequestFrame, now: MonotonicTime, output: OutputBuffer) -> (any LongAnswer)? {
+        responder.startTiming()
+        responder.resetLateBytes()
+        let start = responder.batchStart
+        meter.count(request.method)
+        if needsTokens { access.count(on: request.connection) }
+        withUnsafePointer(to: request) { observer.note($0, .cold, now: now) }
+        let rest = loop.withStores { beginCold(request, now: now, output: output) }
+        if start != .zero && rest == nil && output.count > 0 { meter.time(request.method, since: start) }
+        return rest
+    }
+
+    /// Executes one decoded command. Services return a refusal instead of answering with it, so that the error message
+    /// is built while no lock is held.
+    @inline(__always)
+    private func dispatch(_ index: Int, _ exchange: Exchange) {
+        let (start, before) = (responder.batchStart, exchange.output.count)
+        let refusal: Refusal?
+        switch commands[index] {
+        case .get(let get, let target): refusal = reads.read(get, at: target, exchange)
+        case .write(.set(let set), let target) where exchange.request.pointee.method == .replicateSet:
+            refusal = writes.replicate(set, at: target, exchange)
+        case .write(.lock(let lock, _), let target): refusal = locks.lock(lock, at: target, exchange)
+        case .write(let mutation, let target):
+            refusal = writes.write(mutation, at: target.place, of: target.shard, exchange)
+        case .run: refusal = runs.run(exchange)
+        case .store(let store): refusal = receiver.receive(store, exchange)
+        case .refused(let found): refusal = found
+        case .elsewhere(_, let shard): refusal = .notHosted(shard: shard)
+        case .denied:
+            deny(exchange)
+            refusal = nil
+        case .cold:
+            // Inside a batch, a long answer cannot take turns with other requests, so it runs to its end.
+            let rest = beginCold(exchange.request.pointee, now: exchange.now, output: exchange.output)
+            while rest?.step(now: exchange.now, output: exchange.output) == false {}
+            refusal = nil
+        }
+        meter.count(exchange.request.pointee.method)
+        if needsTokens { access.count(on: exchange.request.pointee.connection) }
+        let command = commands + index
+        observer.note(exchange.request, command.pointee, now: exchange.now)
+        if let refusal { router.refuse(refusal, exchange) }
+        // A request without output is answered later, and timed then.
+        if start != .zero, exchange.output.count > before { meter.time(exchange.request.pointee.method, since: start) }
+    }
+
+    @inline(never)
+    private func deny(_ exchange: Exchange) {
+        let error = access.denial(of: exchange.request.pointee.method, on: exchange.request.pointee.connection)
+        meter.fail(exchange.request.pointee.method, error.code)
+        loop.frames.error(exchange.id, error, to: exchange.output)
+    }
+
+    private func beginCold(_ request: RequestFrame, now: MonotonicTime, output: OutputBuffer) -> (any LongAnswer)? {
+        do throws(RPCError) {
+            guard let method = coldMethods[request.method] else {
+                throw Refusal.unknownMethod.error(method: request.method, node: node)
+            }
+            try access.admit(request)
+            return try method.answer(self, request, now: now, output)
+        } catch {
+            meter.fail(request.method, error.code)
+            loop.frames.error(request.requestID, error, to: output)
+            return nil
+        }
+    }
+
+    // MARK: Passes of the event loop
+
+    package func beginPass() {
+        loop.frames.load = 0
+        runExecutor.beginPass()
+        // When the ACL changes, end all waits, so that their callers retry and are checked against the new one.
+        if needsTokens, access.followRules() { waiting.existing?.endWaits(isDraining: false) }
+    }
+
+    package func loopWasBusy(milliseconds: UInt64) { observer.loopWaitMilliseconds = milliseconds }
+
+    package func endPass(now: MonotonicTime) -> Int {
+        waiting.existing?.run(now: now)
+        loop.visitDueShards(now: now) { visit($0, now: now) }
+        observer.loopWaitMilliseconds = 0
+        commitQuestions.send()
+        if let log = node.context.log, log.records.isBusy, log.records.state == .healthy { log.flushSoon() }
+        var dueAt = min(sender?.send(now: now) ?? .max, responder.dueAt)
+        if let room = waiting.existing { dueAt = min(dueAt, room.dueAt) }
+        if loop.hasDueShards { return 0 }
+        return dueAt == .max ? .max : Int(dueAt.milliseconds(since: now))
+    }
+
+    /// Collects the shard's new entries for sending, and releases the answers and watchers that waited for its commit.
+    private func visit(_ shard: Int, now: MonotonicTime) {
+        let isHolding = responder.isHolding(for: shard)
+        let isWatched = waiting.existing?.isHolding(for: shard) ?? false
+        let progress = loop.withStream(shard) { stream in
+            stream.loops.noteLook(by: loop.loopBit)
+            if isHolding || isWatched { stream.loops.waiting |= loop.loopBit }
+            if isWatched || responder.heldBytes(of: shard, .commit) > 0 { commitQuestions.ask(for: &stream) }
+            sender?.collect(from: &stream, now: now)
+            return stream.progress
+        }
+        if isWatched { waiting.existing?.release(shard, by: progress) }
+        if isHolding { responder.release(shard, by: progress, now: now) { observer.note($0, of: shard, now: now) } }
+    }
+
+    package func maintain(now: MonotonicTime) -> Int {
+        observer.maintain(now: now)
+        return maintenance.maintain(now: now)
+    }
+
+    // MARK: Connections
+
     package func hello(connection: UInt64, now: MonotonicTime) -> Hello {
-        var hello = Hello(
-            serverTimeMilliseconds: now.milliseconds,
-            limits: settings.limits,
-            node: node.name,
-            serverVersion: node.info.serverVersion,
-            mapEpoch: node.mapEpoch,
-            cluster: node.cluster.name,
-            process: node.process,
-            challenge: node.proofs.challenge(of: connection)
-        )
-        hello.registry = Admission.hash(ofRegistry: node.info.registry)
-        hello.registryRevision = node.replication.withLock { $0.registryRevision }
-        return hello
+        ClusterService(loop).hello(connection: connection, now: now)
     }
 
     package func accepted(connection: UInt64, from host: String) { access.update(connection) { $0.host = host } }
 
-    /// A node's certificate proves membership as well as the cluster's secret does.
+    /// A certificate with a node's name proves membership of the cluster, just as the cluster's secret does.
     package func identified(connection: UInt64, names: [String]) {
         let nodes = node.addresses
         access.update(connection) { caller in
@@ -190,21 +232,24 @@ package final class NodeHandler: RequestHandler {
     }
 
     package func isMember(connection: UInt64) -> Bool { access.isMember(connection) }
+
     package func isAnonymous(connection: UInt64) -> Bool { needsTokens && !access.isKnown(connection) }
+
     package var accessRevision: UInt64 { access.revision }
+
     package var authenticator: (any Authenticator)? { needsTokens ? access : nil }
+
+    package func cancel(_ requestID: UInt32, of connection: UInt64) {
+        waiting.existing?.cancel(requestID, of: connection)
+    }
+
+    package func stoppedSending(connection: UInt64) { waiting.existing?.cancelAll(of: connection) }
 
     package func ended(connection: UInt64) {
         access.forget(connection)
-        room?.cancelAll(of: connection)
-        waitingConnections.removeValue(forKey: connection)?.hasEnded.store(true, ordering: .relaxed)
+        waiting.existing?.cancelAll(of: connection)
+        router.connectionEnded(connection)
     }
 
-    /// Runs `body` where no store that it finds in the table is released.
-    func withStores<Result>(_ body: () -> Result) -> Result {
-        if readSection.isInside { return body() }
-        readSection.begin()
-        defer { readSection.end() }
-        return body()
-    }
+    package func beginDraining() { waiting.room.endWaits(isDraining: true) }
 }

@@ -148,7 +148,7 @@ enum Refusal: Error {
         case .diskFails:
             RPCError(
                 .resourceExhausted,
-                node.diskProblem?.text ?? "the disk takes no durable writes now",
+                node.disk.problem?.text ?? "the disk takes no durable writes now",
                 reason: .overloaded,
                 retryAfterMilliseconds: 1000
             )

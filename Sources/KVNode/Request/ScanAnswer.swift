@@ -34,52 +34,6 @@ extension ScanToken {
     }
 }
 
-extension NodeHandler {
-    /// - Returns: what writes the page; nil = it comes later, from another node.
-    func scan(_ frame: RequestFrame, now: MonotonicTime) throws(RPCError) -> ScanAnswer? {
-        var request = try ScanRequest(decoding: frame.payload)
-        let shards = try shards(of: request.prefix, isPrefix: true, for: .scan)
-        let numeric = NumericCursor(likeToken: request.pageToken, shards: shards)
-        let given = numeric?.decode(request.pageToken) ?? ScanToken(request.pageToken)
-        guard var token = request.pageToken.isEmpty ? ScanToken(shard: shards.lowerBound) : given,
-            shards.contains(token.shard)
-        else {
-            throw RPCError(.invalidArgument, "invalid page token: use the one of the previous page, with its prefix")
-        }
-        let asked = request.maxPageBytes == 0 ? 256 << 10 : request.maxPageBytes
-        request.maxPageBytes = min(asked, ContentsAnswer.maxPageBytes)
-        if let place = scanPlace(token, now: now) {
-            return ScanAnswer(self, request, frame, at: place, shards: shards, now: now)
-        }
-        if token.isForwarded { throw node.directory.notReady(token.shard) }
-        guard node.forwarder.hasRoom(for: request.maxPageBytes) else { throw Overload.error }
-        token.isForwarded = true
-        request.pageToken = numeric?.encode(token) ?? token.bytes
-        lateBytes += request.maxPageBytes
-        let caller = Forwarder.Caller(
-            shard: token.shard,
-            address: address(of: frame),
-            deadline: deadline(of: frame, now: now),
-            connection: liveness(of: frame.connection),
-            bytes: request.maxPageBytes
-        )
-        node.forwarder.read(request, for: caller)
-        return nil
-    }
-
-    /// S6. A position holds only in its own table. So the primary begins each shard, whichever node is asked, and a
-    /// token of another table begins the shard again. Nil = this node cannot answer.
-    fileprivate func scanPlace(_ token: ScanToken, now: MonotonicTime) -> ScanAnswer.Place? {
-        withStream(token.shard) { stream in
-            guard let store = stream.store, table.hasLease(token.shard, now: now) else { return nil }
-            let isOwn = token.isOfTable(process: node.process, generation: stream.generation)
-            guard isOwn || stream.role.isPrimary else { return nil }
-            let cursor = isOwn ? token.page?.cursor : nil
-            return .init(shard: token.shard, store: store, generation: stream.generation, cursor: cursor ?? .start)
-        }
-    }
-}
-
 /// A page of a Scan, in steps. It goes on into the next shard while it has room, and this node can answer for that one.
 ///
 /// A page is a read: it leaves when its newest record is committed (S4).
@@ -97,7 +51,8 @@ final class ScanAnswer: LongAnswer {
     /// A page ends after so many steps or milliseconds, even if it is empty.
     private static let (maxSteps, maxMilliseconds) = (256, UInt64(50))
 
-    private let handler: NodeHandler
+    private let loop: LoopContext
+    private let service: ScanService
     private let request: ScanRequest
     /// Without its payload.
     private let frame: RequestFrame
@@ -114,14 +69,16 @@ final class ScanAnswer: LongAnswer {
     private var start: Int?
 
     init(
-        _ handler: NodeHandler,
+        _ loop: LoopContext,
+        service: ScanService,
         _ request: ScanRequest,
         _ frame: RequestFrame,
         at place: Place,
         shards: ClosedRange<Int>,
         now: MonotonicTime
     ) {
-        self.handler = handler
+        self.loop = loop
+        self.service = service
         self.request = request
         self.frame = frame.with(payload: UnsafeRawBufferPointer(start: nil, count: 0))
         self.place = place
@@ -134,11 +91,11 @@ final class ScanAnswer: LongAnswer {
         let isFirst = start == nil
         if isFirst {
             start = output.count
-            handler.frames.beginFrame(in: output)
+            loop.frames.beginFrame(in: output)
         }
         if isFirst || bytes < request.maxPageBytes && stepsLeft > 0 && now < endAt {
             stepsLeft -= 1
-            if place.cursor != nil || beginNextShard(now: now), handler.withStores({ read(now: now, output) }) {
+            if place.cursor != nil || beginNextShard(now: now), loop.withStores({ read(now: now, output) }) {
                 return false
             }
         }
@@ -149,8 +106,8 @@ final class ScanAnswer: LongAnswer {
     /// A page is held for one shard only, so the shard before must have committed what the page shows.
     private func beginNextShard(now: MonotonicTime) -> Bool {
         guard place.shard < lastShard,
-            handler.withStream(place.shard, { $0.generation == place.generation && newest <= $0.commit }),
-            let next = handler.scanPlace(ScanToken(shard: place.shard + 1), now: now)
+            loop.withStream(place.shard, { $0.generation == place.generation && newest <= $0.commit }),
+            let next = service.scanPlace(ScanToken(shard: place.shard + 1), now: now)
         else { return false }
         (place, newest) = (next, .none)
         return true
@@ -158,7 +115,7 @@ final class ScanAnswer: LongAnswer {
 
     /// Appends the records of one step. False = the page has to end before them.
     private func read(now: MonotonicTime, _ output: OutputBuffer) -> Bool {
-        guard let from = place.cursor, handler.table.store(place.shard)?.takeUnretainedValue() === place.store else {
+        guard let from = place.cursor, loop.table.store(place.shard)?.takeUnretainedValue() === place.store else {
             return false
         }
         // A very large value needs a page of its own.
@@ -176,13 +133,13 @@ final class ScanAnswer: LongAnswer {
             var next = place.store.scan(
                 from: from,
                 maxBytes: maxBytes,
-                budget: 4 * NodeHandler.stepBudget,
+                budget: 4 * LoopContext.stepBudget,
                 choosing: take
             )
             if let numeric, let cursor = next { next = numeric.advance(cursor, in: place.store, take) }
             let isEmpty = bytes == 0
             let size = output.count - start! + added + Self.itemBytes * part.items.count + 128
-            guard size <= handler.settings.maxResponseBytes || isEmpty && maxBytes == 1 else {
+            guard size <= loop.settings.maxResponseBytes || isEmpty && maxBytes == 1 else {
                 if isEmpty { continue } else { return false }
             }
             // The repeated fields of messages that follow each other are put together.
@@ -209,7 +166,7 @@ final class ScanAnswer: LongAnswer {
     private func finish(now: MonotonicTime, _ output: OutputBuffer) {
         var next = place.shard < lastShard ? ScanToken(shard: place.shard + 1) : nil
         if let cursor = place.cursor {
-            var (process, store) = (handler.node.process, place.generation)
+            var (process, store) = (loop.node.process, place.generation)
             if numeric != nil { (process, store) = (NumericCursor.identity(process: process, generation: store), 0) }
             let page = PageToken(incarnation: process, store: store, cursor: cursor)
             next = ScanToken(shard: place.shard, page: page)
@@ -217,7 +174,7 @@ final class ScanAnswer: LongAnswer {
         if let next {
             ScanResponse(nextPageToken: numeric?.encode(next) ?? next.bytes, nextShard: next.shard).append(to: output)
         }
-        handler.frames.endFrame(frame.requestID, from: start!, in: output)
-        handler.holdPage(frame, from: start!, in: output, of: place.shard, place.generation, until: newest, now: now)
+        loop.frames.endFrame(frame.requestID, from: start!, in: output)
+        loop.holdPage(frame, from: start!, in: output, of: place.shard, place.generation, until: newest, now: now)
     }
 }

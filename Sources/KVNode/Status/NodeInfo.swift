@@ -5,24 +5,10 @@ import Synchronization
 
 /// What a node reports to clients and operators. No rule of replication depends on it.
 final class NodeInfo: Sendable {
-    /// What the server's process knows of the node, for its status.
-    struct StatusInputs {
-        var mapError = ""
-        var isDraining = false
-        /// By the part of the process that found them.
-        var problems: [String: [Problem]] = [:]
-        /// What the last round of the planner has left undone.
-        var plannerProblems: [Problem] = []
-        var connections = ConnectionUsage()
-        var etcdMembers: [EtcdMember] = []
-    }
-
     let serverVersion: String
     /// Where the views are kept.
     let registry: String
     let startedAt: MonotonicTime
-    let statusInputs = Mutex(StatusInputs())
-    let readiness = Mutex(ReadinessHistory())
     let load: Mutex<LoadHistory>
     private let meters = Mutex<[RequestMeter]>([])
     let slowLog = SlowLog()

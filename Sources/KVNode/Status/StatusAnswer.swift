@@ -8,7 +8,7 @@ final class StatusAnswer: LongAnswer {
     /// The work of looking at a shard, and of reporting one without its digest, in nanoseconds by estimate.
     private static let (lookCost, reportCost) = (100, 2000)
 
-    private let handler: NodeHandler
+    private let loop: LoopContext
     private let requestID: UInt32
     private let request: GetStatusRequest
     /// Where the response begins in the output.
@@ -16,32 +16,32 @@ final class StatusAnswer: LongAnswer {
     private var shard = 1
     private var digest: RootDigest?
 
-    init(_ handler: NodeHandler, _ requestID: UInt32, _ request: GetStatusRequest) {
+    init(_ loop: LoopContext, _ requestID: UInt32, _ request: GetStatusRequest) {
         self.request = request
-        self.handler = handler
+        self.loop = loop
         self.requestID = requestID
     }
 
     func step(now: MonotonicTime, output: OutputBuffer) -> Bool {
-        let node = handler.node
+        let node = loop.node
         guard let start else {
             start = output.count
-            handler.frames.beginFrame(in: output)
-            var status = node.statusWithoutShards(now: now)
+            loop.frames.beginFrame(in: output)
+            var status = node.reporter.statusWithoutShards(now: now)
             if request.withLoad { status.load = node.info.load.withLock { $0.samples(now: now) } }
             status.append(to: output)
             return false
         }
         if shard > node.shardCount {
-            handler.frames.endFrame(requestID, from: start, in: output)
+            loop.frames.endFrame(requestID, from: start, in: output)
             return true
         }
         // Fields of a message may come in parts: those of a repeated one are put together.
         var part = GetStatusResponse()
-        var budget = NodeHandler.stepBudget
+        var budget = LoopContext.stepBudget
         while budget > 0, shard <= node.shardCount, let digest = finishDigest(&budget) {
-            if var status = node.status(of: shard, now: now) {
-                handler.withStores { node.measure(&status) }
+            if var status = node.reporter.status(of: shard, now: now) {
+                loop.withStores { node.reporter.measure(&status) }
                 status.digest = digest
                 part.shards.append(status)
                 budget -= Self.reportCost
@@ -56,8 +56,8 @@ final class StatusAnswer: LongAnswer {
     /// The digest of the current shard; nil = the budget ran out before.
     private func finishDigest(_ budget: inout Int) -> UInt64? {
         var root = digest.take() ?? RootDigest()
-        return handler.withStores {
-            guard let store = handler.node.table.store(shard)?.takeUnretainedValue() else { return 0 }
+        return loop.withStores {
+            guard let store = loop.node.table.store(shard)?.takeUnretainedValue() else { return 0 }
             if root.add(store, budget: &budget) { return root.value }
             digest = root
             return nil

@@ -49,7 +49,7 @@ final class StreamSender: @unchecked Sendable {
         var isOverdue = false
     }
 
-    private unowned(unsafe) let handler: NodeHandler
+    private let loop: LoopContext
     private let node: Node
     @exclusivity(unchecked) private var links: [Link] = []
     private var linkIndex: [String: Int] = [:]
@@ -69,9 +69,9 @@ final class StreamSender: @unchecked Sendable {
     /// With more than this under way, a Store may take as long as a large value does.
     private static let bulkBytes = 1 << 20
 
-    init(_ handler: NodeHandler) {
-        self.handler = handler
-        node = handler.node
+    init(_ loop: LoopContext) {
+        self.loop = loop
+        node = loop.node
     }
 
     /// Takes from a stream what its followers have to be sent. The shard is locked.
@@ -163,7 +163,7 @@ final class StreamSender: @unchecked Sendable {
 
     private func sendDue(now: MonotonicTime) {
         dueAt = .max
-        if !flushes.isEmpty { node.flush(exchange(&flushes, with: [])) {} }
+        if !flushes.isEmpty { node.disk.flush(exchange(&flushes, with: [])) {} }
         for index in links.indices {
             let delay = links[index].entries.runs.isEmpty ? Self.commitDelay.upperBound : Self.commitDelay.lowerBound
             if now.milliseconds(since: links[index].queuedAt) >= delay, links[index].entries.hasWindow {
@@ -193,7 +193,7 @@ final class StreamSender: @unchecked Sendable {
         while links[link].entries.bytes.count + links[link].viewBytes < node.table.settings.messageBytes,
             let shard = links[link].queued.popLast()
         {
-            handler.withStream(shard) { stream in
+            loop.withStream(shard) { stream in
                 guard let index = stream.followers.firstIndex(where: { $0.link == link }) else { return }
                 if stream.followers[index].flushingStore == links[link].flushes.number { return later.append(shard) }
                 stream.followers[index].isQueued = false
@@ -212,7 +212,7 @@ final class StreamSender: @unchecked Sendable {
         let shards = exchange(&links[link].blocked, with: []).sorted {
             (lastRuns[$0] ?? 0, $0) < (lastRuns[$1] ?? 0, $1)
         }
-        handler.dueShards.insert(contentsOf: shards, at: 0)
+        loop.lookFirst(at: shards)
     }
 
     private func withChannel<Result>(of link: Int, flushes: Bool, _ body: (inout Channel) -> Result) -> Result {
@@ -234,11 +234,9 @@ final class StreamSender: @unchecked Sendable {
         if !flushes { (request.views, links[link].viewBytes) = (exchange(&links[link].views, with: []), 0) }
         let (times, bytesInFlight) = (node.times, links[link].entries.bytesInFlight + links[link].flushes.bytesInFlight)
         let timeout = bytesInFlight > Self.bulkBytes ? times.bulk : flushes ? times.flush : times.silence
-        // The handler owns this sender, and has to live as long.
-        nonisolated(unsafe) let handler = handler
         node.environment.send(request, to: links[link].node, timeoutMilliseconds: UInt32(timeout)) {
             [bytes = request.runs.count] result in
-            withExtendedLifetime(handler) { self.end(runs, bytes: bytes, on: link, flushes: flushes, result) }
+            self.end(runs, bytes: bytes, on: link, flushes: flushes, result)
         }
     }
 
@@ -259,7 +257,7 @@ final class StreamSender: @unchecked Sendable {
                 }
             }
             offset += MemoryLayout<StreamPosition>.size
-            guard handler.withStream(Int(run.shard), { $0.take(position, for: run, from: link) }) else { continue }
+            guard loop.withStream(Int(run.shard), { $0.take(position, for: run, from: link) }) else { continue }
             isCurrent = true
             if run.entryBytes > 0 { hasStored = true }
             if position.view != run.view || position.last < run.sent { hasFailed = true }
@@ -269,7 +267,7 @@ final class StreamSender: @unchecked Sendable {
             if hasStored { (links[link].pause, links[link].failureCount) = (0, 0) }
             if links[link].isOverdue, hasStored {
                 links[link].isOverdue = false
-                node.step(.answered(node: links[link].node))
+                node.membership.step(.answered(node: links[link].node))
             }
             if !links[link].blocked.isEmpty { unblock(link) }
             return
@@ -289,7 +287,7 @@ final class StreamSender: @unchecked Sendable {
             links[link].isOverdue = !flushes && error.code == .deadlineExceeded
         }
         if isCurrent, isStuck {
-            node.step(.unanswered(node: links[link].node))
+            node.membership.step(.unanswered(node: links[link].node))
         }
     }
 }

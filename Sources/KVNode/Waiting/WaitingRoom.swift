@@ -52,7 +52,7 @@ final class WaitingRoom {
     /// The work of all waiters in one pass, in nanoseconds by estimate.
     private static let passBudget = 200_000
 
-    unowned let handler: NodeHandler
+    let loop: LoopContext
     let interests: Interests
     let mailbox: Mailbox
     /// For the answers of locks.
@@ -80,12 +80,12 @@ final class WaitingRoom {
     private var nextDueAt = MonotonicTime.max
     private var searchedAt = MonotonicTime.zero
 
-    init(_ handler: NodeHandler) {
-        self.handler = handler
-        interests = handler.table.settings.interests
-        mailbox = Mailbox(handler.answers)
-        random = SeededRandom(seed: ~handler.node.randomNumber(UInt64(handler.index) + 2))
-        routes = Array(repeating: Route(), count: handler.table.shardCount)
+    init(_ loop: LoopContext) {
+        self.loop = loop
+        interests = loop.table.settings.interests
+        mailbox = Mailbox(loop.responder.answers)
+        random = SeededRandom(seed: ~loop.node.context.randomNumber(UInt64(loop.index) + 2))
+        routes = Array(repeating: Route(), count: loop.table.shardCount)
     }
 
     var count: Int { waiters.count }
@@ -126,7 +126,7 @@ final class WaitingRoom {
 
     func book(_ bytes: Int, for waiter: Waiter) {
         waiter.bytes += bytes
-        handler.node.budget.waiters.add(bytes, ordering: .relaxed)
+        loop.node.budget.waiters.add(bytes, ordering: .relaxed)
         charge(bytes, to: waiter.owner)
     }
 
@@ -140,11 +140,11 @@ final class WaitingRoom {
     /// watchers between two requests and the unused interests have gone.
     func hasRoom(for connection: UInt64, now: MonotonicTime) -> Bool {
         var fits: Bool {
-            let own = handler.access.isMember(connection) ? 0 : bytesByConnection[connection] ?? 0
-            return own < handler.node.budget.roomForWaiters
+            let own = loop.access.isMember(connection) ? 0 : bytesByConnection[connection] ?? 0
+            return own < loop.node.budget.roomForWaiters
         }
         if fits || now < reliefAt { return fits }
-        reliefAt = now + handler.node.times.heartbeat
+        reliefAt = now + loop.node.times.heartbeat
         for watcher in exchange(&restingWatchers, with: [:]).values { remove(watcher) }
         interests.forgetUnused(now: now, isCrowded: true)
         return fits
@@ -200,14 +200,14 @@ final class WaitingRoom {
             if waiter.interruption != .callerLeft { waiter.interruption = interruption }
             schedule(waiter)
         }
-        handler.answers.wake()
+        loop.responder.answers.wake()
     }
 
     // MARK: Commits
 
     /// The waiter runs when this replica has committed the version, or has ended.
     func hold(_ waiter: Waiter, until version: Version, of shard: Int, generation: UInt64) {
-        handler.look(at: shard)
+        loop.look(at: shard)
         holders[shard, default: []].append((waiter.number, version, generation))
     }
 
@@ -230,14 +230,14 @@ final class WaitingRoom {
     func noteLostLease(of shard: Int) { routes[shard - 1].leased = nil }
 
     private func refreshRoutes(now: MonotonicTime) {
-        routesDueAt = now + handler.node.times.lease / 10
+        routesDueAt = now + loop.node.times.lease / 10
         var changed: [Int] = []
         for shard in 1...routes.count {
-            let view = handler.node.directory.view(of: shard)
+            let view = loop.node.directory.view(of: shard)
             var route = Route(view: view?.number ?? 0, members: view?.members.map(\.node) ?? [])
-            if handler.table.store(shard) != nil {
-                let hasLease = handler.table.hasLease(shard, now: now)
-                (route.leased, route.isPrimary) = handler.withStream(shard) {
+            if loop.table.store(shard) != nil {
+                let hasLease = loop.table.hasLease(shard, now: now)
+                (route.leased, route.isPrimary) = loop.withStream(shard) {
                     (hasLease && $0.role.isMember ? $0.generation : nil, $0.role.isPrimary)
                 }
             }
@@ -293,18 +293,4 @@ final class WaitingRoom {
     private func notify(_ waiters: [Waiter]) {
         for waiter in waiters.sorted(by: { $0.number < $1.number }) { waiter.notice() }
     }
-}
-
-extension NodeHandler {
-    /// Made for the first request that waits, so that other loops pay nothing for it.
-    var waitingRoom: WaitingRoom {
-        if room == nil { room = WaitingRoom(self) }
-        return room!
-    }
-
-    package func cancel(_ requestID: UInt32, of connection: UInt64) { room?.cancel(requestID, of: connection) }
-
-    package func stoppedSending(connection: UInt64) { room?.cancelAll(of: connection) }
-
-    package func beginDraining() { waitingRoom.endWaits(isDraining: true) }
 }

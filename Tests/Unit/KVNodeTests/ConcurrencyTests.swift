@@ -28,7 +28,7 @@ import Testing
         }
         #expect(node.status(now: MonotonicTime(milliseconds: 1_000_000)).shards.isEmpty)
         for _ in 0..<1000 { _ = server.handler.maintain(now: MonotonicTime(milliseconds: 1_000_000)) }
-        #expect(node.reclamation.release(budget: 1))
+        #expect(node.replicas.reclamation.release(budget: 1))
     }
 
     private static func use(_ node: Node, worker: UInt8) {

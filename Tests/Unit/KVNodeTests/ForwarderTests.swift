@@ -99,8 +99,8 @@ import Testing
         let write = n1.submit(SetRequest(key: [1], value: [1], condition: absent))
         replicas.deliver(from: n1, to: [n2])
         replicas.publish([n2, n3])
-        n1.node.drop(1)
-        n1.node.publish(1, ReplicaState(redirect: try #require(n2.node.directory.view(of: 1))))
+        n1.node.replicas.drop(1)
+        n1.node.replicas.publish(1, ReplicaState(redirect: try #require(n2.node.directory.view(of: 1))))
         replicas.settle()
         #expect(write.response?.isConditionFailed == false && n3.record([1])?.version.view == 2)
     }

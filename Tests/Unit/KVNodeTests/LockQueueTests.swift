@@ -44,13 +44,13 @@ import Testing
             #expect(owner == name && !response.isConditionFailed && response.version > token)
             token = response.version
         }
-        #expect(n1.handler.room?.count == 0)
+        #expect(n1.handler.waiting.existing?.count == 0)
     }
 
     @Test func aFreeLockNeedsNoWaiter() throws {
         let server = Server(shardCount: 1)
         let response = try server.call(LockRequest(key: [1], owner: [1], ttlMilliseconds: 100, waitMilliseconds: 1000))
-        #expect(!response.isConditionFailed && server.handler.room == nil)
+        #expect(!response.isConditionFailed && server.handler.waiting.existing == nil)
     }
 
     @Test func theOwnerNeedsNoTurn() {

@@ -135,7 +135,7 @@ import Testing
         }
         func tidy(after milliseconds: UInt64) {
             replicas.pass(milliseconds: milliseconds)
-            n1.node.withStream(1) { $0.runHousekeeping(n1.node.context) }
+            n1.node.replicas.withStream(1) { $0.runHousekeeping(n1.node.context.streamContext) }
         }
         n1.node.budget.peerHasCrowdedCalls.store(true, ordering: .relaxed)
         let first = lock(1)

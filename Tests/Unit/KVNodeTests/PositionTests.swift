@@ -56,18 +56,21 @@ import Testing
         write(1, 1, to: replicas)
         write(1, nil, to: replicas)
         let last = replicas.n2.last
-        replicas.n2.node.drop(1)
+        replicas.n2.node.replicas.drop(1)
         if hasCheckpoint { checkpoint(replicas.n2) }
         let copy = try #require(load(1, of: replicas).copies[1])
-        #expect(copy.position == CopyPosition(version: last) && copy.position == replicas.n2.node.kept[1]?.position)
+        #expect(
+            copy.position == CopyPosition(version: last)
+                && copy.position == replicas.n2.node.replicas.keptCopy(of: 1)?.position
+        )
         #expect(copy.store.statistics == ShardStatistics() && copy.store.horizon == last)
     }
 
     @Test(arguments: [nil, Ablation.erasedMark]) func anErasedCopyStaysErased(without rule: Ablation?) throws {
         let replicas = Replicas(hasDisks: true, ablations: ablations(rule))
         write(1, 1, to: replicas)
-        replicas.n2.node.drop(1)
-        replicas.n2.node.eraseCopy(1)
+        replicas.n2.node.replicas.drop(1)
+        replicas.n2.node.replicas.eraseCopy(1)
         #expect(try load(1, of: replicas).copies.isEmpty == (rule == nil))
         #expect(!replicas.n2.node.advanceCheckpoint())
     }
@@ -78,14 +81,14 @@ import Testing
         let (n1, n2, n3) = (replicas.n1, replicas.n2, replicas.n3)
         for key: UInt8 in 1...3 { write(key, 1, to: replicas) }
         let mixed = CopyPosition(version: n3.last, isMixed: true)
-        n3.node.drop(1)
+        n3.node.replicas.drop(1)
         replicas.publish([n1, n2])
         write(1, nil, to: replicas)
         replicas.publish([n1, n2], joining: [n3])
         write(2, 2, to: replicas)
         #expect(try n3.position == mixed && (load(2, of: replicas).positions[1] == mixed) == (rule == nil))
 
-        n3.node.copy(1, joined: replicas.view, from: "n2", id: 1)
+        n3.node.membership.copy(1, joined: replicas.view, from: "n2", id: 1)
         for _ in 0..<4 { replicas.settle() }
         #expect(n3.position == mixed && n3.record([1])?.value == nil)
         let found = try load(2, of: replicas)
@@ -136,5 +139,5 @@ import Testing
 }
 
 extension Server {
-    fileprivate var position: CopyPosition { node.withStream(1) { $0.position } }
+    fileprivate var position: CopyPosition { node.replicas.withStream(1) { $0.position } }
 }

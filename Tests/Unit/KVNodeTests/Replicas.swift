@@ -44,7 +44,7 @@ final class Replicas {
         for server in servers {
             server.handler.access.update(1) { $0.isMember = true }
             // The coordinator publishes once that it has no replicas, and then leaves them to the test.
-            server.node.replication.withLock {
+            server.node.membership.withCoordinator {
                 _ = $0.step(.leave(by: server.now), now: server.now, wall: server.world.wall)
             }
         }
@@ -80,8 +80,8 @@ final class Replicas {
                 publication.isFirstMember = isFirst
                 publication.others = (members + joining).filter { $0 !== server }.map(\.node.name)
                 change(&publication)
-                if server.node.table.store(shard) == nil { server.node.host(shard) }
-                server.node.publish(shard, publication)
+                if server.node.table.store(shard) == nil { server.node.replicas.host(shard) }
+                server.node.replicas.publish(shard, publication)
                 server.setLease(isMember, of: shard)
             }
         }
@@ -146,7 +146,9 @@ final class Replicas {
     func store(_ key: [UInt8], _ value: [UInt8], ttl: Int64 = 0) {
         let write = n1.submit(set(key, value, ttl: ttl))
         settle()
-        n1.node.withStream(key.withUnsafeBytes(n1.node.cluster.routing.shard(of:))) { $0.announceCommit(of: $0.last) }
+        n1.node.replicas.withStream(key.withUnsafeBytes(n1.node.cluster.routing.shard(of:))) {
+            $0.announceCommit(of: $0.last)
+        }
         while all.map({ deliver(from: $0, to: all) }).contains(true) {}
         precondition(write.response != nil, "a write to a shard that is well succeeds")
     }
@@ -154,10 +156,10 @@ final class Replicas {
 
 extension Server {
     /// Of shard 1.
-    var last: Version { node.withStream(1) { $0.last } }
-    var commit: Version { node.withStream(1) { $0.commit } }
-    var tailBytes: Int { node.withStream(1) { $0.tail.count } }
-    var witnessedCount: Int { node.withStream(1) { $0.witnessed.sets.count } }
+    var last: Version { node.replicas.withStream(1) { $0.last } }
+    var commit: Version { node.replicas.withStream(1) { $0.commit } }
+    var tailBytes: Int { node.replicas.withStream(1) { $0.tail.count } }
+    var witnessedCount: Int { node.replicas.withStream(1) { $0.witnessed.sets.count } }
 
     func setLease(_ isHeld: Bool, of shard: Int = 1) {
         node.table.gate(shard).pointee.readsUntil.store(isHeld ? .max : .zero, ordering: .relaxed)
@@ -167,7 +169,7 @@ extension Server {
     func record(_ key: [UInt8]) -> (value: [UInt8]?, version: Version, deadline: UInt64)? {
         key.withUnsafeBytes { key in
             let hash = node.pool.hash(key)
-            return node.withStream(1) { stream in
+            return node.replicas.withStream(1) { stream in
                 stream.store?.stripe(hash).find(key, hash: hash).map {
                     ($0.kind == .live ? Array($0.value) : nil, $0.version, $0.expiresAt)
                 }

@@ -97,7 +97,7 @@ struct RequestIDTests {
     func aRestartedShardRunsNoRetryAndWaitsOnlyIfItsCopyMayLackCalls(hasGap: Bool) {
         let earlier = increment(id())
         #expect(send(earlier).response?.counter == 1)
-        n1.node.drop(1)
+        n1.node.replicas.drop(1)
         replicas.publish([n1]) { ($0.streamStart, $0.isAfterLoss, $0.isAfterGap) = ($0.view, true, hasGap) }
         let retry = send(earlier).error
         #expect(retry?.code == .unknown && retry?.reason == .tooOld)

@@ -16,7 +16,7 @@ import Testing
         TouchRequest(key: key, withValue: true, ttlMilliseconds: 900_000, view: replicas.view, call: replicas.call())
     }
 
-    private func callBytes(_ server: Server) -> Int { server.node.withStream(1) { $0.calls.bytes } }
+    private func callBytes(_ server: Server) -> Int { server.node.replicas.withStream(1) { $0.calls.bytes } }
 
     @Test func aGetThatTouchesSendsAndKeepsNoValue() {
         let replicas = Replicas()
@@ -69,7 +69,7 @@ import Testing
         let read = n1.submit(early)
         _ = n1.world.takeSent().map { $0.complete(.failure(.connectionLost)) }
         replicas.publish([n1, n2], joining: [n3])
-        n3.node.copy(1, joined: replicas.view, from: "n2", id: 1)
+        n3.node.membership.copy(1, joined: replicas.view, from: "n2", id: 1)
         replicas.deliver(from: n3, to: [n2])
         for _ in 0..<3 { replicas.settle() }
         let late = n1.submit(touch([2], in: replicas))

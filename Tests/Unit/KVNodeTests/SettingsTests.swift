@@ -70,6 +70,6 @@ import Testing
         n2.node.tickStreams()
         replicas.deliver(from: n2, to: [n1])
         #expect(n1.record([1])?.value == [1, 2])
-        #expect(n1.node.withStream(1) { $0.flushWanted } == n1.record([1])?.version)
+        #expect(n1.node.replicas.withStream(1) { $0.flushWanted } == n1.record([1])?.version)
     }
 }

@@ -102,7 +102,7 @@ import Testing
     @Test(arguments: [false, true]) func heldAnswersEndWithTheirDeadlineOrTheirReplica(isDropped: Bool) {
         let write = n1.submit(replicas.set([1], [1]))
         let read = n1.submit(GetRequest(key: [1]))
-        if isDropped { n1.node.drop(1) } else { n1.now += 5000 }
+        if isDropped { n1.node.replicas.drop(1) } else { n1.now += 5000 }
         #expect(write.error?.code == .unavailable && write.error?.reason == .indeterminate)
         #expect(read.error?.reason == .notReady)
     }
@@ -171,8 +171,8 @@ import Testing
     @Test func aReplicaWhoseStoresKeepFailingCountsAsSilent() {
         func isStuck() -> Bool {
             let answer = HeartbeatResponse(process: replicas.n2.node.process, hasRoom: true)
-            n1.node.step(.heartbeatEnded(node: "n2", sentAt: n1.now, .success(answer)))
-            return n1.node.membership { $0.links.isDown("n2") }
+            n1.node.membership.step(.heartbeatEnded(node: "n2", sentAt: n1.now, .success(answer)))
+            return n1.node.membership.read { $0.links.isDown("n2") }
         }
         _ = n1.submit(replicas.set([1], [1]))
         for step in 1...40 {
@@ -252,7 +252,7 @@ import Testing
         replicas.deliver(from: n1, to: [n3])
         replicas.publish([n2, n3], isReady: false)
         #expect(n2.submit(request).error?.reason == .notReady)
-        n2.node.gather(1, view: replicas.view, from: "n3")
+        n2.node.membership.gather(1, view: replicas.view, from: "n3")
         replicas.settle([n2, n3])
         replicas.publish([n2, n3], isNew: false)
         let repeated = n2.submit(request)
@@ -278,10 +278,10 @@ import Testing
         let write = n1.submit(replicas.set([2], [2]))
         replicas.settle([n1, n2])
         #expect(write.isWaiting)
-        n3.node.copy(1, joined: replicas.view, from: "n2", id: 1)
+        n3.node.membership.copy(1, joined: replicas.view, from: "n2", id: 1)
         for _ in 0..<2 { replicas.settle() }
-        #expect(write.response != nil && n3.node.withStream(1) { $0.hasAllPages && $0.isCaughtUp })
-        #expect(n3.node.withStream(1) { $0.removableTombstones.isNone })
+        #expect(write.response != nil && n3.node.replicas.withStream(1) { $0.hasAllPages && $0.isCaughtUp })
+        #expect(n3.node.replicas.withStream(1) { $0.removableTombstones.isNone })
 
         replicas.publish([n3])
         #expect(n3.submit(first).response != nil)
@@ -290,7 +290,7 @@ import Testing
 
     @Test func afterALossCallsThatMayBeUnderWayAreTooOld() throws {
         let earlier = replicas.set([1], [1])
-        n1.node.drop(1)
+        n1.node.replicas.drop(1)
         replicas.publish([n1]) { ($0.streamStart, $0.isAfterLoss) = ($0.view, true) }
         let floor = try #require(n1.submit(earlier).error).callFloorMilliseconds
         #expect(floor == n1.world.wall.milliseconds + CallTimes.afterLoss)
@@ -347,7 +347,7 @@ import Testing
         #expect(n1.record([1])?.version == version)
         replicas.settle()
         n1.maintain(milliseconds: 30_000)
-        #expect(n1.record([1]) == nil && n1.node.withStream(1) { $0.store?.horizon } == version)
+        #expect(n1.record([1]) == nil && n1.node.replicas.withStream(1) { $0.store?.horizon } == version)
     }
 
     // MARK: Calls
@@ -361,6 +361,6 @@ import Testing
         n1.maintain(milliseconds: 10_000)
         replicas.settle()
         #expect(n1.submit(request).error?.reason == .tooOld)
-        #expect(replicas.all.allSatisfy { $0.node.withStream(1) { $0.calls.bytes } == 0 })
+        #expect(replicas.all.allSatisfy { $0.node.replicas.withStream(1) { $0.calls.bytes } == 0 })
     }
 }

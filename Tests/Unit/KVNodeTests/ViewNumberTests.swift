@@ -10,7 +10,7 @@ import Testing
     /// The beginning of 2026, in milliseconds since 1970.
     private let newYear: UInt64 = 1_767_225_600_000
 
-    private func view(of server: Server) -> UInt64 { server.node.withStream(1) { $0.view } }
+    private func view(of server: Server) -> UInt64 { server.node.replicas.withStream(1) { $0.view } }
 
     @Test func aPrimaryThatHasUsedHalfOfTheCountGetsANewView() throws {
         let server = Server(shardCount: 1)
@@ -24,7 +24,7 @@ import Testing
         }
         let first = view(of: server)
         let half = UInt32.max / 2
-        server.node.withStream(1) { $0.last = Version(view: first, count: half - 1) }
+        server.node.replicas.withStream(1) { $0.last = Version(view: first, count: half - 1) }
         let atHalf = try write()
         keepHouse()
         #expect(atHalf == Version(view: first, count: half) && view(of: server) == first)

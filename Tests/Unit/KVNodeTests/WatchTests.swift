@@ -188,14 +188,14 @@ extension Server {
         server.handler.cancel(watches[0].pending.requestID, of: 1)
         #expect(watches[0].pending.error?.code == .cancelled && watches[1].pending.isWaiting)
         server.handler.beginDraining()
-        #expect(watches[1].pending.response?.cursor.isEmpty == false && server.handler.room?.count == 0)
+        #expect(watches[1].pending.response?.cursor.isEmpty == false && server.handler.waiting.existing?.count == 0)
     }
 
     @Test func theConnectionWithMostWatchersIsRefusedFirst() {
         let server = Server(shardCount: 64, memoryLimitBytes: 4 << 20)
         let watches = (0..<200).map { Watch("k\($0)", at: server) }
         #expect((1..<200).contains(watches.count { $0.pending.error?.reason == .overloaded }))
-        #expect(server.handler.waitingRoom.hasRoom(for: 2, now: server.now))
+        #expect(server.handler.waiting.room.hasRoom(for: 2, now: server.now))
         server.maintain(milliseconds: 40_000)
         server.run()
         #expect(server.node.budget.waiters.load(ordering: .relaxed) == 0)
@@ -217,7 +217,7 @@ extension Server {
         let server = Server(shardCount: 1)
         let watch = Watch("k", withExisting: true, at: server)
         while !watch.pending.isWaiting { _ = try watch.next() }
-        server.handler.waitingRoom.endWaits(isDraining: false)
+        server.handler.waiting.room.endWaits(isDraining: false)
         server.run()
         #expect(watch.pending.response?.isExistingComplete == true)
     }
@@ -247,7 +247,7 @@ extension Server {
         let cursor = try #require(watch.pending.response).cursor
         watch.request.cursor = cursor.dropLast() + [2] + StreamBytes.words(.max, 0, 0, 0) + [0, 0, 0, 0]
         #expect(server.submit(watch.request).response?.beginAgain == true)
-        #expect(server.handler.room?.isHolding(for: 1) == false)
+        #expect(server.handler.waiting.existing?.isHolding(for: 1) == false)
     }
 
     @Test func wrongRequestsAreRefused() throws {

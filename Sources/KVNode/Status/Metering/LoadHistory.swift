@@ -62,13 +62,3 @@ struct LoadHistory {
         return 0
     }
 }
-
-extension Node {
-    /// How often to call `sampleLoad`. The history then covers five minutes.
-    package static let loadSampleMilliseconds = 5000
-
-    package func sampleLoad() {
-        let (totals, now) = (requestTotals, environment.now)
-        info.load.withLock { $0.add(totals, memoryBytes: pool.allocatedBytes, now: now) }
-    }
-}

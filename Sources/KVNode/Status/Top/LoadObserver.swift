@@ -98,6 +98,6 @@ struct LoadObserver {
 
     private func slowestFlushMilliseconds(of shard: Int) -> UInt64 {
         let others = node.directory.publication(of: shard)?.others ?? []
-        return UInt64(clamping: node.membership { others.map($0.flushMilliseconds(of:)).max() } ?? 0)
+        return UInt64(clamping: node.membership.read { others.map($0.flushMilliseconds(of:)).max() } ?? 0)
     }
 }

@@ -18,7 +18,7 @@ final class TopAnswer: LongAnswer {
         let bytes: Int
     }
 
-    private let handler: NodeHandler
+    private let loop: LoopContext
     private let requestID: UInt32
     private let beganAt: MonotonicTime
     /// Those that are not finished; the last one is being read.
@@ -29,10 +29,10 @@ final class TopAnswer: LongAnswer {
     private var cursor = ScanCursor.start
     private var sizes: PrefixSizes
 
-    init(_ handler: NodeHandler, _ requestID: UInt32, now: MonotonicTime) {
-        (self.handler, self.requestID, beganAt) = (handler, requestID, now)
-        shards = (1...handler.table.shardCount).compactMap { number in
-            guard let counts = handler.withStream(number, { $0.role.isPrimary ? $0.store?.statistics : nil }),
+    init(_ loop: LoopContext, _ requestID: UInt32, now: MonotonicTime) {
+        (self.loop, self.requestID, beganAt) = (loop, requestID, now)
+        shards = (1...loop.table.shardCount).compactMap { number in
+            guard let counts = loop.withStream(number, { $0.role.isPrimary ? $0.store?.statistics : nil }),
                 counts.liveCount > 0
             else { return nil }
             let bytes = Planner.Memory.bytes(keys: counts.liveCount, bytes: counts.liveBytes)
@@ -45,11 +45,11 @@ final class TopAnswer: LongAnswer {
     func step(now: MonotonicTime, output: OutputBuffer) -> Bool {
         guard let shard = shards.last else {
             var top = GetTopResponse(recordBytes: UInt64(total.bytes), prefixes: sizes.largest)
-            handler.node.info.reportRequests(in: &top, now: now)
-            handler.frames.response(requestID, top, to: output)
+            loop.node.info.reportRequests(in: &top, now: now)
+            loop.frames.response(requestID, top, to: output)
             return true
         }
-        let next = handler.withStores { read(shard) }
+        let next = loop.withStores { read(shard) }
         let dueAt = beganAt + Self.maxMilliseconds * UInt64(finishedCount + shard.recordCount) / UInt64(total.records)
         let hasEnough = sizes.shardRecordCount * total.records > Self.maxRecords * shard.recordCount
         if let next, sizes.shardRecordCount == 0 || now <= dueAt && !hasEnough {
@@ -64,8 +64,8 @@ final class TopAnswer: LongAnswer {
 
     /// - Returns: where to go on; nil = at the next shard.
     private func read(_ shard: Shard) -> ScanCursor? {
-        let store = handler.table.store(shard.number)?.takeUnretainedValue()
-        return store?.scan(from: cursor, maxBytes: .max, budget: 10 * NodeHandler.stepBudget) { record in
+        let store = loop.table.store(shard.number)?.takeUnretainedValue()
+        return store?.scan(from: cursor, maxBytes: .max, budget: 10 * LoopContext.stepBudget) { record in
             if record.kind == .live {
                 let bytes = Planner.Memory.bytes(keys: 1, bytes: record.key.count + record.value.count)
                 sizes.add(record.key, bytes: bytes, wholeShardBytes: shard.bytes)

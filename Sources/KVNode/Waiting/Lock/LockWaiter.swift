@@ -14,27 +14,36 @@ final class LockWaiter: Waiter {
     private let frame: RequestFrame
     private let shard: Int
     private let address: ReplyAddress
+    private unowned let service: LockService
     private var place: LockQueues.Place
     /// When its caller stops waiting for an answer; nil = never.
     private let deadline: MonotonicTime?
     /// When another node, which waits for its own caller, has to ask again.
     private let repeatAt: MonotonicTime
 
-    private var handler: NodeHandler { room.handler }
-    private var queues: LockQueues { handler.node.lockQueues }
+    private var loop: LoopContext { room.loop }
+    private var queues: LockQueues { loop.node.lockQueues }
 
-    init(_ lock: LockRequest, _ frame: RequestFrame, of shard: Int, in room: WaitingRoom, now: MonotonicTime) {
-        let (handler, latestEnd) = (room.handler, WaitingRoom.latestEnd(of: frame, now: now))
-        let isForwarded = handler.access.isMember(frame.connection)
+    init(
+        _ lock: LockRequest,
+        _ frame: RequestFrame,
+        of shard: Int,
+        in room: WaitingRoom,
+        service: LockService,
+        now: MonotonicTime
+    ) {
+        let (loop, latestEnd) = (room.loop, WaitingRoom.latestEnd(of: frame, now: now))
+        let isForwarded = loop.access.isMember(frame.connection)
         let waitEnd = now + min(UInt64(clamping: lock.waitMilliseconds), Self.longestWait)
         self.lock = lock
         self.frame = frame.with(payload: UnsafeRawBufferPointer(start: nil, count: 0))
         self.shard = shard
-        address = handler.address(of: frame)
+        self.service = service
+        address = loop.responder.address(of: frame)
         deadline = frame.timeoutMilliseconds == 0 ? nil : now + UInt64(frame.timeoutMilliseconds)
         repeatAt = isForwarded ? latestEnd : .max
         place = LockQueues.Place(
-            ticket: lock.ticket != 0 ? lock.ticket : handler.node.nextTicket(),
+            ticket: lock.ticket != 0 ? lock.ticket : loop.node.lockQueues.nextTicket(wall: loop.node.environment.wall),
             call: lock.callerID,
             waitEnd: isForwarded ? waitEnd : min(waitEnd, latestEnd),
             mailbox: room.mailbox,
@@ -72,7 +81,7 @@ final class LockWaiter: Waiter {
 
     /// When to look again at the latest. Nil = there is nothing to wait for.
     private func obstacle(isFirst: Bool, now: MonotonicTime) -> MonotonicTime? {
-        handler.withStream(shard) { stream in
+        loop.withStream(shard) { stream in
             guard stream.role.isPrimary, let store = stream.store,
                 place.call.isNone || stream.calls.find(place.call).isNew
             else { return nil }
@@ -96,7 +105,7 @@ final class LockWaiter: Waiter {
         var frame = frame
         frame.timeoutMilliseconds = deadline.map { UInt32(clamping: max(1, $0.milliseconds(since: now))) } ?? 0
         room.remove(self)
-        handler.execute(request, frame, of: shard, hasTurn: isFirst, now: now)
+        service.execute(request, frame, of: shard, hasTurn: isFirst, now: now)
         queues.leave(place, for: lock.key)
     }
 
@@ -115,17 +124,13 @@ final class ForwardedLock: Waiter {
         if interruption != nil { liveness.hasEnded.store(true, ordering: .relaxed) }
         // The forwarder lets it go when it has answered.
         guard interruption == nil, !isKnownUniquelyReferenced(&liveness) else { return room.remove(self) }
-        room.schedule(self, at: now + room.handler.node.times.lease)
+        room.schedule(self, at: now + room.loop.node.times.lease)
     }
 }
 
 extension RPCError {
     /// L3: the primary's answer to another node, before that node's request times out. The node asks again at once.
     static let lockIsHeld = RPCError(.unavailable, "the lock has another owner: ask again", reason: .lockIsHeld)
-}
-
-extension Node {
-    func nextTicket() -> UInt64 { lockQueues.nextTicket(wall: environment.wall) }
 }
 
 extension RequestFrame {

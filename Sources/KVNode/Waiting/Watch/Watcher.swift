@@ -91,7 +91,7 @@ final class Watcher: Waiter {
         room.book(1024 + parts.count * (MemoryLayout<Part>.stride + 16), for: self)
     }
 
-    private var node: Node { room.handler.node }
+    private var node: Node { room.loop.node }
     private var name: UInt64 { WatchCursor(id: id, isRelayed: isRelayed, shards: []).name }
     /// Each part knows where it begins.
     private var hasBegun: Bool { !parts.contains { $0.position.isFromNow } }
@@ -112,7 +112,7 @@ final class Watcher: Waiter {
             request.cursor.isEmpty || !hasBegun ? 0 : asked == 0 ? Self.longestWait : min(asked, Self.longestWait)
         let latestEnd = min(WaitingRoom.latestEnd(of: frame, now: now), now + Self.longestWait)
         poll = Poll(
-            address: room.handler.address(of: frame),
+            address: room.loop.responder.address(of: frame),
             waitEnd: min(now + wait, latestEnd),
             graceEnd: min(beganAt + node.times.heartbeat, latestEnd),
             latestEnd: latestEnd,
@@ -180,7 +180,7 @@ final class Watcher: Waiter {
 
     /// It has enough for an answer, or no room for more.
     private var isFull: Bool {
-        !hasRoom || hasBegun && batches.reduce(0) { $0 + ($1.hold == nil ? $1.bytes : 0) } >= NodeHandler.changeBytes
+        !hasRoom || hasBegun && batches.reduce(0) { $0 + ($1.hold == nil ? $1.bytes : 0) } >= ChangeReader.changeBytes
     }
 
     private func nextTime(_ poll: Poll, isFull: Bool, now: MonotonicTime) -> MonotonicTime {
@@ -276,7 +276,7 @@ final class Watcher: Waiter {
         if source == .nowhere { fail(index, now: now) }
         guard source == .here else { return 50 }
         let shard = parts[index].shard
-        switch room.handler.changes(for: interest, in: shard, from: parts[index].position, now: now) {
+        switch ChangeReader(room.loop).changes(for: interest, in: shard, from: parts[index].position, now: now) {
         case .lost: isLost = true
         case .unavailable:
             room.noteLostLease(of: shard)
@@ -292,7 +292,7 @@ final class Watcher: Waiter {
         let shard = parts[index].shard
         var batch = Batch(changes: found.changes, positions: [(index, found.next)], bytes: found.bytes)
         batch.hasMore = found.hasMore
-        let commit = room.handler.withStream(shard) { $0.generation == found.generation ? $0.commit : .none }
+        let commit = room.loop.withStream(shard) { $0.generation == found.generation ? $0.commit : .none }
         if found.needed > commit, !node.ablations.contains(.holdWatch) {
             batch.hold = (found.needed, found.generation)
             room.hold(self, until: found.needed, of: shard, generation: found.generation)
@@ -331,7 +331,7 @@ final class Watcher: Waiter {
             }
             let index = batch.positions[0].part
             let shard = parts[index].shard
-            let commit = room.handler.withStream(shard) { $0.generation == hold.generation ? $0.commit : nil }
+            let commit = room.loop.withStream(shard) { $0.generation == hold.generation ? $0.commit : nil }
             room.book(-batch.bytes, for: self)
             if let commit, commit >= hold.version {
                 // The rounds have left the part out meanwhile.

@@ -3,19 +3,19 @@ import KVMembership
 import KVStorage
 import KVWire
 
-/// What a member has read for a watcher. It counts when `needed` is committed (S4).
+/// The changes of one shard that were read for a watcher. They may be reported once `needed` is committed.
 struct ShardChanges {
     var changes: [WatchResponse.Change] = []
     var next: WatchPosition
-    /// The newest version that was looked at. That a record is left out depends on it too.
+    /// The newest version that was examined, including those of records that were left out.
     var needed = Version.none
     /// The generation of the replica.
     var generation: UInt64 = 0
-    /// The shard may have more at once.
+    /// More changes may be available at once.
     var hasMore = false
-    /// When the value of a watched key ends.
+    /// When the value of a watched key expires.
     var expiresAt = MonotonicTime.max
-    /// In nanoseconds, by estimate.
+    /// The estimated work of reading these changes, in nanoseconds.
     var cost = 300
     private(set) var bytes = 0
 
@@ -28,8 +28,11 @@ struct ShardChanges {
     }
 }
 
-/// Reads the changes of one shard for a watcher (W1 to W3).
-extension NodeHandler {
+/// Reads the changes of one shard since a watcher's position (rules W1 to W3 of docs/replication.md).
+///
+/// For one key it looks up the record. For a prefix it follows the journal of recent writes. If the journal does not
+/// reach back far enough, it makes a *pass*: a scan of the whole table, in slices.
+struct ChangeReader {
     enum ChangeReading {
         case read(ShardChanges)
         /// The shard cannot tell what was deleted since the position.
@@ -38,23 +41,29 @@ extension NodeHandler {
         case unavailable
     }
 
-    /// The bytes of changes at which a reading ends.
+    /// A read stops once it has collected this many bytes of changes.
     static let changeBytes = 256 << 10
-    /// How many keys of a journal are looked up under the shard's lock at a time.
+
+    /// How many keys of a journal are looked up while the shard's lock is held once.
     private static let maxLookups = 512
-    /// The work of one slice of a pass, in nanoseconds by estimate.
+
+    /// The estimated work of one slice of a pass, in nanoseconds.
     private static let passBudget = 100_000
+
+    private let loop: LoopContext
+
+    init(_ loop: LoopContext) { self.loop = loop }
 
     func changes(for interest: Interest, in shard: Int, from position: WatchPosition, now: MonotonicTime)
         -> ChangeReading
     {
-        withStores {
+        loop.withStores {
             var plan: PassPlan?
-            let reading = withStream(shard) { stream -> ChangeReading? in
-                guard let store = stream.store, stream.role.isMember, table.hasLease(shard, now: now) else {
+            let reading = loop.withStream(shard) { stream -> ChangeReading? in
+                guard let store = stream.store, stream.role.isMember, loop.table.hasLease(shard, now: now) else {
                     return .unavailable
                 }
-                let journal = interest.isPrefix ? table.settings.interests.journal(of: interest, in: stream) : nil
+                let journal = interest.isPrefix ? loop.table.settings.interests.journal(of: interest, in: stream) : nil
                 var found = ShardChanges(next: position)
                 found.generation = stream.generation
                 if position.isFromNow {
@@ -64,7 +73,7 @@ extension NodeHandler {
                 guard let journal else { return read(interest.key, &found, in: &stream, store, now: now) }
                 let known = position.since.isNone ? position.pass?.through ?? stream.last : position.since
                 if known < stream.start, stream.keeps(.watchHorizon) { return .lost }
-                // Every member has what a cursor names, so this one is forged. Its commit might never come.
+                // Every member has the versions of a real cursor, so this one is forged, and might wait for ever.
                 if position.pass?.through ?? .none > stream.last { return .lost }
                 if position.pass != nil { stream.housekeeping.notePass(after: known, now: now) }
                 if position.pass == nil, position.since >= journal.from, read(journal, &found, stream, store, now: now)
@@ -112,11 +121,11 @@ extension NodeHandler {
         found.needed = record?.version ?? .none
         found.next = WatchPosition(since: max(since, stream.commit, found.needed))
         guard let deadline = record?.deadline, deadline != 0 else { return .read(found) }
-        // The sweep would end the value only some seconds later.
+        // The sweep would expire the value only some seconds later.
         if deadline > now.milliseconds {
             found.expiresAt = MonotonicTime(milliseconds: deadline)
         } else if stream.role.isPrimary {
-            stream.expire([key], context(now))
+            stream.expire([key], StreamContext(now: now))
         } else {
             found.expiresAt = now
         }
@@ -125,7 +134,7 @@ extension NodeHandler {
 
     // MARK: A prefix, by its journal
 
-    /// False = one entry has written more than an answer can hold.
+    /// Returns false if a single entry has changed more data than fits into a response.
     private func read(
         _ journal: Journal,
         _ found: inout ShardChanges,
@@ -153,7 +162,7 @@ extension NodeHandler {
                 found.add(WatchResponse.Change(key: entry.key, version: entry.version, deleted: true))
             }
             found.needed = max(found.needed, entry.version, version ?? .none)
-            if found.bytes > settings.maxResponseBytes { return false }
+            if found.bytes > loop.settings.maxResponseBytes { return false }
         }
         found.cost += 200 * lookups
         found.next.since = found.hasMore ? through : max(through, stream.commit)
@@ -176,7 +185,9 @@ extension NodeHandler {
     }
 
     private func continuePass(_ plan: PassPlan, _ interest: Interest, now: MonotonicTime) -> ChangeReading {
-        let (since, storeID) = (plan.found.next.since, node.process &+ plan.found.generation &* 0x9E37_79B9_7F4A_7C15)
+        let (since, storeID) = (
+            plan.found.next.since, loop.node.process &+ plan.found.generation &* 0x9E37_79B9_7F4A_7C15
+        )
         let start = plan.found.next.pass.flatMap { $0.store == storeID ? $0.cursor : nil } ?? .start
         var (found, cursor) = (plan.found, ScanCursor?.none)
         // A very large value needs an answer of its own.
@@ -190,19 +201,29 @@ extension NodeHandler {
                 found.add(WatchResponse.Change(record, now: now))
                 return true
             }
-            if found.bytes <= settings.maxResponseBytes { break }
+            if found.bytes <= loop.settings.maxResponseBytes { break }
         }
-        // After the records: a sweep raises the horizon before anybody can miss the tombstone.
-        if !since.isNone, since < plan.store.horizon, !node.ablations.contains(.watchHorizon) { return .lost }
+        // Check the horizon after the scan: a sweep raises it before a removed tombstone can be missed.
+        if !since.isNone, since < plan.store.horizon, !loop.node.ablations.contains(.watchHorizon) { return .lost }
         found.needed = max(found.needed, plan.through)
         found.hasMore = true
         found.cost += cursor == nil ? Self.passBudget / 10 : Self.passBudget
         found.next = WatchPosition(since: max(since, plan.through))
         if let cursor {
-            let pass = WatchPosition.Pass(through: plan.through, node: node.name.hash64, store: storeID, cursor: cursor)
+            let pass = WatchPosition.Pass(
+                through: plan.through,
+                node: loop.node.name.hash64,
+                store: storeID,
+                cursor: cursor
+            )
             found.next = WatchPosition(since: since, pass: pass)
         } else if let next = plan.next {
-            found.next.pass = WatchPosition.Pass(through: next, node: node.name.hash64, store: storeID, cursor: .start)
+            found.next.pass = WatchPosition.Pass(
+                through: next,
+                node: loop.node.name.hash64,
+                store: storeID,
+                cursor: .start
+            )
             found.needed = max(found.needed, next)
         }
         return .read(found)
@@ -215,7 +236,7 @@ extension ShardStream {
 }
 
 extension ShardStore {
-    /// Runs `body` under the stripe's lock. Nil = the key has no record.
+    /// Runs `body` under the stripe's lock. Returns nil if the key has no record.
     func withRecord<Result>(_ key: [UInt8], _ body: (RecordView) -> Result) -> Result? {
         key.withUnsafeBytes { key in
             let hash = pool.hash(key)
@@ -245,12 +266,12 @@ extension WatchResponse.Change {
         )
     }
 
-    /// What it takes in an answer at most, and about what it takes in memory.
+    /// An upper bound of the change's encoded size, which is also about its size in memory.
     var bytes: Int { 96 + key.count + value.count }
 }
 
 extension String {
-    /// The same in all processes.
+    /// A hash that is the same in all processes, unlike `hashValue`.
     var hash64: UInt64 { Array(utf8).withUnsafeBytes(RoutingHash.fingerprint) }
 }
 

@@ -4,21 +4,34 @@ import KVMembership
 import KVStorage
 import KVWire
 
-/// A replica's side of the stream: it applies the primary's Stores, and hands its tail to a new primary.
-extension NodeHandler {
-    /// S2.
+/// A replica's side of the replication stream: it applies the entries that primaries send in Store requests (rule S2 of
+/// docs/replication.md).
+final class StreamReceiver {
+    /// How many records are prefetched together.
+    private static var prefetchedCount: Int { 32 }
+
+    private let loop: LoopContext
+    private let node: Node
+    /// The buffer of the last response, which the next one reuses to avoid an allocation.
+    @exclusivity(unchecked) private var spareBytes: [UInt8] = []
+
+    init(_ loop: LoopContext) { (self.loop, node) = (loop, loop.node) }
+
+    /// Applies a Store, and answers with the position of each shard in it: at once, or after a requested flush.
     func receive(_ store: UnsafePointer<Kv__StoreRequest>, _ exchange: Exchange) -> Refusal? {
         let runs = store.pointee.runs.view
         guard checkAndPrefetch(runs) else { return .malformed }
         if store.pointee.n_views > 0, let request = try? StoreRequest(decoding: exchange.request.pointee.payload) {
-            node.take(views: request.views)
+            node.membership.take(views: request.views)
         }
-        let (shift, context) = (ClockShift(theirs: store.pointee.now_ms, ours: exchange.now), context(exchange.now))
+        let (shift, context) = (
+            ClockShift(theirs: store.pointee.now_ms, ours: exchange.now), StreamContext(now: exchange.now)
+        )
         let wantsFlush = store.pointee.flush != 0
         var response = StoreResponse(positions: Swift.exchange(&spareBytes, with: []))
         var flushes: [ShardFlush] = []
         Run.forEach(in: runs) { run, entries in
-            let position = withStream(Int(run.shard)) { stream in
+            let position = loop.withStream(Int(run.shard)) { stream in
                 let position = stream.receive(run, entries, shift: shift, context)
                 if wantsFlush { flushes.append(stream.beginFlush()) }
                 return position
@@ -26,10 +39,10 @@ extension NodeHandler {
             response.positions.append(bytesOf: position)
         }
         guard !wantsFlush else {
-            answerAfterFlush(flushes, response.positions, address(of: exchange.request.pointee))
+            answerAfterFlush(flushes, response.positions, loop.responder.address(of: exchange.request.pointee))
             return nil
         }
-        frames.response(exchange.id, response, to: exchange.output)
+        loop.frames.response(exchange.id, response, to: exchange.output)
         response.positions.removeAll(keepingCapacity: true)
         spareBytes = response.positions
         return nil
@@ -37,13 +50,13 @@ extension NodeHandler {
 
     @inline(never)
     private func answerAfterFlush(_ flushes: [ShardFlush], _ positions: [UInt8], _ address: ReplyAddress) {
-        node.flush(flushes) { [node] in
+        node.disk.flush(flushes) { [node] in
             var response = StoreResponse(positions: [])
             for (index, flush) in flushes.enumerated() {
                 var position = positions.withUnsafeBytes {
                     $0.loadUnaligned(fromByteOffset: index * MemoryLayout<StreamPosition>.size, as: StreamPosition.self)
                 }
-                node.withStream(flush.shard) { stream in
+                node.replicas.withStream(flush.shard) { stream in
                     if stream.generation == flush.generation { position.disk = stream.disk } else { position.view = 0 }
                 }
                 response.positions.append(bytesOf: position)
@@ -52,7 +65,8 @@ extension NodeHandler {
         }
     }
 
-    /// Whether the runs are well formed. Begins to load the records that they will replace, and their calls.
+    /// Returns whether the Store's runs of entries are well formed. Also prefetches the records and the slots of the
+    /// call table that they will change.
     private func checkAndPrefetch(_ runs: UnsafeRawBufferPointer) -> Bool {
         var (isValid, count) = (true, 0)
         let capacity = Self.prefetchedCount
@@ -63,26 +77,26 @@ extension NodeHandler {
                     found[index].stripe.lock()
                     found[index].stripe.prefetchRecord(found[index].hash)
                     found[index].stripe.unlock()
-                    table.prefetchCall(.outcomes, of: found[index].client, in: found[index].shard)
+                    loop.table.prefetchCall(.outcomes, of: found[index].client, in: found[index].shard)
                 }
                 count = 0
             }
             let isWhole = Run.forEach(in: runs) { run, entries in
-                guard run.shard >= 1, run.shard <= table.shardCount else { return isValid = false }
-                let store = runs.count > 4 * StreamEntry.headerBytes ? table.store(Int(run.shard)) : nil
+                guard run.shard >= 1, run.shard <= loop.table.shardCount else { return isValid = false }
+                let store = runs.count > 4 * StreamEntry.headerBytes ? loop.table.store(Int(run.shard)) : nil
                 // With many shards, most runs have one entry.
                 var client =
                     entries.count < StreamEntry.headerBytes
                     ? 0 : StreamEntry(start: entries.baseAddress!).header.call.client
                 let isWhole = StreamEntry.check(entries) { record in
                     if record.key.count > Limits.largestPayloadBytes { isValid = false }
-                    let hash = pool.hash(record.key)
+                    let hash = loop.pool.hash(record.key)
                     guard let stripe = store?._withUnsafeGuaranteedRef({ $0.stripe(hash) }) else { return }
                     stripe.lock()
                     stripe.prefetchSlot(hash)
                     stripe.prefetchHeader(hash)
                     stripe.unlock()
-                    table.prefetchCall(.slot, of: client, in: Int(run.shard))
+                    loop.table.prefetchCall(.slot, of: client, in: Int(run.shard))
                     found.initializeElement(
                         at: count,
                         to: (stripe, hash, Int(run.shard), Swift.exchange(&client, with: 0))
@@ -95,24 +109,5 @@ extension NodeHandler {
             prefetchRecords()
             return isWhole && isValid
         }
-    }
-
-    private static var prefetchedCount: Int { 32 }
-
-    /// S7: it takes on the new primary's view first, so no earlier primary adds to the tail afterwards.
-    func gather(_ request: GatherRequest, now: MonotonicTime) throws(RPCError) -> GatherResponse {
-        try node.check(shard: request.shard)
-        node.take(views: request.views)
-        let entries = withStream(request.shard) { stream -> [UInt8]? in
-            guard stream.view == request.view else { return nil }
-            let found = stream.entries(
-                from: stream.position(after: request.after),
-                maxBytes: stream.settings.messageBytes
-            )
-            return found.map { Array($0.bytes) } ?? []
-        }
-        guard let entries else { throw node.directory.notReady(request.shard) }
-        if entries.isEmpty { node.step(.handedOver(shard: request.shard, view: request.view)) }
-        return GatherResponse(entries: entries, now: now.milliseconds)
     }
 }

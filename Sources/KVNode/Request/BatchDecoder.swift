@@ -6,10 +6,31 @@ import KVStorage
 import KVWire
 import Synchronization
 
-/// Turns the frames of a batch into commands, and loads what they will need: a lookup is two dependent cache misses,
-/// and those of a whole batch overlap.
-extension NodeHandler {
-    /// Decodes requests into `commands` until the decoder is full, and returns how many: at least one.
+/// Turns a batch of frames into validated, authorized commands, and prefetches the memory that they will need. Looking
+/// up a key takes two dependent cache misses, and prefetching lets those of a whole batch overlap.
+final class BatchDecoder {
+    private let decoder = RequestDecoder()
+    private let commands = UnsafeMutablePointer<Command>.allocate(capacity: ServerConnection.batchLimit)
+
+    // Copied from the loop's context, to save each request an indirection.
+    private let table: ShardTable
+    private let pool: MemoryPool
+    private let settings: NodeSettings
+    private let routing: KeyRouting
+    private let access: AccessControl
+    private let needsTokens: Bool
+
+    init(_ loop: LoopContext) {
+        (table, pool, settings, routing) = (loop.table, loop.pool, loop.settings, loop.routing)
+        (access, needsTokens) = (loop.access, loop.needsTokens)
+    }
+
+    deinit { commands.deallocate() }
+
+    /// The commands of the last batch. They are valid until the next call of `decode`.
+    var decoded: UnsafePointer<Command> { UnsafePointer(commands) }
+
+    /// Decodes requests until the decoder's arena is full, and returns how many it decoded: at least one.
     func decode(_ requests: UnsafeBufferPointer<RequestFrame>) -> Int {
         decoder.reset(firstPayloadBytes: requests[0].payload.count)
         var count = 0
@@ -20,14 +41,14 @@ extension NodeHandler {
             // The permissions of the next requests depend on this one.
             if requests[count - 1].method == .authenticate { break }
         }
-        // In a batch of one there is nothing to do meanwhile.
+        // A single request has no other cache misses to overlap with.
         if count > 1 { prefetch(count) }
         return count
     }
 
     @inline(__always)
     private func command(_ request: RequestFrame) -> Command {
-        // Without an access list, all but the members' methods are open to everybody.
+        // Without an ACL, only the methods between nodes are restricted.
         let isChecked = needsTokens || request.method.isForMembers
         let verdict = isChecked ? access.verdict(on: request.method, of: request.connection) : .allowed
         if verdict == .denied { return .denied }
@@ -57,7 +78,7 @@ extension NodeHandler {
         if verdict == .limited, !mutation.allKeys(satisfy: { access.allows($0, to: .write, on: request.connection) }) {
             return .denied
         }
-        // A witness has accepted a Set that it passes on, perhaps under other limits, and its client may be done.
+        // A Set that a witness passes on may already be acknowledged, so no size limit may reject it now.
         let limits = request.method == .passOn ? Limits(maxKeyBytes: .max, maxValueBytes: .max) : settings.limits
         return command(mutation, within: limits)
     }
@@ -71,9 +92,9 @@ extension NodeHandler {
         return locate(mutation.key) { .write(mutation, $0) }
     }
 
-    /// Checks a key, and finds where it lives.
+    /// Validates a key, and finds its shard and stripe.
     @inline(__always)
-    func locate(_ key: UnsafeRawBufferPointer, _ command: (Target) -> Command) -> Command {
+    private func locate(_ key: UnsafeRawBufferPointer, _ command: (Target) -> Command) -> Command {
         if key.isEmpty { return .refused(.emptyKey) }
         if key.count > settings.storedLimits.maxKeyBytes { return .refused(.longKey(bytes: key.count)) }
         let place = KeyPlace(key, pool)

@@ -2,11 +2,18 @@ import KVCore
 import KVSharding
 import KVWire
 
-extension NodeHandler {
-    /// Checks a Watch, and gives it to a watcher. The answer comes later.
+/// Validates Watch requests, and gives each to a `Watcher`, which answers it later.
+struct WatchService {
+    private let loop: LoopContext
+    private let waiting: LazyWaitingRoom
+    private var node: Node { loop.node }
+
+    init(_ loop: LoopContext, waiting: LazyWaitingRoom) { (self.loop, self.waiting) = (loop, waiting) }
+
+    /// Resumes the watcher that answered the caller's previous request, or creates one.
     func watch(_ frame: RequestFrame, now: MonotonicTime) throws(RPCError) {
         let request = try WatchRequest(decoding: frame.payload)
-        let shards = try shards(of: request.key, isPrefix: request.isPrefix, for: .watch)
+        let shards = try loop.shards(of: request.key, isPrefix: request.isPrefix, for: .watch)
         guard !request.isPrefix || request.key.count <= Interests.maxPrefixBytes else {
             let limit = Interests.maxPrefixBytes
             throw RPCError(
@@ -17,7 +24,7 @@ extension NodeHandler {
         let check =
             UInt32(truncatingIfNeeded: request.key.withUnsafeBytes(RoutingHash.fingerprint))
             ^ (request.isPrefix ? 1 : 0)
-        let room = waitingRoom
+        let room = waiting.room
         let cursor = try cursor(of: request, check: check, shards: shards)
         var watcher = room.restingWatchers.removeValue(forKey: cursor.name)
         if let resting = watcher, !resting.expects(request) {
@@ -33,6 +40,8 @@ extension NodeHandler {
             .begin(request, frame, of: interest, now: now)
     }
 
+    /// Parses the request's cursor, or makes the first one.
+    /// - Parameter check: a hash of the watched key, which detects a cursor of another watch.
     private func cursor(of request: WatchRequest, check: UInt32, shards: ClosedRange<Int>) throws(RPCError)
         -> WatchCursor
     {
@@ -51,24 +60,11 @@ extension NodeHandler {
             )
         }
         let position = WatchPosition(since: request.after, isFromNow: request.after.isNone && !request.withExisting)
-        return WatchCursor(id: waitingRoom.random.next(), shards: shards.map { .init(number: $0, position: position) })
-    }
-
-    /// Checks a key or a prefix, and returns the shards that can have its keys.
-    func shards(of key: [UInt8], isPrefix: Bool, for method: Method) throws(RPCError) -> ClosedRange<Int> {
-        if key.isEmpty, !isPrefix { throw Refusal.emptyKey.error(method: method, node: node) }
-        if key.count > settings.storedLimits.maxKeyBytes {
-            throw Refusal.longKey(bytes: key.count).error(method: method, node: node)
-        }
-        return key.withUnsafeBytes { key in
-            guard !isPrefix || routing.hashTags && KeyRouting.tag(of: key) != nil else { return 1...table.shardCount }
-            let shard = routing.shard(of: key)
-            return shard...shard
-        }
+        return WatchCursor(id: waiting.room.random.next(), shards: shards.map { .init(number: $0, position: position) })
     }
 }
 
 extension WatchCursor {
-    /// A node may serve a watcher itself and for another node at once.
+    /// The key of the cursor's watcher. A node may serve one watch both directly and for another node, so those differ.
     var name: UInt64 { isRelayed ? ~id : id }
 }

@@ -2,13 +2,25 @@ import CKeyValueProto
 import KVCore
 import KVWire
 
-/// Answers Run, a batch of Redis commands: as any other write, or by rule S14 if it only reads.
-extension NodeHandler {
+/// Answers Run, a batch of Redis commands. A Run is executed like any other write, unless it only reads (rule S14 of
+/// docs/replication.md).
+final class RunService {
+    private let loop: LoopContext
+    private let runs: RunExecutor
+    private let writes: WriteService
+    private let router: RequestRouter
+
+    init(_ loop: LoopContext, executor: RunExecutor, writes: WriteService, router: RequestRouter) {
+        (self.loop, runs, self.writes, self.router) = (loop, executor, writes, router)
+    }
+
     /// Adds the caller's ACL to the request first, so that every node that gets the Run enforces it.
     @inline(never)
     func run(_ exchange: Exchange) -> Refusal? {
         let original = exchange.request.pointee
-        guard needsTokens, let acl = access.runACL(of: original.connection) else { return runWithACL(exchange) }
+        guard loop.needsTokens, let acl = loop.access.runACL(of: original.connection) else {
+            return runWithACL(exchange)
+        }
         return (acl + original.payload).withUnsafeBytes { payload in
             var request = RequestFrame(
                 method: .run,
@@ -31,29 +43,29 @@ extension NodeHandler {
             try mutation.options.checkID()
         } catch { return error }
         defer { if let key = runs.end() { auditDenial(of: key, exchange) } }
-        guard table.store(runs.shard) != nil || exchange.request.pointee.isRouted else {
+        guard loop.table.store(runs.shard) != nil || exchange.request.pointee.isRouted else {
             return .notHosted(shard: runs.shard)
         }
         guard runs.request.pointee.read_only == 0 else { return readRun(of: runs.shard, mutation.options, exchange) }
         // A Run hashes its keys as it meets them.
-        return write(mutation, at: KeyPlace(hash: 0, fingerprint: 0), of: runs.shard, exchange)
+        return writes.write(mutation, at: KeyPlace(hash: 0, fingerprint: 0), of: runs.shard, exchange)
     }
 
     private func readRun(of shard: Int, _ options: Mutation.Options, _ exchange: Exchange) -> Refusal? {
         let (request, now, start) = (exchange.request.pointee, exchange.now, exchange.output.count)
         var wait: (version: Version, generation: UInt64)?
-        let refusal = withStream(shard) { stream -> Refusal? in
+        let refusal = loop.withStream(shard) { stream -> Refusal? in
             do throws(Refusal) {
                 let reading = try stream.read(
-                    hasLease: table.hasLease(shard, now: now),
-                    heldBytes: held.pointee.bytes(of: shard, .commit) + request.payload.count,
-                    context(now),
-                    reply: Reply(frames: frames, output: exchange.output, requestID: exchange.id),
+                    hasLease: loop.table.hasLease(shard, now: now),
+                    heldBytes: loop.responder.heldBytes(of: shard, .commit) + request.payload.count,
+                    StreamContext(now: now),
+                    reply: Reply(frames: loop.frames, output: exchange.output, requestID: exchange.id),
                     runs.run
                 )
                 guard case .answered(let version) = reading else { return .wrongView(shard: shard) }
                 if version > stream.commit, stream.keeps(.holdRead) {
-                    stream.loops.waiting |= loopBit
+                    stream.loops.waiting |= loop.loopBit
                     wait = (version, stream.generation)
                 }
                 return nil
@@ -61,15 +73,15 @@ extension NodeHandler {
         }
         switch refusal {
         case .wrongView where options.view == View.Number.none || request.isRouted, .notReady where request.isRouted:
-            return forward(request, of: shard, now: now)
+            return router.forward(request, of: shard, now: now)
         case let refusal?: return refusal
         case nil: break
         }
         guard let wait else { return nil }
-        look(at: shard)
+        loop.look(at: shard)
         // With an id from this node, the Run is retried at the next primary if this replica leaves meanwhile.
-        let call = options.hasID ? CallID.none : held.pointee.nameCall(of: shard, .commit, began: 0)
-        hold(
+        let call = options.hasID ? CallID.none : loop.responder.nameCall(of: shard, .commit, began: 0)
+        loop.responder.hold(
             request,
             key: runs.tag,
             from: start,
@@ -88,6 +100,6 @@ extension NodeHandler {
     private func auditDenial(of key: [UInt8], _ exchange: Exchange) {
         let (token, key) = (RunACL(runs.request).tokenName, String(decoding: key, as: UTF8.self))
         let error = RPCError(.permissionDenied, "\(token.debugDescription) may not use the key \(key.debugDescription)")
-        meter.fail(.run, access.audited(error, on: exchange.request.pointee.connection).code)
+        loop.responder.meter.fail(.run, loop.access.audited(error, on: exchange.request.pointee.connection).code)
     }
 }

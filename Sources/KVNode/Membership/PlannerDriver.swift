@@ -4,16 +4,22 @@ package import KVSharding
 package import KVWire
 import Synchronization
 
-/// Runs the rounds of the planner: it plans, measures the nodes if the plan copies shards, and writes the next map.
-extension Node {
-    /// Nil = the cluster follows a map file.
-    package var policy: ClusterPolicy? { membership { $0.policy } }
+/// Runs the rounds of the shard planner. A round computes a plan, measures the nodes' memory if the plan copies
+/// shards, and writes the next shard map to the registry.
+struct PlannerDriver: Sendable {
+    private let node: NodeContext
+    private let membership: MembershipDriver
+    private let reporter: StatusReporter
+
+    init(_ node: NodeContext, membership: MembershipDriver, reporter: StatusReporter) {
+        (self.node, self.membership, self.reporter) = (node, membership, reporter)
+    }
 
     func planIfDue() {
-        guard var round = replication.withLock({ $0.beginRound() }) else { return }
-        round.planner.hashTags = cluster.hashTags
+        guard var round = membership.beginPlanning() else { return }
+        round.planner.hashTags = node.cluster.hashTags
         // A large plan must not delay the heartbeats.
-        environment.after(milliseconds: 0) { [round] in self.run(round) }
+        node.environment.after(milliseconds: 0) { [round] in self.run(round) }
     }
 
     private func run(_ round: PlanningRound) {
@@ -27,53 +33,50 @@ extension Node {
         if round.planner.memory == nil, round.planner.map != nil, copies || round.needsSizes { return measure(round) }
         guard let map = plan.map, round.mayWrite else { return end() }
         let change = RegistryChange(key: "map", expected: round.epoch, value: Array(map.json().utf8))
-        environment.replace([change]) { [self] result in
-            // The map of a conflict comes with the registry's other changes: a new policy may be among them.
+        node.environment.replace([change]) { [self] result in
+            // After a conflict, wait for the registry to deliver the winning map: a new policy may come with it.
             if case .written(let revision)? = try? result.get().first {
-                step(.registry([RegistryEntry(key: change.key, value: change.value, revision: revision)]))
-                report(.planned(epoch: revision, plan.summary(after: round.planner.map)))
+                membership.step(.registry([RegistryEntry(key: change.key, value: change.value, revision: revision)]))
+                node.report(.planned(epoch: revision, plan.summary(after: round.planner.map)))
             }
             end()
         }
     }
 
     private func endRound(_ round: PlanningRound, wantsChange: Bool, problems: [Problem]) {
-        info.statusInputs.withLock { $0.plannerProblems = problems }
-        replication.withLock { $0.endRound(round, wantsChange: wantsChange) }
+        reporter.update { $0.plannerProblems = problems }
+        membership.endPlanning(round, wantsChange: wantsChange)
     }
 
-    /// Asks the nodes what they hold, and runs the round again.
+    /// Asks the nodes for the sizes of their shards, and runs the round again with those.
     private func measure(_ round: PlanningRound) {
         survey(round.planner.conditions) { [self] statuses in
             var measured = round
             measured.planner.memory = Dictionary(statuses.map { ($0.node, Planner.Memory($0)) }) { $1 }
-            environment.after(milliseconds: 0) { [measured] in self.run(measured) }
+            node.environment.after(milliseconds: 0) { [measured] in self.run(measured) }
         }
     }
 
-    /// What this node would tell the planner of the nodes.
-    package var plannerObservation: Planner.Observation { membership { $0.plannerObservation } }
-
-    /// Collects the statuses of this node, and of the others that are not silent.
-    package func survey(
+    /// Collects the status of this node, and of every other node that responds.
+    func survey(
         _ conditions: [String: Planner.Condition],
         _ completion: @escaping @Sendable ([GetStatusResponse]) -> Void
     ) {
-        let others = conditions.filter { $0.key != name && $0.value.answers }.keys.sorted()
+        let others = conditions.filter { $0.key != node.name && $0.value.answers }.keys.sorted()
         let survey = Survey(awaited: others.count + 1)
         @Sendable func take(_ status: GetStatusResponse?) {
             if let statuses = survey.take(status) { completion(statuses) }
         }
         for other in others {
-            environment.send(GetStatusRequest(), to: other, timeoutMilliseconds: UInt32(times.isolation)) {
+            node.environment.send(GetStatusRequest(), to: other, timeoutMilliseconds: UInt32(node.times.isolation)) {
                 take(try? $0.get())
             }
         }
-        take(status(now: environment.now))
+        take(reporter.status(now: node.environment.now))
     }
 }
 
-/// Collects the answers of several nodes.
+/// Collects the responses of several nodes.
 private final class Survey: Sendable {
     private let state: Mutex<(awaited: Int, statuses: [GetStatusResponse])>
 

@@ -4,12 +4,16 @@ import KVStorage
 import KVWire
 import Synchronization
 
-/// GetShardContents.
-extension NodeHandler {
-    /// The estimated work of one step of an answer, in nanoseconds. Other requests wait that long.
-    static let stepBudget = 4000
+/// Answers GetShardContents, which returns a shard in pages: to clients, to backups and to joining replicas. Rules such
+/// as S6 are those of docs/replication.md.
+struct ContentsService {
+    private let loop: LoopContext
+    private let router: RequestRouter
+    private var node: Node { loop.node }
 
-    /// - Returns: what writes the page; nil = the answer is in `output`, or comes later.
+    init(_ loop: LoopContext, router: RequestRouter) { (self.loop, self.router) = (loop, router) }
+
+    /// Returns the object that writes the page in steps, or nil if the response is in `output` or will be sent later.
     func contents(_ frame: RequestFrame, now: MonotonicTime, _ output: OutputBuffer) throws(RPCError) -> ContentsAnswer?
     {
         let request = try GetShardContentsRequest(decoding: frame.payload)
@@ -19,14 +23,14 @@ extension NodeHandler {
             guard frame.isRouted else { throw refusal(.notHosted(shard: shard)) }
             throw RPCError(.invalidArgument, "there is no shard \(shard); the map has 1…\(node.shardCount)")
         }
-        if request.copy != nil, access.verdict(on: .store, of: frame.connection) != .allowed {
-            throw access.denial(ofStranger: frame.connection, "\(frame.method.name) with the field copy")
+        if request.copy != nil, loop.access.verdict(on: .store, of: frame.connection) != .allowed {
+            throw loop.access.denial(ofStranger: frame.connection, "\(frame.method.name) with the field copy")
         }
-        let (store, generation, view, isMember) = withStream(shard) {
+        let (store, generation, view, isMember) = loop.withStream(shard) {
             ($0.store, $0.generation, $0.view, $0.role.isMember)
         }
         if let copy = request.copy {
-            // R9: only a member that knows the joining replica.
+            // R9: the source of a copy must be a member whose view includes the joining replica.
             guard isMember, view >= copy.view else {
                 throw node.directory.notReady(shard)
             }
@@ -35,7 +39,7 @@ extension NodeHandler {
                 throw store == nil ? refusal(.notHosted(shard: shard)) : node.directory.notReady(shard)
             }
             let answerBytes = min(request.maxPageBytes, ContentsAnswer.maxPageBytes)
-            if let other = forward(frame, of: shard, answerBytes: answerBytes, now: now) {
+            if let other = router.forward(frame, of: shard, answerBytes: answerBytes, now: now) {
                 throw refusal(other)
             }
             return nil
@@ -50,7 +54,9 @@ extension NodeHandler {
             answerWithoutRecords(request, frame, cursor: cursor, generation: generation, now: now, output)
             return nil
         }
-        if request.maxPageBytes == 0 && store.statistics.liveBytes > settings.maxResponseBytes { throw tooLarge(shard) }
+        if request.maxPageBytes == 0 && store.statistics.liveBytes > loop.settings.maxResponseBytes {
+            throw .shardTooLarge(shard, limit: loop.settings.maxResponseBytes)
+        }
         let bare = RequestFrame(
             method: frame.method,
             requestID: frame.requestID,
@@ -58,21 +64,21 @@ extension NodeHandler {
             payload: UnsafeRawBufferPointer(start: nil, count: 0),
             connection: frame.connection
         )
-        return ContentsAnswer(self, request, bare, store: store, generation: generation, from: cursor)
+        return ContentsAnswer(loop, request, bare, store: store, generation: generation, from: cursor)
     }
 
-    /// S6: whether this replica answers a client's page itself.
+    /// Whether this replica may answer a client's request for a page itself (S6).
     private func mayShow(_ request: GetShardContentsRequest, isRouted: Bool, now: MonotonicTime) -> Bool {
-        guard table.hasLease(request.shard, now: now) else { return false }
+        guard loop.table.hasLease(request.shard, now: now) else { return false }
         // A routed scan stays at the primary, whichever node gets the request for its next page.
-        if isRouted && !withStream(request.shard, { $0.role.isPrimary }) { return false }
-        // A witnessed Set may be done, and a scan must show all that was done before it began.
+        if isRouted && !loop.withStream(request.shard, { $0.role.isPrimary }) { return false }
+        // A witnessed Set may already be acknowledged, and a scan must show all writes acknowledged before it began.
         return PageToken(request.pageToken) != nil
-            || !table.gate(request.shard).pointee.hasWitnessed.load(ordering: .acquiring)
+            || !loop.table.gate(request.shard).pointee.hasWitnessed.load(ordering: .acquiring)
     }
 
-    /// A page of a snapshot. Its token has the snapshot's id, and the number of pages so far. It is good once, because
-    /// the snapshot forgets what it has handed out.
+    /// Answers with a page of a snapshot. The page token has the snapshot's id and the number of pages so far. It is
+    /// valid only once, because the snapshot frees the records that it has returned.
     private func answerFromSnapshot(
         _ request: GetShardContentsRequest,
         _ frame: RequestFrame,
@@ -81,18 +87,20 @@ extension NodeHandler {
         _ output: OutputBuffer
     ) throws(RPCError) {
         let token = try token(request.pageToken)
-        let maxBytes = min(request.maxPageBytes == 0 ? .max : request.maxPageBytes, settings.maxResponseBytes / 2)
+        let maxBytes = min(request.maxPageBytes == 0 ? .max : request.maxPageBytes, loop.settings.maxResponseBytes / 2)
         var response = GetShardContentsResponse()
-        let version = try withStream(request.shard) { stream -> Result<Version, RPCError> in
-            guard stream.generation == generation else { return .failure(stale(request.shard)) }
+        let version = try loop.withStream(request.shard) { stream -> Result<Version, RPCError> in
+            guard stream.generation == generation else { return .failure(.stalePage(of: request.shard)) }
             if token == nil, !stream.settings.hasRoomForSnapshots { return .failure(Overload.error) }
             let found = token == nil ? stream.beginSnapshot(now: now) : stream.snapshots.first { $0.id == token?.store }
-            guard let snapshot = found else { return .failure(stale(request.shard)) }
+            guard let snapshot = found else { return .failure(.stalePage(of: request.shard)) }
             var next: PageToken {
                 let cursor = ScanCursor(stripe: 0, position: snapshot.pageCount)
                 return PageToken(incarnation: node.process, store: snapshot.id, cursor: cursor)
             }
-            guard token == nil || request.pageToken == next.bytes else { return .failure(stale(request.shard)) }
+            guard token == nil || request.pageToken == next.bytes else {
+                return .failure(.stalePage(of: request.shard))
+            }
             response.values = snapshot.nextPage(maxBytes: maxBytes, now: now)
             if snapshot.isComplete {
                 stream.snapshots.removeAll { $0 === snapshot }
@@ -102,8 +110,8 @@ extension NodeHandler {
             return snapshot.hasOverflowed ? .failure(overflowed(request.shard)) : .success(snapshot.version)
         }.get()
         let start = output.count
-        frames.response(frame.requestID, response, to: output)
-        holdPage(frame, from: start, in: output, of: request.shard, generation, until: version, now: now)
+        loop.frames.response(frame.requestID, response, to: output)
+        loop.holdPage(frame, from: start, in: output, of: request.shard, generation, until: version, now: now)
     }
 
     private func overflowed(_ shard: Int) -> RPCError {
@@ -114,7 +122,8 @@ extension NodeHandler {
         )
     }
 
-    /// The digests, or a part of the call table. The cursor of a part has its index and the number of parts.
+    /// Answers with the digests, or with one part of the call table. For the call table, the cursor's `stripe` is the
+    /// index of the part, and its `position` is the number of parts.
     private func answerWithoutRecords(
         _ request: GetShardContentsRequest,
         _ frame: RequestFrame,
@@ -125,7 +134,7 @@ extension NodeHandler {
     ) {
         var response = GetShardContentsResponse()
         response.wallMilliseconds = node.environment.wall.milliseconds
-        let last = withStream(request.shard) { stream in
+        let last = loop.withStream(request.shard) { stream in
             if request.copy?.part == .digests {
                 response.digests = stream.store?.allDigests ?? []
                 return stream.last
@@ -133,7 +142,7 @@ extension NodeHandler {
             let count =
                 cursor.position > 0
                 ? Int(clamping: cursor.position)
-                : stream.calls.partCount(partBytes: min(4 << 20, settings.maxResponseBytes / 4), in: stream.store)
+                : stream.calls.partCount(partBytes: min(4 << 20, loop.settings.maxResponseBytes / 4), in: stream.store)
             response.calls = stream.calls.part(Int(cursor.stripe), of: count, in: stream.store)
             if Int(cursor.stripe) + 1 < count {
                 let next = ScanCursor(stripe: cursor.stripe &+ 1, position: UInt64(count))
@@ -142,50 +151,18 @@ extension NodeHandler {
             return stream.last
         }
         let start = output.count
-        frames.response(frame.requestID, response, to: output)
-        holdPage(frame, from: start, in: output, of: request.shard, generation, until: last, now: now)
+        loop.frames.response(frame.requestID, response, to: output)
+        loop.holdPage(frame, from: start, in: output, of: request.shard, generation, until: last, now: now)
     }
 
-    /// S4: takes a page back from the end of `output`, unless its replica has committed `version`.
-    func holdPage(
-        _ frame: RequestFrame,
-        from start: Int,
-        in output: OutputBuffer,
-        of shard: Int,
-        _ generation: UInt64,
-        until version: Version,
-        now: MonotonicTime
-    ) {
-        let mayLeave = withStream(shard) {
-            $0.generation == generation && (version <= $0.commit || !$0.keeps(.holdPage))
-        }
-        if mayLeave { return }
-        guard node.budget.admits(shardBytes: held.pointee.bytes(of: shard, .commit) + output.count - start) else {
-            node.budget.noteRefusal()
-            output.truncate(to: start)
-            return frames.error(frame.requestID, Overload.error, to: output)
-        }
-        hold(frame, from: start, in: output, of: shard, generation, until: version, .commit, now: now)
-        look(at: shard)
-    }
-
-    func tooLarge(_ shard: Int) -> RPCError {
-        RPCError(
-            .resourceExhausted,
-            "shard \(shard) is larger than a response can be "
-                + "(\(settings.maxResponseBytes) bytes): ask for it in pages (max_page_bytes)",
-            reason: .tooLarge
-        )
-    }
-
-    /// Where a page begins.
+    /// The position at which the requested page starts.
     private func cursor(_ pageToken: [UInt8], of shard: Int, generation: UInt64) throws(RPCError) -> ScanCursor {
         guard let token = try token(pageToken) else { return .start }
-        guard token.incarnation == node.process && token.store == generation else { throw stale(shard) }
+        guard token.incarnation == node.process && token.store == generation else { throw .stalePage(of: shard) }
         return token.cursor
     }
 
-    /// Nil = the first page.
+    /// Parses a page token. Returns nil for the empty token of the first page.
     private func token(_ bytes: [UInt8]) throws(RPCError) -> PageToken? {
         if bytes.isEmpty { return nil }
         guard let token = PageToken(bytes) else {
@@ -193,8 +170,19 @@ extension NodeHandler {
         }
         return token
     }
+}
 
-    func stale(_ shard: Int) -> RPCError {
+extension RPCError {
+    static func shardTooLarge(_ shard: Int, limit: Int) -> RPCError {
+        RPCError(
+            .resourceExhausted,
+            "shard \(shard) is larger than a response can be "
+                + "(\(limit) bytes): ask for it in pages (max_page_bytes)",
+            reason: .tooLarge
+        )
+    }
+
+    static func stalePage(of shard: Int) -> RPCError {
         RPCError(
             .failedPrecondition,
             "the page token is of an earlier copy of shard \(shard): begin again",

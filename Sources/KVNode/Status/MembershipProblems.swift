@@ -1,26 +1,29 @@
 import KVCore
 import KVMembership
 import KVSharding
-import Synchronization
 
-/// Words what this node knows by itself of its shards. The cluster's status judges other nodes and the network.
-extension Node {
-    /// For how long a loss is more than a notice, so that the cluster is not ready.
+/// Turns the coordinator's knowledge of this node's shards into problems for `shardkv status`. Problems that only show
+/// when the reports of several nodes are compared, such as network faults, are found by the cluster's status.
+struct MembershipProblems {
+    /// For how long a loss of data makes the cluster unready. Afterwards it is only a notice.
     private static let freshLossMilliseconds: UInt64 = 600_000
 
-    var membershipProblems: [Problem] {
-        let (wall, plannerProblems) = (environment.wall, info.statusInputs.withLock { $0.plannerProblems })
-        return replication.withLock { coordinator in
+    let node: NodeContext
+
+    /// - Parameter plannerProblems: included only if this node is the one that plans.
+    func find(in membership: MembershipDriver, plannerProblems: [Problem]) -> [Problem] {
+        let wall = node.environment.wall
+        return membership.withCoordinator { coordinator in
             let status = coordinator.status
             var problems = lossProblems(status, wall: wall) + waitProblems(status) + clockProblems(status)
             problems += Self.grouped(status.belowMinimum.map { ($0.shard, [$0.reason] + $0.missing) }).map {
                 .tooFewMembers($0[0], shards: $1, missing: Array($0.dropFirst()), isPlanned: status.policy != nil)
             }
             if let (key, value) = coordinator.unreadableValues.min(by: { $0.key < $1.key }) {
-                problems.append(.registryValueUnreadable(at: name, key: key, value.reason))
+                problems.append(.registryValueUnreadable(at: node.name, key: key, value.reason))
             }
             problems += status.slowNodes.map(Problem.nodeSlow)
-            if status.isReplaced { problems.append(.nodeReplaced(name)) }
+            if status.isReplaced { problems.append(.nodeReplaced(node.name)) }
             return problems + status.exposures.map(Problem.exposed)
                 + (coordinator.isFirstPlanner ? plannerProblems : [])
         }
@@ -39,16 +42,17 @@ extension Node {
     private func waitProblems(_ status: MembershipStatus) -> [Problem] {
         Self.grouped(status.waits).map { wait, shards in
             switch wait {
-            case .nodes(let others): .shardsWait(shards, at: name, for: others)
-            case .dispensableNodes(let others): .shardsWaitBriefly(shards, for: others, seconds: times.absence / 1000)
+            case .nodes(let others): .shardsWait(shards, at: node.name, for: others)
+            case .dispensableNodes(let others):
+                .shardsWaitBriefly(shards, for: others, seconds: node.times.absence / 1000)
             case .disks(let others): .disksMissing(of: others, shards: shards)
             }
         }
     }
 
-    /// The clock that differs from most others is the wrong one. With two nodes, that cannot be decided.
+    /// Blames the wall clocks that differ from the median. Of two nodes, it names both.
     private func clockProblems(_ status: MembershipStatus) -> [Problem] {
-        var clocks = [(node: name, ahead: Int64(0))]
+        var clocks = [(node: node.name, ahead: Int64(0))]
         for other in status.map?.nodeNames ?? [] where !status.isLost(other) {
             if let ahead = status.clockAhead(of: other) { clocks.append((other, ahead)) }
         }
@@ -60,7 +64,7 @@ extension Node {
         return groups.map { .clockDiffers($0, limitSeconds: Int64(tolerance / 1000)) }
     }
 
-    /// The shards that have each finding in common, in the order of their first shards.
+    /// Groups shards by equal findings, in the order in which the findings first occur.
     private static func grouped<Finding: Hashable>(_ findings: [(Int, Finding)]) -> [(Finding, [Int])] {
         var groups: [(Finding, [Int])] = []
         var places: [Finding: Int] = [:]

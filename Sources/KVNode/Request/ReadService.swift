@@ -5,16 +5,22 @@ import KVStorage
 import KVWire
 import Synchronization
 
-/// Answers a Get (S6).
-extension NodeHandler {
-    /// The usual read needs only its stripe's lock: the replica has a lease, and the key's record is committed.
+/// Answers Get on any member that has a lease (rule S6 of docs/replication.md).
+final class ReadService {
+    private let loop: LoopContext
+    private let router: RequestRouter
+
+    init(_ loop: LoopContext, router: RequestRouter) { (self.loop, self.router) = (loop, router) }
+
+    /// The fast path takes only the stripe's lock. It applies if the replica has a lease and the record is committed.
     func read(_ get: UnsafePointer<Kv__GetRequest>, at target: Target, _ exchange: Exchange) -> Refusal? {
-        let gate = table.gate(target.shard)
+        let gate = loop.table.gate(target.shard)
         target.stripe.lock()
-        // Before the record: a Set is in the table by the time that its witness forgets it.
+        // Check for witnessed Sets before reading the record: a witness forgets a Set only once it is in the table.
         let isClear =
             gate.pointee.store.load(ordering: .sequentiallyConsistent) == target.store
-            && table.hasLease(target.shard, now: exchange.now) && !gate.pointee.hasWitnessed.load(ordering: .acquiring)
+            && loop.table.hasLease(target.shard, now: exchange.now)
+            && !gate.pointee.hasWitnessed.load(ordering: .acquiring)
         let record = target.stripe.find(get.pointee.key.view, hash: target.place.hash)
         let isSettled =
             record.map {
@@ -30,24 +36,25 @@ extension NodeHandler {
     }
 
     private enum Reading {
-        /// The answer is in the output, and leaves when this version is committed.
+        /// The answer is in the output, and must be held until the version, if any, is committed.
         case answered(Version?, generation: UInt64)
-        /// - valueBytes: of this replica's own record.
+        /// Only the primary can answer. `valueBytes`, the size of the local value, estimates the response's size.
         case forPrimary(valueBytes: Int)
         case refused(Refusal)
     }
 
+    /// The slow path takes the shard's lock, and may hold the answer or forward the request.
     @inline(never)
     private func readUnsettled(_ get: UnsafePointer<Kv__GetRequest>, at target: Target, _ exchange: Exchange)
         -> Refusal?
     {
         let start = exchange.output.count
-        switch withStream(target.shard, { read(get, target.place, in: &$0, exchange) }) {
+        switch loop.withStream(target.shard, { read(get, target.place, in: &$0, exchange) }) {
         case .refused(let refusal): return refusal
         case .answered(nil, _): return nil
         case .answered(let version?, let generation):
-            look(at: target.shard)
-            hold(
+            loop.look(at: target.shard)
+            loop.responder.hold(
                 exchange.request.pointee,
                 key: get.pointee.key.view,
                 from: start,
@@ -62,7 +69,12 @@ extension NodeHandler {
         case .forPrimary(let valueBytes):
             guard get.pointee.view == View.Number.none else { return .wrongView(shard: target.shard) }
             let answerBytes = get.pointee.metadata_only != 0 ? 0 : valueBytes
-            return forward(exchange.request.pointee, of: target.shard, answerBytes: answerBytes, now: exchange.now)
+            return router.forward(
+                exchange.request.pointee,
+                of: target.shard,
+                answerBytes: answerBytes,
+                now: exchange.now
+            )
         }
     }
 
@@ -74,13 +86,17 @@ extension NodeHandler {
     ) -> Reading {
         guard let stripe = stream.store?.stripe(place.hash) else { return .refused(.notHosted(shard: stream.shard)) }
         let (key, now) = (get.pointee.key.view, exchange.now)
-        let hasLease = table.hasLease(stream.shard, now: now)
+        let hasLease = loop.table.hasLease(stream.shard, now: now)
         let isExpired = stream.value(of: key, place, now: now).isExpired && stream.keeps(.primaryExpires)
         var needed = Version.none
         if stream.role.isPrimary, isExpired || !hasLease && stream.keeps(.emptyEntry) {
             guard stream.hasRoom else { return .refused(.overloaded) }
-            // Either entry also shows that this replica still is the primary.
-            if isExpired { stream.expire([Array(key)], context(now)) } else { stream.append(context(now)) }
+            // Committing either entry also proves that this replica is still the primary.
+            if isExpired {
+                stream.expire([Array(key)], StreamContext(now: now))
+            } else {
+                stream.append(StreamContext(now: now))
+            }
             needed = stream.last
         }
         stripe.lock()
@@ -92,21 +108,21 @@ extension NodeHandler {
         }
         needed = max(needed, record?.version ?? .none)
         let mustWait = needed > stream.commit && stream.keeps(.holdRead)
-        let heldBytes = held.pointee.bytes(of: stream.shard, .commit) + (record?.value.count ?? 0)
-        guard !mustWait || node.budget.admits(shardBytes: heldBytes) else { return .refused(.overloaded) }
+        let heldBytes = loop.responder.heldBytes(of: stream.shard, .commit) + (record?.value.count ?? 0)
+        guard !mustWait || loop.node.budget.admits(shardBytes: heldBytes) else { return .refused(.overloaded) }
         respond(to: get, with: record, exchange)
         guard mustWait else { return .answered(nil, generation: 0) }
-        stream.loops.waiting |= loopBit
+        stream.loops.waiting |= loop.loopBit
         return .answered(needed, generation: stream.generation)
     }
 
     @inline(__always)
     private func respond(to get: UnsafePointer<Kv__GetRequest>, with record: RecordView?, _ exchange: Exchange) {
         guard let record, record.kind == .live, !record.isExpired(at: exchange.now) else {
-            return frames.get(exchange.id, value: nil, wasFound: false, to: exchange.output)
+            return loop.frames.get(exchange.id, value: nil, wasFound: false, to: exchange.output)
         }
         let withMetadata = get.pointee.with_metadata != 0 || get.pointee.metadata_only != 0
-        frames.get(
+        loop.frames.get(
             exchange.id,
             value: get.pointee.metadata_only != 0 ? nil : record.value,
             wasFound: true,
@@ -119,7 +135,7 @@ extension NodeHandler {
 }
 
 extension RecordView {
-    /// It is a value whose deadline has passed.
+    /// Whether the record has a deadline that has passed.
     @inline(__always)
     func isExpired(at now: MonotonicTime) -> Bool { TimeToLive.isExpired(deadline: expiresAt, now: now.milliseconds) }
 }

@@ -1,0 +1,214 @@
+import KVCore
+import KVDiskLog
+import KVMembership
+import KVStorage
+import KVWire
+
+/// Fills a joining replica from a member on another node, page by page, with GetShardContents. Rules such as S8 are
+/// those of docs/replication.md.
+struct ShardCopier: Sendable {
+    typealias Completion = ReplicaHandle.Completion
+    typealias Step = @Sendable (@escaping Completion) -> Void
+    /// Returns how many members the shard has now, and whether it is under-replicated. Both set the copy's priority.
+    typealias Urgency = @Sendable () -> (members: Int, lacksReplica: Bool)
+
+    /// The estimated work of one slice of a scan over local records, in nanoseconds.
+    static let sliceBudget = 300_000
+
+    /// How long to delay a page while the disk is behind. Otherwise a fast network would overflow the log's buffer.
+    private static let busyDiskMilliseconds: UInt64 = 5
+
+    let replica: ReplicaHandle
+    private let source: String
+    /// The view in which the replica joined. The source must know it.
+    let view: UInt64
+    /// Distinguishes this copy from other attempts for the same shard.
+    private let id: UInt64
+    private let copies: Copies
+    private let urgency: Urgency
+
+    private var node: NodeContext { replica.node }
+    private var shard: Int { replica.shard }
+
+    init(
+        _ replica: ReplicaHandle,
+        from source: String,
+        view: UInt64,
+        id: UInt64,
+        copies: Copies,
+        urgency: @escaping Urgency
+    ) {
+        (self.replica, self.source, self.view, self.id, self.copies) = (replica, source, view, id, copies)
+        self.urgency = urgency
+    }
+
+    /// False once a later copy of the shard has started, for example because the source was dropped.
+    private var isCurrent: Bool { copies.progress(of: shard)?.id == id }
+
+    /// Runs the whole copy (S8, S9). The replica first catches up with the primary's stream, and only then copies the
+    /// records and the call table. By then the source has every entry that the stream did not deliver here.
+    func fill(_ completion: @escaping Completion) {
+        copies.begin(shard, id: id, from: source, now: node.environment.now)
+        let fetch: [Step] = [
+            { replica.wait(until: { $0.isCaughtUp }, $0) },
+            { copyRecords($0) },
+            { next in
+                if node.ablations.contains(.copyCalls) { return next(.success(())) }
+                copy(ShardCopy(part: .calls, view: view), next)
+            },
+            { next in next(replica.update { $0.hasAllPages = true }) },
+        ]
+        let finish: [Step] = [
+            { next in next(replica.update { $0.complete() }) },
+            { replica.flush($0) },
+            { next in next(replica.update { $0.completionIsFlushed() }) },
+        ]
+        let steps = (replica.replicas.withStream(shard) { $0.hasAllPages } ? [] : fetch) + finish
+        Self.run(steps[...]) { result in
+            copies.end(shard, id: id)
+            completion(result)
+        }
+    }
+
+    /// Copies all records, or only the missing ones if the replica started from a kept copy.
+    private func copyRecords(_ completion: @escaping Completion) {
+        let (kept, opening, streamStart) = replica.replicas.withStream(shard) {
+            ($0.mark, $0.opening, $0.publication?.streamStart ?? 0)
+        }
+        let view = max(view, opening.view)
+        guard var mark = kept else { return copyAll(view: view, completion) }
+        // R9: if the shard has lost its data since the copy was kept, even the copy's committed records may be wrong.
+        if mark.version.view < streamStart, !node.ablations.contains(.markStream) { mark.isExact = false }
+        CatchUp(self, mark, view: view).run(completion)
+    }
+
+    /// Fetches all pages of one part of the shard, within the rate limit, and merges them.
+    /// - Parameter visit: called with each page after it is merged.
+    func copy(
+        _ part: ShardCopy,
+        from token: [UInt8] = [],
+        visit: @escaping @Sendable (GetShardContentsResponse) -> Void = { _ in },
+        _ completion: @escaping Completion
+    ) {
+        guard isCurrent else { return completion(.failure(.replicaEnded)) }
+        if let log = node.log, log.records.isBusy {
+            guard replica.exists else { return completion(.failure(.replicaEnded)) }
+            log.flushSoon()
+            return node.environment.after(milliseconds: Self.busyDiskMilliseconds) {
+                copy(part, from: token, visit: visit, completion)
+            }
+        }
+        let request = GetShardContentsRequest(
+            shard: shard,
+            pageToken: token,
+            maxPageBytes: copies.pageBytes,
+            copy: part
+        )
+        node.environment.send(request, to: source, timeoutMilliseconds: UInt32(node.times.bulk)) { result in
+            do throws(RPCError) {
+                let page = try result.get()
+                guard isCurrent else { throw .replicaEnded }
+                try take(page)
+                visit(page)
+                let bytes = page.values.reduce(0) { $0 + $1.key.count + $1.value.count }
+                copies.count(keys: page.values.count, bytes: bytes, of: shard)
+                let (members, isRepair) = urgency()
+                @Sendable func next() {
+                    guard !page.nextPageToken.isEmpty else { return completion(.success(())) }
+                    // A replica that catches up needs little, so it does not wait behind whole copies.
+                    guard token.isEmpty, part.part == .records, part.since.isNone, part.buckets.isEmpty else {
+                        return copy(part, from: page.nextPageToken, visit: visit, completion)
+                    }
+                    copies.takeTurn(members: members) {
+                        copy(part, from: page.nextPageToken, visit: visit) { result in
+                            copies.endTurn()
+                            completion(result)
+                        }
+                    }
+                }
+                let pause = copies.pause(after: bytes, isRepair: isRepair, now: node.environment.now)
+                if pause == 0 { next() } else { node.environment.after(milliseconds: pause, next) }
+            } catch { completion(.failure(error)) }
+        }
+    }
+
+    /// Copies all records. The source's horizon is adopted only with the last page, because it claims that the replica
+    /// is complete for all older versions.
+    func copyAll(view: UInt64, _ completion: @escaping Completion) {
+        copy(
+            ShardCopy(part: .records, view: view),
+            visit: { if $0.nextPageToken.isEmpty { _ = raiseHorizon(to: $0.horizon) } },
+            completion
+        )
+    }
+
+    /// Raises the replica's horizon, the version up to which tombstones may have been removed (R11).
+    func raiseHorizon(to version: Version) -> Result<Void, RPCError> {
+        let isRaised: Void? = replica.change { stream, store in
+            guard version > store.horizon else { return }
+            store.raiseHorizon(to: version)
+            stream.log?.append(.horizon(version))
+        }
+        return isRaised == nil ? .failure(.replicaEnded) : .success(())
+    }
+
+    /// Merges a page into the replica. For each key, the greater version wins.
+    func take(_ page: GetShardContentsResponse) throws(RPCError) {
+        if !page.calls.isEmpty {
+            let isMerged = replica.replicas.withStream(shard) { stream in
+                guard stream.generation == replica.generation else { return false }
+                defer { stream.releaseWitnessed() }
+                return page.calls.withUnsafeBytes {
+                    stream.calls.merge($0, in: stream.store) { node.budget.admitsLargeResult }
+                }
+            }
+            guard isMerged else { throw .replicaEnded }
+        }
+        let (context, pool) = (node.streamContext, node.pool)
+        for value in page.values {
+            // R13: the replicas of a full shard may hold a little more than the limit, and so may this one.
+            let hasRoom = pool.allocatedBytes < pool.limitBytes + pool.limitBytes / 8
+            guard let isStored = replica.change({ $0.put(value, in: $1, ignoresLimit: hasRoom, context) }) else {
+                throw .replicaEnded
+            }
+            if isStored { continue }
+            let message = "the memory limit of \(pool.limitBytes) bytes is reached: raise --max-memory"
+            throw RPCError(.resourceExhausted, message, reason: .memoryFull)
+        }
+    }
+
+    /// Runs asynchronous steps in order, until one fails.
+    static func run(_ steps: ArraySlice<Step>, _ completion: @escaping Completion) {
+        guard let step = steps.first else { return completion(.success(())) }
+        step { result in
+            if case .success = result { run(steps.dropFirst(), completion) } else { completion(result) }
+        }
+    }
+}
+
+extension ShardStream {
+    /// Merges one record of a page. Returns false if there is no memory for it.
+    mutating func put(
+        _ value: ShardValue,
+        in store: ShardStore,
+        ignoresLimit: Bool,
+        logs: Bool = true,
+        _ context: StreamContext
+    )
+        -> Bool
+    {
+        let deadline = TimeToLive.deadline(
+            ttlMilliseconds: max(0, value.ttlMillisecondsRemaining),
+            now: context.now.milliseconds
+        )
+        return value.key.withUnsafeBytes { key in
+            value.value.withUnsafeBytes { bytes in
+                var record = StreamEntry.Record(key: key)
+                if value.kind == .live {
+                    record = .init(key: key, value: bytes, deadline: min(deadline, TimeToLive.latest), kind: .live)
+                }
+                return put(record, value.version, in: store, ignoresLimit: ignoresLimit, logs: logs, context)
+            }
+        }
+    }
+}

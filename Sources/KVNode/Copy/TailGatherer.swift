@@ -1,0 +1,63 @@
+import KVCore
+import KVMembership
+import KVWire
+
+/// Fetches, for a new primary, the entries that one other replica has and the primary lacks (rule S7 of
+/// docs/replication.md).
+struct TailGatherer: Sendable {
+    private let replica: ReplicaHandle
+    private let source: String
+    private let view: UInt64
+    /// Reports the result to the coordinator.
+    private let step: @Sendable (ReplicationInput) -> Void
+
+    init(
+        _ replica: ReplicaHandle,
+        from source: String,
+        view: UInt64,
+        step: @escaping @Sendable (ReplicationInput) -> Void
+    ) {
+        (self.replica, self.source, self.view) = (replica, source, view)
+        self.step = step
+    }
+
+    /// Requests entries until the source has no more. A response is ignored if the view has changed, or if this replica
+    /// has already started to order writes.
+    /// - Parameter isLarge: allows the time of a bulk transfer, after a first attempt got no response.
+    func fetch(isLarge: Bool = false) {
+        let (after, entry) = replica.replicas.withStream(replica.shard) { ($0.last, $0.publication?.viewEntry) }
+        let request = GatherRequest(
+            shard: replica.shard,
+            view: view,
+            after: after,
+            views: entry.map { [$0] } ?? []
+        )
+        let timeout = isLarge ? replica.node.times.bulk : replica.node.times.silence
+        replica.node.environment.send(request, to: source, timeoutMilliseconds: UInt32(timeout)) { result in
+            guard case .success(let response) = result else {
+                guard case .failure(let error) = result, error.reason == .indeterminate else {
+                    return end(isDone: false)
+                }
+                guard isLarge else { return fetch(isLarge: true) }
+                // R8: a replica that answers heartbeats, but gives no tail, is dropped all the same.
+                if error.code == .deadlineExceeded, replica.replicas.withStream(replica.shard, { $0.view == view }) {
+                    step(.unanswered(node: source))
+                }
+                return end(isDone: false)
+            }
+            let context = replica.node.streamContext
+            let isTaken = replica.replicas.withStream(replica.shard) { stream in
+                guard stream.generation == replica.generation, stream.view == view, !stream.role.isPrimary
+                else { return false }
+                return response.entries.withUnsafeBytes { entries in
+                    guard StreamEntry.check(entries) else { return false }
+                    stream.extend(entries, shift: ClockShift(theirs: response.now, ours: context.now), context)
+                    return entries.isEmpty || stream.last > after
+                }
+            }
+            if isTaken, !response.entries.isEmpty { fetch() } else { end(isDone: isTaken) }
+        }
+    }
+
+    private func end(isDone: Bool) { step(.gathered(shard: replica.shard, view: view, node: source, isDone: isDone)) }
+}

@@ -1,0 +1,148 @@
+import KVCore
+package import KVDiskLog
+import KVMembership
+import KVSharding
+import KVStorage
+import Synchronization
+
+/// The folder for the copies that a node sets aside. Each copy is a directory in the format of a backup.
+package protocol AsideFolder: Sendable {
+    /// The folder's path, for messages.
+    var path: String { get }
+
+    func names() throws(DiskError) -> [String]
+
+    /// Opens a directory of the folder. Creates it if it is missing.
+    func open(_ name: String) throws(DiskError) -> any Disk
+
+    func rename(_ name: String, to newName: String) throws(DiskError)
+}
+
+/// The name of a directory with a copy that was set aside, such as `set-aside-3-1800-17`.
+package struct AsideName: Sendable, Hashable {
+    private static let prefix = "set-aside-"
+    /// The directory that is being written.
+    fileprivate static let unfinished = "setting-aside"
+
+    package let shard: Int
+    package let text: String
+
+    /// - Parameters:
+    ///   - view: the view in which the shard continued without the copy.
+    ///   - incarnation: the incarnation of this process, which makes the name unique.
+    init(shard: Int, view: UInt64, incarnation: UInt64) {
+        self.shard = shard
+        text = "\(Self.prefix)\(shard)-\(view)-\(incarnation)"
+    }
+
+    /// Returns nil if `text` is not such a name.
+    package init?(_ text: String) {
+        let numbers = text.dropFirst(Self.prefix.count).split(separator: "-")
+        guard text.hasPrefix(Self.prefix), let shard = numbers.first.flatMap({ Int($0) }) else { return nil }
+        self.shard = shard
+        self.text = text
+    }
+}
+
+/// Saves a kept copy as a backup if it has writes that its shard lost in a recovery, so that an operator can still
+/// restore them (rule R16 of docs/replication.md).
+final class AsideWriter: Sendable {
+    private struct Work {
+        var queue: [AsideName] = []
+        /// Why the last attempt failed, and when the next one may start.
+        var failure: (reason: String, retryAt: MonotonicTime)?
+        /// The copies in the folder. It is listed periodically, because the operator removes them.
+        var names: [AsideName] = []
+        var listAt = MonotonicTime.zero
+    }
+
+    private static let retryMilliseconds: UInt64 = 5000
+    private static let listMilliseconds: UInt64 = 1000
+    private static let flushBytes = 4 << 20
+
+    private let node: NodeContext
+    private let replicas: LocalReplicas
+    private let folder: (any AsideFolder)?
+    private let work = Mutex(Work())
+
+    init(_ node: NodeContext, replicas: LocalReplicas, folder: (any AsideFolder)?) {
+        (self.node, self.replicas) = (node, replicas)
+        self.folder = node.log == nil ? nil : folder
+    }
+
+    /// Queues a kept copy for `writeNext`.
+    /// - Returns: false if nothing will be written, because the copy is empty or the node has no disk.
+    func enqueue(_ name: AsideName) -> Bool {
+        let count = replicas.keptCopy(of: name.shard)?.store.statistics.liveCount ?? 0
+        guard count > 0 else { return false }
+        guard folder != nil else {
+            node.report(.setAside(shard: name.shard, records: count, path: nil))
+            return false
+        }
+        work.withLock { $0.queue.append(name) }
+        return true
+    }
+
+    /// Writes the next queued copy, and blocks on the disk meanwhile.
+    /// - Returns: the copy's shard, or nil if no copy was due or the write failed.
+    func writeNext() -> Int? {
+        guard let folder, let log = node.log else { return nil }
+        let now = node.environment.now
+        if now >= work.withLock({ $0.listAt }), let names = try? folder.names() {
+            work.withLock {
+                ($0.names, $0.listAt) = (names.compactMap(AsideName.init), now + Self.listMilliseconds)
+            }
+        }
+        guard let name = work.withLock({ now >= $0.failure?.retryAt ?? .zero ? $0.queue.first : nil }) else {
+            return nil
+        }
+        if let store = replicas.keptCopy(of: name.shard)?.store {
+            do {
+                try write(store, name, to: folder, log)
+            } catch {
+                work.withLock { $0.failure = ("\(error)", node.environment.now + Self.retryMilliseconds) }
+                return nil
+            }
+            let path = "\(folder.path)/\(name.text)"
+            node.report(.setAside(shard: name.shard, records: store.statistics.liveCount, path: path))
+        }
+        work.withLock { ($0.queue, $0.failure, $0.listAt) = (Array($0.queue.dropFirst()), nil, .zero) }
+        return name.shard
+    }
+
+    private func write(_ store: ShardStore, _ name: AsideName, to folder: any AsideFolder, _ log: NodeLog) throws {
+        let disk = try folder.open(AsideName.unfinished)
+        for file in try disk.names() { try disk.remove(file) }
+        var configuration = RecordLog.Configuration()
+        configuration.reservedSegments = 0
+        configuration.segmentBytes = min(configuration.segmentBytes, max(64 << 10, store.statistics.liveBytes))
+        let identity = LogIdentity(cluster: node.cluster.name, node: LogIdentity.backupNode)
+        let recovery = try Recovery(disk: disk, identity: identity, configuration: configuration)
+        while recovery.loadNext({ _ in }) {}
+        let backup = try recovery.start(now: 0)
+        let appender = backup.makeAppender()
+        var cursor: ScanCursor? = .start
+        while let position = cursor {
+            cursor = replicas.withStores {
+                appender.appendSlice(of: store, name.shard, in: replicas, from: position, log)
+            }
+            guard cursor == nil || backup.backlog(now: 0).bytes >= Self.flushBytes else { continue }
+            backup.flush(now: 0)
+            if let reason = backup.state.reason { throw DiskError("write \(name.text)", reason) }
+        }
+        try backup.close()
+        backup.giveBackRoom()
+        try folder.rename(AsideName.unfinished, to: name.text)
+    }
+
+    /// Reports a failed write, and the saved copies that the operator has not removed yet.
+    var problems: [Problem] {
+        guard let folder else { return [] }
+        let work = work.withLock { $0 }
+        let failed = work.failure.map { Problem.cannotSetAside(work.queue.map(\.shard), at: node.name, $0.reason) }
+        let shards = Array(Set(work.names.map(\.shard)))
+        return [failed, shards.isEmpty ? nil : .copiesSetAside(shards, at: node.name, in: folder.path)].compactMap(
+            \.self
+        )
+    }
+}

@@ -1,0 +1,129 @@
+import KVCore
+import KVDiskLog
+import KVMembership
+import KVSharding
+import KVWire
+import Synchronization
+
+/// Flushes the node's write-ahead log, monitors the disk's health, and marks the start and the clean stop of the
+/// process on it. On a node without a disk, every flush fails. Rules such as R17 are those of docs/replication.md.
+final class NodeDisk: Sendable {
+    private let node: NodeContext
+    private let log: NodeLog?
+    private let replicas: LocalReplicas
+    private let membership: MembershipDriver
+    private let checkpointer: Checkpointer?
+    /// The operator has been told that the disk fails, and not yet that it has recovered.
+    private let isFailureReported = Atomic(false)
+
+    init(_ node: NodeContext, replicas: LocalReplicas, membership: MembershipDriver, checkpointer: Checkpointer?) {
+        (self.node, log, self.replicas) = (node, node.log, replicas)
+        (self.membership, self.checkpointer) = (membership, checkpointer)
+    }
+
+    // MARK: Flushing
+
+    /// Writes and syncs all new records as one group commit, and returns whether the disk is healthy. It blocks.
+    @discardableResult
+    func flushLog() -> Bool {
+        guard let log else { return false }
+        log.flush { node.environment.now }
+        let reason = log.records.state.reason
+        if isFailureReported.exchange(reason != nil, ordering: .relaxed) != (reason != nil) {
+            node.report(reason.map { .diskFails($0) } ?? .diskWell)
+        }
+        return reason == nil
+    }
+
+    /// Requests a flush for some replicas. When it ends, records the result in their streams and calls `completion`.
+    func flush(_ flushes: [ShardFlush], _ completion: @escaping @Sendable () -> Void) {
+        @Sendable func end(isDurable: Bool) {
+            for flush in flushes { replicas.withStream(flush.shard) { $0.end(flush, isDurable: isDurable) } }
+            if !isDurable, log != nil { membership.step(.diskFailed(flushes.map(\.shard))) }
+            completion()
+        }
+        guard let log else { return end(isDurable: false) }
+        log.whenFlushed(isForWrite: true, end)
+    }
+
+    // MARK: Health
+
+    /// Tells the coordinator when the disk fails, hangs, lags or recovers (R17). Call it on every tick.
+    func checkHealth() {
+        guard let log else { return }
+        let isHung = log.countWaiting(milliseconds: ReplicationTimes.tick) >= node.times.diskHang
+        let condition = DiskCondition(
+            works: log.records.state == .healthy && !isHung,
+            isBehind: log.unflushed(now: node.environment.now) > node.times.diskLag
+        )
+        if condition != membership.read({ $0.disk }) { membership.step(.disk(condition)) }
+        guard isHung else { return }
+        membership.step(
+            .diskFailed((1...node.shardCount).filter { replicas.withStream($0) { $0.flushAsked > $0.disk.flushed } })
+        )
+    }
+
+    /// The disk's problem for the node's status, or nil if it has none.
+    var problem: Problem? {
+        guard let log else { return nil }
+        let shortage = checkpointer?.blockedBytes.map {
+            Problem.diskLacksRoom(at: node.name, checkpointBytes: $0)
+        }
+        switch log.records.state {
+        case .healthy: return isStalled(log) ? .diskStalls(at: node.name, seconds: diskDelay(log) / 1000) : shortage
+        case .incomplete(let reason): return shortage ?? .diskLacksRecords(at: node.name, reason)
+        case .full: return .diskFull(at: node.name)
+        case .failed(let reason): return .diskFails(at: node.name, reason)
+        }
+    }
+
+    /// Whether records have waited for a flush for longer than the default timeout of a write.
+    func isStalled(_ log: NodeLog) -> Bool { diskDelay(log) > 5000 }
+
+    private func diskDelay(_ log: NodeLog) -> UInt64 {
+        log.records.backlog(now: node.environment.now.milliseconds).milliseconds
+    }
+
+    // MARK: Start and stop
+
+    /// Labels the disk with this process's incarnation, and returns false if that fails.
+    func claim(incarnation: UInt64) -> Bool {
+        guard let log else { return true }
+        log.records.setNote(NodeNote.label, to: DiskLabel(id: log.label.id, incarnation: incarnation).bytes)
+        log.records.setNote(NodeNote.cleanStop, to: [])
+        return log.records.flush(now: node.environment.now.milliseconds)
+    }
+
+    /// Saves the state that only a clean stop preserves: witnessed Sets (S13), and the time of each shard's newest
+    /// call (S5).
+    func noteCleanStop() {
+        guard let log else { return }
+        let stop = membership.withCoordinator { coordinator in
+            let sets = (1...node.shardCount).flatMap { shard in
+                let copy = replicas.keptCopy(of: shard)
+                let (sets, position) =
+                    copy.map { ($0.mark.sets, $0.position) }
+                    ?? replicas.withStream(shard) { ($0.keptSets, $0.loggedPosition) }
+                return sets.map { set in
+                    let set = copy?.isByWallClock == true ? set : set.taken(at: log.byWallClock(set.takenAt))
+                    return SavedSet(set: set, position: position.version)
+                }
+            }
+            log.records.setNote(NodeNote.savedSets, to: sets.flatMap(\.bytes))
+            let ceilings = (1...node.shardCount).map {
+                replicas.keptCopy(of: $0)?.mark.callCeiling ?? replicas.withStream($0) { $0.callCeiling }
+            }
+            return coordinator.intactSince.map { CleanStop(intactSince: $0, callCeilings: ceilings) }
+        }
+        if let stop { log.records.setNote(NodeNote.cleanStop, to: stop.bytes) }
+    }
+}
+
+extension RPCError {
+    /// A durable write is in the memories of all replicas, but not on all disks.
+    static let notDurable = RPCError(
+        .unknown,
+        "the write is done, but may not outlive a power cut: a disk fails (shardkv status)",
+        reason: .indeterminate
+    )
+}

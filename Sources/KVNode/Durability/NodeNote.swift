@@ -1,0 +1,44 @@
+package import KVDiskLog
+package import KVSharding
+
+/// The names and the encoding of the metadata that a node keeps in its write-ahead log, beside the records.
+enum NodeNote {
+    /// See `DiskLabel`.
+    static let label = "label"
+    /// See `CleanStop`.
+    static let cleanStop = "clean-stop"
+    /// See `SavedSet`.
+    static let savedSets = "saved-sets"
+    /// The number of shards, and whether keys have hash tags.
+    static let routing = "routing"
+    /// About how many records each shard has.
+    static let recordCounts = "record-counts"
+
+    static func bytes(_ numbers: [UInt64]) -> [UInt8] {
+        numbers.flatMap { number in withUnsafeBytes(of: number.littleEndian) { Array($0) } }
+    }
+
+    static func numbers(_ bytes: [UInt8]) -> [UInt64] {
+        bytes.withUnsafeBytes { bytes in
+            stride(from: 0, to: bytes.count / 8 * 8, by: 8).map {
+                UInt64(littleEndian: bytes.loadUnaligned(fromByteOffset: $0, as: UInt64.self))
+            }
+        }
+    }
+}
+
+extension RecordLog {
+    /// Saves how keys map to shards, so that a reader of the log can tell which keys an erased shard had.
+    package func note(_ routing: KeyRouting) {
+        setNote(NodeNote.routing, to: NodeNote.bytes([UInt64(routing.shardCount), routing.hashTags ? 1 : 0]))
+    }
+}
+
+extension Recovery {
+    /// How the log's keys map to shards, or nil if it does not say. Load the whole log first.
+    package var routing: KeyRouting? {
+        let numbers = NodeNote.numbers(notes[NodeNote.routing] ?? [])
+        guard numbers.count == 2, numbers[0] > 0 else { return nil }
+        return KeyRouting(shardCount: Int(clamping: numbers[0]), hashTags: numbers[1] != 0)
+    }
+}

@@ -1,0 +1,225 @@
+import KVCore
+import KVDiskLog
+import KVMembership
+import KVRegistry
+import KVSharding
+import KVStorage
+import KVWire
+import Synchronization
+
+/// Connects the `ReplicationCoordinator`, a pure state machine, to the rest of the node.
+///
+/// `step` gives the coordinator one input, and performs the actions that it returns. Changes to local replicas happen
+/// in order, under the coordinator's lock. I/O starts after the lock is released, and its result is a later input.
+/// Rules such as R10 are those of docs/replication.md.
+final class MembershipDriver: Sendable {
+    /// The coordinator's response, if the input of a step was a request.
+    private struct Outcome {
+        var heartbeat: HeartbeatResponse?
+        var positions: GetPositionsResponse?
+        var recovery: RecoverResponse?
+    }
+
+    private let node: NodeContext
+    private let replicas: LocalReplicas
+    private let copies: Copies
+    private let aside: AsideWriter
+    private let coordinator: Mutex<ReplicationCoordinator>
+
+    /// - Parameter intactSince: see `FoundRecords.intactSince`.
+    init(
+        _ node: NodeContext,
+        replicas: LocalReplicas,
+        copies: Copies,
+        aside: AsideWriter,
+        intactSince: UInt64?,
+        now: MonotonicTime
+    ) {
+        (self.node, self.replicas, self.copies, self.aside) = (node, replicas, copies, aside)
+        coordinator = Mutex(
+            ReplicationCoordinator(
+                node: node.name,
+                process: node.process,
+                shardCount: node.shardCount,
+                times: node.times,
+                disabled: node.ablations.ofMembership,
+                intactSince: intactSince,
+                now: now,
+                copies: { replicas.copyState(of: $0) }
+            )
+        )
+    }
+
+    // MARK: Reading
+
+    /// Reads the coordinator's status. `body` runs under its lock, which avoids copying the state.
+    func read<Result: Sendable>(_ body: (MembershipStatus) -> Result) -> Result {
+        coordinator.withLock { body($0.status) }
+    }
+
+    /// Runs `body` under the coordinator's lock, so no replica is created or dropped meanwhile. Inputs must go through
+    /// `step` instead, which performs their actions.
+    func withCoordinator<Result: Sendable>(_ body: (inout ReplicationCoordinator) -> Result) -> Result {
+        coordinator.withLock { body(&$0) }
+    }
+
+    /// The store of the shard's replica or kept copy, and the position that the log has for it. Read its records only
+    /// inside `LocalReplicas.withStores`, and only while it is not retired.
+    func copy(of shard: Int) -> (store: ShardStore, loggedPosition: CopyPosition)? {
+        coordinator.withLock { _ in
+            replicas.keptCopy(of: shard).map { ($0.store, $0.position) }
+                ?? replicas.withStream(shard) { stream in
+                    let position = stream.loggedPosition
+                    return stream.store.map { ($0, position) }
+                }
+        }
+    }
+
+    // MARK: Inputs
+
+    /// Applies entries of the registry: all of them at first, and later the changed ones.
+    func registryChanged(_ entries: [RegistryEntry]) {
+        node.settings.take(entries)
+        step(.level(isDurable: node.settings.durability == .durable))
+        step(.registry(entries))
+    }
+
+    /// Adopts the views that came with another node's request (S2, S7).
+    func take(views: [HeartbeatResponse.ViewEntry]) {
+        guard !views.isEmpty, read({ $0.isRegistered }) else { return }
+        let shards = views.filter { $0.key.hasPrefix("shard/") }
+        step(.registry(shards.map { RegistryEntry(key: $0.key, value: $0.value, revision: $0.revision) }))
+    }
+
+    func heartbeat(_ request: HeartbeatRequest) -> HeartbeatResponse {
+        guard let response = outcome(of: .heartbeat(request)).heartbeat else {
+            preconditionFailure("a heartbeat is answered by its own step")
+        }
+        return response
+    }
+
+    /// Reports the positions of this node's copies for a recovery (R10). It adopts the request's views first, so that
+    /// the primary of an earlier view cannot advance a position afterwards.
+    func positions(_ request: GetPositionsRequest) -> GetPositionsResponse {
+        take(views: request.shards.compactMap(\.entry))
+        return outcome(of: .positionsWanted(request)).positions ?? GetPositionsResponse()
+    }
+
+    /// Applies an operator's `shardkv recover`.
+    func recover(_ request: RecoverRequest) -> RecoverResponse {
+        outcome(of: .recover(request)).recovery ?? RecoverResponse(text: "nothing to do", applies: false)
+    }
+
+    /// Starts a round of the planner, if one is due on this node.
+    func beginPlanning() -> PlanningRound? { coordinator.withLock { $0.beginRound() } }
+
+    func endPlanning(_ round: PlanningRound, wantsChange: Bool) {
+        coordinator.withLock { $0.endRound(round, wantsChange: wantsChange) }
+    }
+
+    /// Gives the coordinator an input. The caller must not hold a shard's lock.
+    func step(_ input: ReplicationInput) { _ = outcome(of: input) }
+
+    // MARK: Actions
+
+    private func outcome(of input: ReplicationInput) -> Outcome {
+        let (now, wall) = (node.environment.now, node.environment.wall)
+        let (outcome, requests) = coordinator.withLock { coordinator in
+            var outcome = Outcome()
+            var requests: [ReplicationAction] = []
+            for action in coordinator.step(input, now: now, wall: wall) {
+                if !perform(action, &outcome) { requests.append(action) }
+            }
+            return (outcome, requests)
+        }
+        for request in requests { ask(request) }
+        return outcome
+    }
+
+    /// Performs a local action, under the coordinator's lock. Returns false for an action that needs I/O.
+    private func perform(_ action: ReplicationAction, _ outcome: inout Outcome) -> Bool {
+        switch action {
+        case .host(let shard): replicas.host(shard)
+        case .eraseCopy(let shard): replicas.eraseCopy(shard)
+        case .drop(let shard): replicas.drop(shard)
+        case .publish(let shard, let publication): replicas.publish(shard, publication)
+        case .lease(let shard, let until):
+            replicas.table.gate(shard).pointee.readsUntil.store(until, ordering: .relaxed)
+        case .answerHeartbeat(var response):
+            (response.hasRoom, response.callsCrowded) = (node.hasRoom, node.budget.hasCrowdedCalls)
+            response.unflushedMilliseconds = node.log?.unflushed(now: node.environment.now) ?? 0
+            response.flushMilliseconds = Int(clamping: node.log?.flushMilliseconds(now: node.environment.now) ?? 0)
+            outcome.heartbeat = response
+        case .answerPositions(let response): outcome.positions = response
+        case .answerRecover(let response): outcome.recovery = response
+        case .report, .askForGrant, .askForPositions, .replace, .readRegistry, .findEnded, .copy, .gather, .flush,
+            .setAside:
+            return false
+        }
+        return true
+    }
+
+    /// Starts an action that needs I/O, without the coordinator's lock.
+    private func ask(_ action: ReplicationAction) {
+        switch action {
+        case .report(let event): node.report(event)
+        case .askForGrant(let name, let request):
+            let sentAt = node.environment.now
+            node.environment.send(request, to: name, timeoutMilliseconds: UInt32(node.times.silence)) { result in
+                self.step(.heartbeatEnded(node: name, sentAt: sentAt, result))
+            }
+        case .askForPositions(node.name, let request): step(.positions(node: node.name, request, positions(request)))
+        case .askForPositions(let other, let request):
+            node.environment.send(request, to: other, timeoutMilliseconds: UInt32(node.times.isolation)) { result in
+                self.step(.positions(node: other, request, try? result.get()))
+            }
+        case .replace(let changes): node.environment.replace(changes) { self.step(.replaced($0)) }
+        case .readRegistry:
+            node.environment.readRegistry {
+                self.registryChanged($0)
+                self.step(.registryAnswered)
+            }
+        case .findEnded(let processes):
+            node.environment.findEnded(processes) { ended in
+                if !ended.isEmpty { self.step(.ended(ended)) }
+            }
+        case .copy(let shard, let joined, let source, let id): copy(shard, joined: joined, from: source, id: id)
+        case .gather(let shard, let view, let name): gather(shard, view: view, from: name)
+        case .flush(let shard, let view): flushAllReplicas(of: shard, view: view)
+        case .setAside(let shard, let view, let incarnation):
+            let name = AsideName(shard: shard, view: view, incarnation: incarnation)
+            if !aside.enqueue(name) { step(.setAside(shard: shard)) }
+        case .host, .eraseCopy, .drop, .publish, .lease, .answerHeartbeat, .answerPositions, .answerRecover: break
+        }
+    }
+
+    private func replica(_ shard: Int) -> ReplicaHandle { ReplicaHandle(shard, in: replicas, of: node) }
+
+    /// Fills the replica that joined in the view `joined` from the member on `source` (S8).
+    func copy(_ shard: Int, joined: UInt64, from source: String, id: UInt64) {
+        let urgency: ShardCopier.Urgency = { self.read { $0.urgency(of: shard) } }
+        ShardCopier(replica(shard), from: source, view: joined, id: id, copies: copies, urgency: urgency)
+            .fill { self.step(.copied(shard: shard, id: id, $0)) }
+    }
+
+    /// As the new primary of `view`, fetches the entries that another replica has and this one lacks (S7).
+    func gather(_ shard: Int, view: UInt64, from source: String) {
+        TailGatherer(replica(shard), from: source, view: view) { self.step($0) }.fetch()
+    }
+
+    /// As the primary of `view`, makes all replicas flush the shard's stream, and then tells the coordinator (R18).
+    private func flushAllReplicas(of shard: Int, view: UInt64) {
+        let (replica, context) = (replica(shard), node.streamContext)
+        let end = replicas.withStream(shard) { stream -> Version? in
+            guard stream.view == view, stream.role.isPrimary else { return nil }
+            // A failed flush is never retried for the same version, so each attempt appends an entry.
+            stream.append(flags: .durable, context)
+            stream.wantFlush(through: stream.last)
+            return stream.last
+        }
+        guard let end else { return step(.flushed(shard: shard, view: view, isDone: false)) }
+        replica.wait(until: { $0.progress.disks.map { $0.flushed >= end && $0.lost < end } ?? false }) { result in
+            self.step(.flushed(shard: shard, view: view, isDone: (try? result.get()) != nil))
+        }
+    }
+}

@@ -1,0 +1,62 @@
+import KVCore
+import KVMembership
+import KVSharding
+import KVStorage
+import KVWire
+
+/// The identity, configuration and resources that all parts of a node share. No reference in it ever changes.
+final class NodeContext: Sendable {
+    let name: String
+    /// A random number that distinguishes the processes of one node.
+    let process: UInt64
+    let cluster: ClusterIdentity
+    let settings: NodeSettings
+    let pool: MemoryPool
+    let budget: MemoryBudget
+    let times: ReplicationTimes
+    let ablations: Ablations
+    /// The write-ahead log, or nil if the node keeps its records in memory only.
+    let log: NodeLog?
+    let environment: any NodeEnvironment
+    /// Tells the operator about an event. Any thread may call it.
+    let report: @Sendable (ReplicationEvent) -> Void
+
+    init(
+        name: String,
+        process: UInt64,
+        cluster: ClusterIdentity,
+        settings: ClusterSettings,
+        pool: MemoryPool,
+        times: ReplicationTimes,
+        ablations: Ablations,
+        log: NodeLog?,
+        environment: any NodeEnvironment,
+        report: @escaping @Sendable (ReplicationEvent) -> Void
+    ) {
+        (self.name, self.process, self.cluster) = (name, process, cluster)
+        (self.settings, self.times, self.ablations) = (NodeSettings(settings), times, ablations)
+        (self.pool, budget, self.log) = (pool, MemoryBudget(pool: pool), log)
+        self.environment = environment
+        self.report = report
+    }
+
+    var shardCount: Int { cluster.shardCount }
+
+    /// The current time, in the form that streams take. Event loops use the time of their pass instead.
+    var streamContext: StreamContext { StreamContext(now: environment.now) }
+
+    /// How much of their memory limit the records use, or 0 if there is no limit.
+    var memoryPercent: Int {
+        pool.limitBytes == 0 ? 0 : Int(100 * Double(pool.allocatedBytes) / Double(pool.limitBytes))
+    }
+
+    /// Whether the records are below their memory limit, with a margin for the writes in flight (rule R13).
+    var hasRoom: Bool { pool.limitBytes == 0 || pool.allocatedBytes < pool.limitBytes - pool.limitBytes / 64 }
+
+    /// The element at `index` of a random sequence that is seeded with `process`, so simulations are reproducible.
+    func randomNumber(_ index: UInt64) -> UInt64 {
+        var random = SeededRandom(seed: process)
+        for _ in 0..<index { _ = random.next() }
+        return random.next()
+    }
+}

@@ -1,0 +1,138 @@
+import KVCore
+import KVMembership
+import KVSecurity
+import KVSharding
+import KVWire
+
+/// Answers the requests that concern the cluster instead of keys: handshakes, the shard map, views, and the questions
+/// that replicas ask each other. Rules such as R1 are those of docs/replication.md.
+struct ClusterService {
+    private let loop: LoopContext
+    private var node: Node { loop.node }
+
+    init(_ loop: LoopContext) { self.loop = loop }
+
+    /// The first frame of a connection, by which the client verifies that it has reached the right server (R1).
+    func hello(connection: UInt64, now: MonotonicTime) -> Hello {
+        var hello = Hello(
+            serverTimeMilliseconds: now.milliseconds,
+            limits: loop.settings.limits,
+            node: node.name,
+            serverVersion: node.info.serverVersion,
+            mapEpoch: node.mapEpoch,
+            cluster: node.cluster.name,
+            process: node.process,
+            challenge: node.proofs.challenge(of: connection)
+        )
+        hello.registry = Admission.hash(ofRegistry: node.info.registry)
+        hello.registryRevision = node.membership.withCoordinator { $0.registryRevision }
+        return hello
+    }
+
+    // MARK: Requests of other nodes
+
+    /// Authenticates another node by the cluster's secret, and proves in return that this node knows it too (R1).
+    func introduce(_ request: IntroduceRequest, connection: UInt64) throws(RPCError) -> IntroduceResponse {
+        guard request.cluster == node.cluster.name else {
+            throw RPCError(
+                .permissionDenied,
+                "\(node.name) belongs to another cluster, \(node.cluster.name): the address is wrong",
+                reason: .wrongPeer
+            )
+        }
+        let claim = ClusterSecret.Claim(
+            cluster: request.cluster,
+            node: request.node,
+            process: request.process,
+            serverChallenge: node.proofs.challenge(of: connection),
+            clientChallenge: request.challenge
+        )
+        guard node.proofs.secret.accepts(request.proof, of: claim, by: .client) else {
+            let message = "the proof of membership is wrong: the nodes' cluster secrets differ"
+            throw loop.access.audited(RPCError(.unauthenticated, message), on: connection)
+        }
+        loop.access.update(connection) { $0.isMember = true }
+        return IntroduceResponse(proof: node.proofs.secret.proof(of: claim, by: .server))
+    }
+
+    /// Gives a new primary the entries that it lacks (S7). This replica adopts the new view first, so that an earlier
+    /// primary cannot add entries afterwards.
+    func gather(_ request: GatherRequest, now: MonotonicTime) throws(RPCError) -> GatherResponse {
+        try node.check(shard: request.shard)
+        node.membership.take(views: request.views)
+        let entries = loop.withStream(request.shard) { stream -> [UInt8]? in
+            guard stream.view == request.view else { return nil }
+            let found = stream.entries(
+                from: stream.position(after: request.after),
+                maxBytes: stream.settings.messageBytes
+            )
+            return found.map { Array($0.bytes) } ?? []
+        }
+        guard let entries else { throw node.directory.notReady(request.shard) }
+        if entries.isEmpty { node.membership.step(.handedOver(shard: request.shard, view: request.view)) }
+        return GatherResponse(entries: entries, now: now.milliseconds)
+    }
+
+    /// As the primary, returns the shards' commits, and announces the requested ones as soon as they are reached (S3).
+    func commits(_ request: GetCommitsRequest) -> GetCommitsResponse {
+        var response = GetCommitsResponse()
+        for wanted in request.shards where node.isShard(wanted.shard) {
+            loop.withStream(wanted.shard) { stream in
+                guard stream.role.isPrimary else { return }
+                if wanted.version > stream.commit { stream.announceCommit(of: min(wanted.version, stream.last)) }
+                response.commits.append(.init(shard: wanted.shard, view: stream.view, version: stream.commit))
+            }
+        }
+        return response
+    }
+
+    // MARK: Requests of clients and operators
+
+    /// The shard map in force and the current views, for clients that know only the addresses of some servers.
+    func shardMap(_ request: GetShardMapRequest) throws(RPCError) -> GetShardMapResponse {
+        let (map, epoch) = node.membership.read { ($0.map, $0.epoch) }
+        guard let map else {
+            let waiting = node.policy.map {
+                ": the first one waits until \($0.nodeCount) nodes run and reach each other"
+            }
+            throw RPCError(
+                .unavailable,
+                "the server has no shard map yet\(waiting ?? "")",
+                reason: .notReady,
+                retryAfterMilliseconds: 10
+            )
+        }
+        return GetShardMapResponse(
+            json: node.info.json(of: map, epoch: epoch),
+            epoch: epoch,
+            views: map.shards.compactMap { node.directory.view(of: $0) }.filter { $0.number > 0 }
+        )
+    }
+
+    func view(_ request: GetViewRequest) throws(RPCError) -> View {
+        try node.check(shard: request.shard)
+        return node.directory.view(of: request.shard) ?? View(shard: request.shard, number: 0, members: [])
+    }
+
+    /// Makes the shard's future versions greater than those of a backup. It fails as "not ready" until that is done.
+    ///
+    /// A new cluster's view numbers start at the seconds since 2026, so a version many years ahead of that is rejected.
+    func raiseVersions(_ request: RaiseVersionsRequest) throws(RPCError) -> RaiseVersionsResponse {
+        try node.check(shard: request.shard)
+        let (view, isPrimary) = node.replicas.withStream(request.shard) { ($0.view, $0.role.isPrimary) }
+        guard isPrimary else { throw Refusal.wrongView(shard: request.shard).error(method: .raiseVersions, node: node) }
+        if view > request.above.view { return RaiseVersionsResponse() }
+        let limit = Version(
+            view: min(1 << 31, ShardView.firstNumber(wallMilliseconds: node.environment.wall.milliseconds) + 1 << 28),
+            count: 0
+        )
+        guard request.above < limit else {
+            throw RPCError(
+                .invalidArgument,
+                "version too large: \(request.above) (limit \(limit)); check the server's clock"
+            )
+        }
+        node.membership.step(.raiseView(shard: request.shard, above: request.above.view))
+        throw node.directory.notReady(request.shard)
+    }
+}

@@ -1,0 +1,12 @@
+import KVCore
+import KVWire
+
+/// A request that is being answered, and the buffer that takes its response.
+struct Exchange {
+    let request: UnsafePointer<RequestFrame>
+    /// The time of the event loop's current pass.
+    let now: MonotonicTime
+    unowned(unsafe) let output: OutputBuffer
+
+    var id: UInt32 { request.pointee.requestID }
+}

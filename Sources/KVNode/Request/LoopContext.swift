@@ -1,0 +1,138 @@
+import KVCore
+import KVMembership
+import KVSecurity
+import KVSharding
+import KVStorage
+import KVWire
+
+/// One event loop's access to the node's shards, and the objects that all parts of its `NodeHandler` share. Only that
+/// loop's thread may use it.
+///
+/// It also lists the shards that the loop must visit before its pass ends, to send entries or release held answers.
+final class LoopContext {
+    /// The estimated work of one step of a long answer, in nanoseconds. Other requests wait that long.
+    static let stepBudget = 4000
+
+    let node: Node
+    /// The loop's number, from 0.
+    let index: Int
+    /// The bit that stands for this loop in a stream's `LoopSignals`.
+    let loopBit: UInt64
+    let frames = ResponseFrames()
+    let responder: Responder
+    let access: AccessControl
+    /// Whether the server has an ACL.
+    let needsTokens: Bool
+
+    // Copied from the node, to save each request an indirection.
+    let table: ShardTable
+    let pool: MemoryPool
+    let settings: NodeSettings
+    let routing: KeyRouting
+
+    private let readSection: EpochReclamation.ReadSection
+    /// The shards that other threads want this loop to visit.
+    private let inbox: LoopInboxes.Inbox
+    @exclusivity(unchecked) private var dueShards: [Int] = []
+
+    init(_ node: Node, answers: any LateAnswers, rules: AccessRules?) {
+        self.node = node
+        (table, pool, settings, routing) = (node.table, node.pool, node.settings, node.cluster.routing)
+        (index, inbox) = node.replicas.inboxes.add(answers)
+        loopBit = LoopSignals.bit(ofLoop: index)
+        responder = Responder(node, answers: answers, client: node.context.randomNumber(UInt64(index) + 2))
+        let trustsStrangers = node.ablations.contains(.membership)
+        access = AccessControl(rules: rules, node: node.name, meter: responder.meter, trustsStrangers: trustsStrangers)
+        needsTokens = rules != nil
+        readSection = node.replicas.reclamation.makeReadSection()
+    }
+
+    // MARK: Shards
+
+    /// Runs `body` under the shard's lock, and then notifies the event loops that wait for its changes.
+    @inline(__always)
+    func withStream<Result>(_ shard: Int, _ body: (inout ShardStream) -> Result) -> Result {
+        let (result, loops) = table.withStream(shard, body)
+        if loops & loopBit != 0 { look(at: shard) }
+        // With more than 64 loops, another loop may have the same bit as this one.
+        if loops & ~loopBit != 0 || loops != 0 && node.replicas.inboxes.hasSharedBits {
+            node.replicas.inboxes.tell(loops, of: shard, except: index)
+        }
+        return result
+    }
+
+    /// Runs `body`. No store that it finds in `table` is freed before it returns. Calls may be nested.
+    func withStores<Result>(_ body: () -> Result) -> Result {
+        if readSection.isInside { return body() }
+        readSection.begin()
+        defer { readSection.end() }
+        return body()
+    }
+
+    /// Protects the stores as `withStores` does, until `endBatch`. Batches must not be nested.
+    @inline(__always)
+    func beginBatch() { readSection.begin() }
+
+    @inline(__always)
+    func endBatch() { readSection.end() }
+
+    /// Validates a key or a prefix, and returns the shards that can contain matching keys.
+    func shards(of key: [UInt8], isPrefix: Bool, for method: Method) throws(RPCError) -> ClosedRange<Int> {
+        if key.isEmpty, !isPrefix { throw Refusal.emptyKey.error(method: method, node: node) }
+        if key.count > settings.storedLimits.maxKeyBytes {
+            throw Refusal.longKey(bytes: key.count).error(method: method, node: node)
+        }
+        return key.withUnsafeBytes { key in
+            guard !isPrefix || routing.hashTags && KeyRouting.tag(of: key) != nil else { return 1...table.shardCount }
+            let shard = routing.shard(of: key)
+            return shard...shard
+        }
+    }
+
+    // MARK: Visits at the end of a pass
+
+    var hasDueShards: Bool { !dueShards.isEmpty }
+
+    /// Schedules a visit to the shard before the loop's pass ends.
+    func look(at shard: Int) { dueShards.append(shard) }
+
+    /// Schedules visits ahead of all others.
+    func lookFirst(at shards: some Collection<Int>) { dueShards.insert(contentsOf: shards, at: 0) }
+
+    /// Calls `visit` for each scheduled shard, including those that a visit schedules.
+    @inline(__always)
+    func visitDueShards(now: MonotonicTime, _ visit: (Int) -> Void) {
+        inbox.take(into: &dueShards)
+        responder.addShardsForDeadlineCheck(to: &dueShards, now: now)
+        var next = 0
+        while next < dueShards.count {
+            visit(dueShards[next])
+            next += 1
+        }
+        dueShards.removeAll(keepingCapacity: true)
+    }
+
+    /// Removes the page that begins at `start` from `output` and holds it, unless the replica has already committed
+    /// `version` (rule S4 of docs/replication.md).
+    func holdPage(
+        _ frame: RequestFrame,
+        from start: Int,
+        in output: OutputBuffer,
+        of shard: Int,
+        _ generation: UInt64,
+        until version: Version,
+        now: MonotonicTime
+    ) {
+        let mayLeave = withStream(shard) {
+            $0.generation == generation && (version <= $0.commit || !$0.keeps(.holdPage))
+        }
+        if mayLeave { return }
+        guard node.budget.admits(shardBytes: responder.heldBytes(of: shard, .commit) + output.count - start) else {
+            node.budget.noteRefusal()
+            output.truncate(to: start)
+            return frames.error(frame.requestID, Overload.error, to: output)
+        }
+        responder.hold(frame, from: start, in: output, of: shard, generation, until: version, .commit, now: now)
+        look(at: shard)
+    }
+}

@@ -1,0 +1,133 @@
+import KVCore
+import KVMembership
+import KVSharding
+import KVWire
+import Synchronization
+
+/// Handles the requests that this node cannot answer itself: it forwards them to another node, or refuses them.
+final class RequestRouter {
+    private let loop: LoopContext
+    private let node: Node
+    private let waiting: LazyWaitingRoom
+    /// The connections that have had a request forwarded.
+    private var waitingConnections: [UInt64: ConnectionLiveness] = [:]
+
+    init(_ loop: LoopContext, waiting: LazyWaitingRoom) { (self.loop, node, self.waiting) = (loop, loop.node, waiting) }
+
+    /// Answers a request with the error for `refusal`. A routed request for another node's shard is forwarded instead.
+    @inline(never)
+    func refuse(_ refusal: Refusal, _ exchange: Exchange) {
+        var refusal = refusal
+        // A Run is forwarded only together with its caller's ACL, which this request lacks.
+        if case .notHosted(let shard) = refusal, exchange.request.pointee.isRouted,
+            exchange.request.pointee.method != .run
+        {
+            guard let other = forward(exchange.request.pointee, of: shard, now: exchange.now) else { return }
+            refusal = other
+        }
+        var error = refusal.error(method: exchange.request.pointee.method, node: node)
+        if case .severalShards = refusal, let request = try? TransactRequest(decoding: exchange.request.pointee.payload)
+        {
+            error.message = request.explainShards(loop.routing)
+        }
+        switch refusal {
+        case .memoryFull: node.reporter.reportFullMemory()
+        case .overloaded, .tooManyWaiters: node.budget.noteRefusal()
+        default: break
+        }
+        loop.responder.meter.fail(exchange.request.pointee.method, error.code)
+        loop.frames.error(exchange.id, error, to: exchange.output)
+    }
+
+    /// Forwards a Get, a write or a GetShardContents to the shard's primary, or returns why it cannot.
+    /// - Parameter answerBytes: the expected size of the response.
+    @inline(never)
+    func forward(_ request: RequestFrame, of shard: Int, answerBytes: Int = 0, now: MonotonicTime) -> Refusal? {
+        guard node.directory.view(of: shard)?.members.isEmpty != true else { return .notHosted(shard: shard) }
+        let (bytes, forwarder) = (request.payload.count + answerBytes, node.forwarder)
+        guard forwarder.hasRoom(for: bytes) else { return .overloaded }
+        func caller() -> Forwarder.Caller {
+            loop.responder.expectLate(bytes: answerBytes)
+            return Forwarder.Caller(
+                shard: shard,
+                address: loop.responder.address(of: request),
+                deadline: loop.responder.deadline(of: request, now: now),
+                connection: liveness(of: request.connection),
+                bytes: bytes
+            )
+        }
+        do throws(RPCError) {
+            switch request.method {
+            case .get:
+                var get = try GetRequest(decoding: request.payload)
+                get.view = View.Number.unknown
+                forwarder.read(get, for: caller())
+            case .getShardContents:
+                forwarder.read(try GetShardContentsRequest(decoding: request.payload), for: caller())
+            case .lock: forward(try LockRequest(decoding: request.payload), request, of: shard, now: now)
+            default:
+                guard request.method != .passOn, let type = request.method.writeRequest else {
+                    return .notHosted(shard: shard)
+                }
+                let write = try type.init(decoding: request.payload)
+                forwarder.write(write, for: caller())
+            }
+            return nil
+        } catch { return .malformed }
+    }
+
+    /// Forwards a Lock, and extends its deadline by the time that it may wait (rule L3 of docs/replication.md).
+    private func forward(_ lock: LockRequest, _ frame: RequestFrame, of shard: Int, now: MonotonicTime) {
+        let wait = min(
+            UInt64(clamping: lock.waitMilliseconds),
+            LockWaiter.longestWait,
+            WaitingRoom.latestEnd(of: frame, now: now).milliseconds(since: now)
+        )
+        var lock = lock
+        lock.waitMilliseconds = Int(wait)
+        if lock.ticket == 0 { lock.ticket = node.lockQueues.nextTicket(wall: node.environment.wall) }
+        let waiter = ForwardedLock(in: waiting.room)
+        waiting.room.park(waiter, for: frame)
+        let timeout = frame.timeoutMilliseconds == 0 ? MonotonicTime.max : now + UInt64(frame.timeoutMilliseconds)
+        let caller = Forwarder.Caller(
+            shard: shard,
+            address: loop.responder.address(of: frame),
+            deadline: min(loop.responder.deadline(of: frame, now: now) + wait, timeout),
+            connection: waiter.liveness,
+            bytes: frame.payload.count
+        )
+        node.forwarder.write(lock, for: caller)
+    }
+
+    /// Sends an operator's request to the node `name`, for a caller that can reach only this node.
+    /// - Returns: false if the name is empty or this node's own, in which case this node must answer.
+    func relay(_ request: some RequestMessage, _ frame: RequestFrame, to name: String, now: MonotonicTime)
+        throws(RPCError) -> Bool
+    {
+        if name.isEmpty || name == node.name { return false }
+        // The largest of these answers is a status, which has a line for each shard.
+        let bytes = 4096 + 128 * loop.table.shardCount
+        guard node.forwarder.hasRoom(for: bytes) else { throw Overload.error }
+        loop.responder.expectLate(bytes: bytes)
+        let timeout = loop.responder.deadline(of: frame, now: now).milliseconds(since: now)
+        node.forwarder.relay(
+            request,
+            to: name,
+            timeoutMilliseconds: timeout,
+            bytes: bytes,
+            loop.responder.address(of: frame)
+        )
+        return true
+    }
+
+    /// A flag that tells the forwarder when the connection has closed, so that it stops retrying.
+    func liveness(of connection: UInt64) -> ConnectionLiveness {
+        if let known = waitingConnections[connection] { return known }
+        waitingConnections[connection] = ConnectionLiveness()
+        return waitingConnections[connection]!
+    }
+
+    func connectionEnded(_ connection: UInt64) {
+        waitingConnections.removeValue(forKey: connection)?.hasEnded.store(true, ordering: .relaxed)
+    }
+}

@@ -1,0 +1,59 @@
+import KVCore
+import KVMembership
+import KVStorage
+import KVWire
+
+/// Starts a page of a Scan on this node, or forwards the request to the primary of the page's shard.
+struct ScanService {
+    private let loop: LoopContext
+    private let router: RequestRouter
+    private var node: Node { loop.node }
+
+    init(_ loop: LoopContext, router: RequestRouter) { (self.loop, self.router) = (loop, router) }
+
+    /// Returns the object that writes the page in steps, or nil if the request was forwarded.
+    func scan(_ frame: RequestFrame, now: MonotonicTime) throws(RPCError) -> ScanAnswer? {
+        var request = try ScanRequest(decoding: frame.payload)
+        let shards = try loop.shards(of: request.prefix, isPrefix: true, for: .scan)
+        let numeric = NumericCursor(likeToken: request.pageToken, shards: shards)
+        let given = numeric?.decode(request.pageToken) ?? ScanToken(request.pageToken)
+        guard var token = request.pageToken.isEmpty ? ScanToken(shard: shards.lowerBound) : given,
+            shards.contains(token.shard)
+        else {
+            throw RPCError(.invalidArgument, "invalid page token: use the one of the previous page, with its prefix")
+        }
+        let asked = request.maxPageBytes == 0 ? 256 << 10 : request.maxPageBytes
+        request.maxPageBytes = min(asked, ContentsAnswer.maxPageBytes)
+        if let place = scanPlace(token, now: now) {
+            return ScanAnswer(loop, service: self, request, frame, at: place, shards: shards, now: now)
+        }
+        if token.isForwarded { throw node.directory.notReady(token.shard) }
+        guard node.forwarder.hasRoom(for: request.maxPageBytes) else { throw Overload.error }
+        token.isForwarded = true
+        request.pageToken = numeric?.encode(token) ?? token.bytes
+        loop.responder.expectLate(bytes: request.maxPageBytes)
+        let caller = Forwarder.Caller(
+            shard: token.shard,
+            address: loop.responder.address(of: frame),
+            deadline: loop.responder.deadline(of: frame, now: now),
+            connection: router.liveness(of: frame.connection),
+            bytes: request.maxPageBytes
+        )
+        node.forwarder.read(request, for: caller)
+        return nil
+    }
+
+    /// Where the token's page starts in the local replica, or nil if this node cannot answer.
+    ///
+    /// A cursor is valid only in the hash table that it came from. So the scan of each shard starts at its primary, and
+    /// a token from another table restarts the shard.
+    func scanPlace(_ token: ScanToken, now: MonotonicTime) -> ScanAnswer.Place? {
+        loop.withStream(token.shard) { stream in
+            guard let store = stream.store, loop.table.hasLease(token.shard, now: now) else { return nil }
+            let isOwn = token.isOfTable(process: node.process, generation: stream.generation)
+            guard isOwn || stream.role.isPrimary else { return nil }
+            let cursor = isOwn ? token.page?.cursor : nil
+            return .init(shard: token.shard, store: store, generation: stream.generation, cursor: cursor ?? .start)
+        }
+    }
+}

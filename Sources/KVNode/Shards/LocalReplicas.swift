@@ -1,0 +1,206 @@
+import KVCore
+import KVDiskLog
+import KVMembership
+import KVSharding
+import KVStorage
+import KVWire
+import Synchronization
+
+/// The shard data on this node. For each shard it has a replica, a copy that it has kept from an earlier replica, or
+/// nothing.
+///
+/// Only `MembershipDriver` creates, changes and drops replicas, and requests continue meanwhile. Event loops reach the
+/// replicas through their `LoopContext`; other threads use `withStream` and `withStores`. Rules such as R15 are those
+/// of docs/replication.md.
+final class LocalReplicas: Sendable {
+    let table: ShardTable
+    let directory: ShardDirectory
+    let inboxes = LoopInboxes()
+    let reclamation = EpochReclamation()
+
+    private let node: NodeContext
+    /// The number of buckets in each store's digests.
+    private let bucketCount: Int
+    private let kept: KeptCopies
+    /// Shared by all threads that are not event loops.
+    private let readSection: Mutex<EpochReclamation.ReadSection>
+    private let housekeepingAt = Atomic(MonotonicTime.zero)
+
+    /// - Parameter copies: the copies that were recovered from the disk, by shard.
+    init(_ node: NodeContext, copies: [Int: KeptCopy], bucketCount: Int, now: MonotonicTime) {
+        self.node = node
+        self.bucketCount = bucketCount
+        kept = KeptCopies(copies)
+        directory = ShardDirectory(node: node.name, shardCount: node.shardCount)
+        readSection = Mutex(reclamation.makeReadSection())
+        let streams = StreamSettings(
+            pool: node.pool,
+            budget: node.budget,
+            log: node.log,
+            ablations: node.ablations,
+            seed: node.randomNumber(0),
+            routing: node.cluster.routing,
+            cluster: node.settings,
+            observer: node.environment.streamObserver
+        )
+        streams.clockOffset.set(wall: node.environment.wall, at: now)
+        table = ShardTable(shardCount: node.shardCount, settings: streams)
+    }
+
+    deinit { table.deallocate() }
+
+    /// Runs `body` under the shard's lock, and then wakes the event loops that wait for its changes.
+    func withStream<Result>(_ shard: Int, _ body: (inout ShardStream) -> Result) -> Result {
+        let (result, loops) = table.withStream(shard, body)
+        if loops != 0 { inboxes.tell(loops, of: shard) }
+        return result
+    }
+
+    /// Runs `body`, which must be short. No store that it finds in `table` is freed before it returns.
+    func withStores<Result>(_ body: () -> Result) -> Result {
+        readSection.withLock { readSection in
+            readSection.begin()
+            defer { readSection.end() }
+            return body()
+        }
+    }
+
+    /// A number that changes whenever the shard's replica is created or dropped. Long work compares it to notice that.
+    func generation(of shard: Int) -> UInt64 { withStream(shard) { $0.generation } }
+
+    // MARK: The life of a replica
+
+    /// Creates a replica of the shard, from the kept copy if there is one, and otherwise empty.
+    func host(_ shard: Int) {
+        let copy = kept[shard]
+        let store = copy?.store ?? ShardStore(pool: node.pool, shardCount: node.shardCount, bucketCount: bucketCount)
+        let old = replace(shard, with: store, from: copy)
+        precondition(old == nil, "a shard has one replica")
+        kept.set(nil, of: shard)
+    }
+
+    /// Applies a new view and role to the shard. After this returns, no request uses the old ones.
+    func publish(_ shard: Int, _ publication: ReplicaState) {
+        directory.set(publication, of: shard)
+        let context = node.streamContext
+        let store = withStream(shard) { stream in
+            if stream.store != nil { stream.take(publication, context) }
+            return stream.store
+        }
+        store?.fence()
+    }
+
+    /// Ends the shard's replica, and keeps its records as a copy (R15).
+    func drop(_ shard: Int) {
+        table.gate(shard).pointee.readsUntil.store(.zero, ordering: .relaxed)
+        guard let copy = replace(shard, with: nil) else { return }
+        // A read that found the store before notices under its stripe's lock that the table has changed.
+        copy.store.fence()
+        kept.set(copy, of: shard)
+    }
+
+    /// Gives the shard a new stream over `store`, and returns the data of the previous replica, if there was one.
+    private func replace(_ shard: Int, with store: ShardStore?, from copy: KeptCopy? = nil) -> KeptCopy? {
+        withStream(shard) { stream in
+            let (gate, generation, loops) = (stream.gate, stream.generation + 1, stream.loops)
+            var old: KeptCopy?
+            if let store = stream.store, let state = stream.copyState {
+                old = KeptCopy(store: store, position: state.position, newest: state.newest, mark: stream.markAtEnd)
+            }
+            stream.countBytes(isEnding: true)
+            stream = ShardStream(
+                shard: shard,
+                settings: table.settings,
+                gate: gate,
+                generation: generation,
+                store: store,
+                position: copy?.position ?? CopyPosition()
+            )
+            stream.mark = copy?.mark
+            let address = store.map { UInt(bitPattern: Unmanaged.passUnretained($0).toOpaque()) } ?? 0
+            gate.pointee.store.store(address, ordering: .sequentiallyConsistent)
+            // S4: the event loops fail the answers that they hold for the old replica.
+            stream.loops = loops
+            stream.loops.notifyWaiting()
+            return old
+        }
+    }
+
+    // MARK: Kept copies
+
+    /// The records that remain of a shard while this node has no replica of it.
+    func keptCopy(of shard: Int) -> KeptCopy? { kept[shard] }
+
+    /// The position of the shard's replica or kept copy, or nil if the node has neither.
+    func copyState(of shard: Int) -> CopyState? { kept[shard]?.state ?? withStream(shard) { $0.copyState } }
+
+    /// Whether the store's deadlines are wall-clock times, as on the disk, instead of monotonic ones.
+    func isByWallClock(_ store: ShardStore, of shard: Int) -> Bool {
+        kept[shard].map { $0.store === store && $0.isByWallClock } ?? false
+    }
+
+    /// Erases a kept copy. `LoopMaintenance` frees its records later, in slices.
+    func eraseCopy(_ shard: Int) {
+        guard let copy = kept[shard] else { return }
+        kept.set(nil, of: shard)
+        reclamation.retire(copy.store)
+        if !node.ablations.contains(.erasedMark) { withStream(shard) { $0.log?.append(.isErased) } }
+    }
+
+    // MARK: Timers
+
+    /// Runs the timers of all streams, and calls `step` when a shard needs a new view.
+    func tick(notifying step: (ReplicationInput) -> Void) {
+        let context = node.streamContext
+        table.settings.clockOffset.set(wall: node.environment.wall, at: context.now)
+        let keepsHouse = beginHousekeeping(now: context.now)
+        if keepsHouse { table.settings.interests.forgetUnused(now: context.now) }
+        var lowered: [Int] = []
+        defer { if !lowered.isEmpty { step(.levelLowered(lowered)) } }
+        for shard in 1...node.shardCount where table.store(shard) != nil {
+            if table.gate(shard).pointee.hasLoweredWrite.exchange(false, ordering: .relaxed) { lowered.append(shard) }
+            if table.gate(shard).pointee.hasWitnessed.load(ordering: .relaxed) { passOnOverdueSets(of: shard) }
+            guard keepsHouse else { continue }
+            let usedUpView = withStream(shard) { stream in
+                stream.runHousekeeping(context)
+                return stream.needsNewView ? stream.view : nil
+            }
+            if let usedUpView { step(.raiseView(shard: shard, above: usedUpView)) }
+        }
+    }
+
+    /// Returns true once in each `Housekeeping.period`.
+    private func beginHousekeeping(now: MonotonicTime) -> Bool {
+        guard now >= housekeepingAt.load(ordering: .relaxed) else { return false }
+        housekeepingAt.store(now + Housekeeping.period, ordering: .relaxed)
+        return true
+    }
+
+    /// Sends the primary the witnessed Sets that its stream has not delivered in time (S11). The responses are
+    /// ignored, because a witness may forget a Set only when the stream delivers it.
+    private func passOnOverdueSets(of shard: Int) {
+        guard let primary = directory.view(of: shard)?.members.first?.node else { return }
+        let now = node.environment.now
+        for request in withStream(shard, { $0.overdueSets(now: now, retryAt: now + node.times.silence) }) {
+            node.environment.send(PassOnRequest(request), to: primary, timeoutMilliseconds: UInt32(node.times.silence))
+            { _ in }
+        }
+    }
+}
+
+extension ShardStore {
+    /// Chooses enough lock stripes to make contention rare, but few enough to keep thousands of empty shards small.
+    convenience init(pool: MemoryPool, shardCount: Int, bucketCount: Int) {
+        var stripeCount = 8
+        while stripeCount < 64 && stripeCount * shardCount < 512 { stripeCount *= 2 }
+        self.init(pool: pool, stripeCount: stripeCount, bucketCount: bucketCount)
+    }
+
+    /// The version of the key's value or tombstone, or `.none` if it has neither.
+    func version(of key: UnsafeRawBufferPointer, hash: UInt64) -> Version {
+        let stripe = stripe(hash)
+        stripe.lock()
+        defer { stripe.unlock() }
+        return stripe.find(key, hash: hash)?.version ?? .none
+    }
+}

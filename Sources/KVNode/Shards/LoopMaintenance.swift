@@ -1,0 +1,74 @@
+import KVCore
+import KVMembership
+import KVStorage
+import KVWire
+
+/// One event loop's share of the background work. It frees erased shards, removes old tombstones, and expires the
+/// values of the shards whose primary is on this node.
+final class LoopMaintenance {
+    /// The estimated work of freeing erased shards in one slice, in nanoseconds.
+    private static let releaseBudget = 100_000
+
+    /// The total size of the keys that one slice may expire.
+    private static let maxExpiredBytes = 1 << 20
+
+    private let loop: LoopContext
+    private let node: Node
+    private var sweeper = Sweeper()
+    private var sweepDueAt = MonotonicTime.zero
+    private var trimAt = MonotonicTime.zero
+
+    init(_ loop: LoopContext) { (self.loop, node) = (loop, loop.node) }
+
+    /// Does one slice of work, and returns the milliseconds until the next one is due.
+    func maintain(now: MonotonicTime) -> Int {
+        let isReleased = node.replicas.reclamation.release(budget: Self.releaseBudget)
+        if now >= trimAt {
+            loop.responder.trim()
+            trimAt = now + Housekeeping.period
+        }
+        let pause = sweepIfDue(now: now)
+        // Expiry appends entries after the loop's pass has ended, so another pass must send them.
+        if loop.hasDueShards { loop.responder.answers.wake() }
+        return isReleased ? pause : min(pause, 1)
+    }
+
+    private func sweepIfDue(now: MonotonicTime) -> Int {
+        if now < sweepDueAt { return Int(sweepDueAt.milliseconds(since: now)) }
+        let loopCount = node.replicas.inboxes.loopCount
+        let pause = loop.withStores {
+            sweeper.sweep(shardCount: node.shardCount, now: now, planning: loop.index == 0 ? loop.pool : nil) {
+                shard,
+                lag,
+                budget in
+                guard shard % loopCount == loop.index, loop.table.store(shard) != nil else { return nil }
+                return sweep(shard, lag: lag, budget: budget, now: now)
+            }
+        }
+        sweepDueAt = now + UInt64(pause)
+        return pause
+    }
+
+    /// Sweeps a part of a shard. It holds the shard's lock, because it moves records that a write might be using.
+    private func sweep(_ shard: Int, lag: UInt64, budget: Int, now: MonotonicTime) -> SweepResult? {
+        loop.withStream(shard) { stream in
+            let isCrowded = node.budget.hasCrowdedTombstones
+            let mayExpire = stream.role.isPrimary && stream.hasRoom
+            var (keys, bytes) = ([[UInt8]](), 0)
+            let result = stream.store?.sweep(
+                now: now.milliseconds,
+                tombstoneRetentionMilliseconds: isCrowded ? 0 : Sweeper.tombstoneRetentionMilliseconds,
+                removable: stream.removableTombstones,
+                maxExpiryLagMilliseconds: isCrowded ? 0 : lag,
+                budget: budget
+            ) { key in
+                guard mayExpire, bytes < Self.maxExpiredBytes else { return false }
+                keys.append(Array(key))
+                bytes += key.count
+                return true
+            }
+            if !keys.isEmpty { stream.expire(keys, StreamContext(now: now)) }
+            return result
+        }
+    }
+}

@@ -1,0 +1,77 @@
+import KVCore
+import KVDiskLog
+import KVMembership
+import KVStorage
+import KVWire
+
+/// A reference to one replica, for asynchronous work such as a copy. Once that replica is dropped, every operation
+/// fails, so the work can never touch a later replica of the same shard.
+struct ReplicaHandle: Sendable {
+    typealias Completion = @Sendable (Result<Void, RPCError>) -> Void
+
+    let node: NodeContext
+    let replicas: LocalReplicas
+    let shard: Int
+    let generation: UInt64
+
+    init(_ shard: Int, in replicas: LocalReplicas, of node: NodeContext) {
+        (self.node, self.replicas, self.shard) = (node, replicas, shard)
+        generation = replicas.generation(of: shard)
+    }
+
+    /// False once the replica has been dropped.
+    var exists: Bool { replicas.generation(of: shard) == generation }
+
+    /// Lets a copy change the store and the log. It holds the shard's lock, so both see changes in the same order.
+    /// - Returns: nil if the replica was dropped, or another copy has completed it.
+    func change<Result>(_ body: (inout ShardStream, ShardStore) -> Result) -> Result? {
+        replicas.withStream(shard) { stream in
+            guard stream.generation == generation, let store = stream.store, stream.beginMixing() else { return nil }
+            return body(&stream, store)
+        }
+    }
+
+    /// Runs `body` under the shard's lock, unless the replica was dropped.
+    func update(_ body: (inout ShardStream) -> Void) -> Result<Void, RPCError> {
+        replicas.withStream(shard) { $0.generation == generation ? .success(body(&$0)) : .failure(.replicaEnded) }
+    }
+
+    /// Runs `body` without the shard's lock. Returns nil if the replica was dropped.
+    func withStore<Result>(_ body: (ShardStore) -> Result) -> Result? {
+        replicas.withStores { replicas.withStream(shard) { $0.generation == generation ? $0.store : nil }.map(body) }
+    }
+
+    /// Completes when all of the replica's records are on the disk (rule R14). It retries while the disk fails.
+    func flush(_ completion: @escaping Completion) {
+        guard exists else { return completion(.failure(.replicaEnded)) }
+        guard let log = node.log, !node.ablations.contains(.kept) else { return completion(.success(())) }
+        log.whenFlushed(isForWrite: false) { isDurable in
+            if isDurable { return completion(.success(())) }
+            node.environment.after(milliseconds: node.times.heartbeat) { flush(completion) }
+        }
+    }
+
+    /// Polls the replica's stream until `isReached` holds. It fails after `ReplicationTimes.silence`.
+    func wait(
+        until isReached: @escaping @Sendable (borrowing ShardStream) -> Bool,
+        since start: MonotonicTime? = nil,
+        _ completion: @escaping Completion
+    ) {
+        let now = node.environment.now
+        let start = start ?? now
+        switch replicas.withStream(shard, { $0.generation == generation ? isReached($0) : nil }) {
+        case nil: completion(.failure(.replicaEnded))
+        case true?: completion(.success(()))
+        case false? where now > start + node.times.silence:
+            completion(.failure(RPCError(.unavailable, "the primary's stream does not arrive", reason: .notReady)))
+        case false?:
+            node.environment.after(milliseconds: 2 + now.milliseconds(since: start) / 2) {
+                wait(until: isReached, since: start, completion)
+            }
+        }
+    }
+}
+
+extension RPCError {
+    static let replicaEnded = RPCError(.cancelled, "the replica has ended")
+}

@@ -1,0 +1,66 @@
+import KVCore
+import KVMembership
+import KVSharding
+import Synchronization
+
+/// Whether a node should receive requests: the answer of `/readyz` and of gRPC's health service.
+package struct Readiness: Sendable, Hashable {
+    /// The reasons why the node is not ready. It is empty if the node is ready.
+    package var obstacles: [String]
+
+    package var isReady: Bool { obstacles.isEmpty }
+
+    package init(obstacles: [String] = []) { self.obstacles = obstacles }
+}
+
+/// Decides whether the node is ready. It tolerates short interruptions, such as the failover of another node.
+final class ReadinessProbe: Sendable {
+    private struct History {
+        /// The node has been ready once. Shards that move to it later do not make it unready, because each change of
+        /// the shard map would otherwise take all nodes out of service.
+        var hasStarted = false
+        /// When the node became unable to serve, or nil if it can serve.
+        var unableSince: MonotonicTime?
+    }
+
+    private let node: NodeContext
+    private let membership: MembershipDriver
+    private let history = Mutex(History())
+
+    init(_ node: NodeContext, membership: MembershipDriver) { (self.node, self.membership) = (node, membership) }
+
+    /// Call it several times a second, because it also measures how long the node has been unable to serve.
+    func check(isDraining: Bool) -> Readiness {
+        if isDraining { return Readiness(obstacles: ["the node is draining"]) }
+        let hasStarted = history.withLock { $0.hasStarted }
+        let (canServe, missing) = membership.read { ($0.canServe, hasStarted ? [] : $0.shardsToCopy) }
+        if !hasStarted, canServe, missing.isEmpty, let share = membership.read({ $0.awaitedShare }) {
+            let obstacle =
+                switch share {
+                case .coming: "the node is new, and waits until the planner has given it its share"
+                case .plannerIsPaused: "the node is new, and gets no shards until shardkv policy --resume"
+                case .nodeIsRemoved: "the node was removed, and gets no shards until shardkv node add \(node.name)"
+                }
+            return Readiness(obstacles: [obstacle])
+        }
+        let now = node.environment.now
+        return history.withLock { history in
+            history.unableSince = canServe ? nil : history.unableSince ?? now
+            if !missing.isEmpty {
+                return Readiness(obstacles: ["the node has started, and still copies \(missing.listedShards)"])
+            }
+            if canServe { history.hasStarted = true }
+            // The failure of another node stops shards for a moment, at all nodes at once.
+            let isBrief = history.hasStarted && now <= (history.unableSince ?? now) + node.times.isolation
+            return Readiness(obstacles: canServe || isBrief ? [] : [Problem.cannotServe(node.name).statement])
+        }
+    }
+
+    /// The problem to report if the node has been unable to serve for more than a moment.
+    var problem: Problem? {
+        guard let since = history.withLock({ $0.unableSince }), node.environment.now > since + node.times.isolation,
+            !membership.read({ $0.canServe || $0.isLeaving })
+        else { return nil }
+        return .cannotServe(node.name)
+    }
+}

@@ -1,0 +1,63 @@
+import CKeyValueProto
+import KVCore
+import KVMembership
+import KVWire
+
+/// Answers Lock, which is a conditional write that may first wait in its key's queue (rule L1 of docs/replication.md).
+final class LockService {
+    private let loop: LoopContext
+    private let writes: WriteService
+    private let router: RequestRouter
+    private let waiting: LazyWaitingRoom
+
+    init(_ loop: LoopContext, writes: WriteService, router: RequestRouter, waiting: LazyWaitingRoom) {
+        (self.loop, self.writes, self.router, self.waiting) = (loop, writes, router, waiting)
+    }
+
+    /// Executes a Lock at once if nobody holds the lock or waits for it. Otherwise it queues a `LockWaiter`.
+    func lock(_ request: UnsafePointer<Kv__LockRequest>, at target: Target, _ exchange: Exchange) -> Refusal? {
+        if !loop.node.lockQueues.hasWaiters(for: request.pointee.key.view)
+            || !loop.withStream(target.shard, { $0.role.isPrimary })
+        {
+            let refusal = writes.write(.lock(request, .unqueued), at: target.place, of: target.shard, exchange)
+            guard case .lockIsHeld? = refusal else { return refusal }
+        }
+        let lock = LockRequest(request.pointee)
+        guard
+            lock.waitMilliseconds == 0
+                || waiting.room.hasRoom(for: exchange.request.pointee.connection, now: exchange.now)
+        else { return .tooManyWaiters }
+        _ = LockWaiter(
+            lock,
+            exchange.request.pointee,
+            of: target.shard,
+            in: waiting.room,
+            service: self,
+            now: exchange.now
+        )
+        return nil
+    }
+
+    /// Executes a Lock whose wait is over, at the end of a pass of the event loop.
+    /// - Parameter hasTurn: the waiter is the first of its queue, so it may take the lock if that is free.
+    func execute(_ lock: LockRequest, _ frame: RequestFrame, of shard: Int, hasTurn: Bool, now: MonotonicTime) {
+        let output = waiting.room.output
+        defer { output.clear() }
+        // The time spent waiting for a lock does not count as latency.
+        loop.responder.stopTiming()
+        lock.encoded().withUnsafeBytes { payload in
+            withUnsafePointer(to: frame.with(payload: payload)) { frame in
+                let exchange = Exchange(request: frame, now: now, output: output)
+                let refusal = lock.withUnpacked { lock in
+                    loop.withStores { () -> Refusal? in
+                        guard loop.table.store(shard) != nil else { return .notHosted(shard: shard) }
+                        let place = KeyPlace(lock.pointee.key.view, loop.pool)
+                        return writes.write(.lock(lock, hasTurn ? .first : .behind), at: place, of: shard, exchange)
+                    }
+                }
+                if let refusal { router.refuse(refusal, exchange) }
+            }
+        }
+        if output.count > 0 { loop.responder.answers.sendFromLoop(output.bytes, to: frame.connection) }
+    }
+}
