@@ -57,7 +57,7 @@ extension Bytes {
         return order == 0 ? count - other.count : Int(order)
     }
 
-    func equals(_ other: Bytes) -> Bool { count == other.count && compare(other) == 0 }
+    package func equals(_ other: Bytes) -> Bool { count == other.count && compare(other) == 0 }
 
     func hasLineEnd(at index: Int) -> Bool {
         index + 2 <= count && self[index] == UInt8(ascii: "\r") && self[index + 1] == UInt8(ascii: "\n")

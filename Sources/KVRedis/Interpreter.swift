@@ -62,7 +62,7 @@ package final class Interpreter {
                 }
                 hasRunScript = true
             }
-            execute(info, arguments, in: keyspace, reply: reply, replyLimit: replyLimit)
+            try execute(info, arguments, in: keyspace, reply: reply, replyLimit: replyLimit)
             executed += 1
             if reply.output.count > replyLimit { throw .longReply }
             if atomic, budget.isExhausted { throw .longRun }
@@ -77,7 +77,8 @@ package final class Interpreter {
         let info = arguments.first.flatMap(CommandTable.find)
         if info?.isAllowedInScripts == false { return reply.error("ERR This Redis command is not allowed from script") }
         let replyLimit = reply.output.count + max(keyspace.maxValueBytes, Self.usualReplyBytes)
-        execute(info, arguments, in: keyspace, reply: reply, replyLimit: replyLimit)
+        // Only scripts throw, and a script cannot call one.
+        try? execute(info, arguments, in: keyspace, reply: reply, replyLimit: replyLimit)
     }
 
     private func execute(
@@ -86,7 +87,7 @@ package final class Interpreter {
         in keyspace: any Keyspace,
         reply: ReplyWriter,
         replyLimit: Int
-    ) {
+    ) throws(RunFailure) {
         let start = reply.output.count
         do {
             try budget.spend(32 + 4 * arguments.count)
@@ -113,6 +114,7 @@ package final class Interpreter {
                 )
             )
         } catch {
+            if let failure = error as? RunFailure { throw failure }
             reply.output.truncate(to: start)
             reply.error((error as? CommandError)?.text ?? "ERR \(error)")
         }

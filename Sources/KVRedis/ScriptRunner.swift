@@ -36,7 +36,8 @@ package protocol ScriptRunner: AnyObject {
     /// The node calls this before each Run, whose scripts share one time limit.
     func beginRun()
     /// Writes exactly one reply. A script that fails or is killed changes nothing in the keyspace.
-    func run(_ call: ScriptCall, in keyspace: any Keyspace, reply: ReplyWriter)
+    /// - Throws: `scriptsBusy` if the script could not run, through no fault of its own.
+    func run(_ call: ScriptCall, in keyspace: any Keyspace, reply: ReplyWriter) throws(RunFailure)
     /// The text of the error reply, with its code, if the source does not compile.
-    func compileError(of source: Bytes) -> String?
+    func compileError(of source: Bytes) throws(RunFailure) -> String?
 }

@@ -1,9 +1,11 @@
 /// Writes the messages of one Run as short-lived records, which subscribers watch.
-struct Publisher {
+package struct Publisher {
     private static var retentionMilliseconds: Int64 { 10_000 }
 
-    /// For each channel, an index below which all are taken. A script's worker may have taken more.
+    /// For each channel, an index below which all are taken. A script may have taken more.
     private var nextIndices: [[UInt8]: UInt32] = [:]
+
+    package init() {}
 
     mutating func reset() { if !nextIndices.isEmpty { nextIndices = [:] } }
 
@@ -12,8 +14,15 @@ struct Publisher {
         guard call[2].count <= keyspace.maxValueBytes else {
             throw CommandError("ERR the message is longer than \(keyspace.maxValueBytes) bytes")
         }
+        publish(call[2], on: call[1], in: keyspace)
+        // The number of subscribers is unknown: they may be at any node.
+        call.reply.integer(0)
+    }
+
+    /// The caller has checked the message's size, and the permission for the channel.
+    package mutating func publish(_ message: Bytes, on channel: Bytes, in keyspace: any Keyspace) {
         let prefix =
-            RecordSpace.messagePrefix(ofChannel: call[1])
+            RecordSpace.messagePrefix(ofChannel: channel)
             + withUnsafeBytes(of: keyspace.version.bigEndian, [UInt8].init)
         var index = nextIndices[prefix] ?? 0
         var name: [UInt8]
@@ -23,9 +32,7 @@ struct Publisher {
         } while name.withUnsafeBytes({ keyspace.find($0, in: .message) != nil })
         nextIndices[prefix] = index
         name.withUnsafeBytes {
-            keyspace.set($0, in: .message, to: call[2], expiresAt: keyspace.now + Self.retentionMilliseconds)
+            keyspace.set($0, in: .message, to: message, expiresAt: keyspace.now + Self.retentionMilliseconds)
         }
-        // The number of subscribers is unknown: they may be at any node.
-        call.reply.integer(0)
     }
 }

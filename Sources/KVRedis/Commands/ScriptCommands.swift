@@ -72,7 +72,7 @@ enum ScriptCommands {
 
     /// Stores a script if it compiles. A stored one is renewed at most once an hour, so most calls write nothing.
     private static func keep(_ source: Bytes, as sha: Bytes, until deadline: Int64, _ call: Call) throws {
-        if let old = call.keyspace.find(sha, in: .script) {
+        if let old = call.keyspace.find(sha, in: .script), old.value.equals(source) {
             if old.expiresAt != 0, deadline == 0 || old.expiresAt < deadline - 3_600_000 {
                 call.keyspace.expire(sha, in: .script, at: deadline)
             }
