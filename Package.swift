@@ -42,7 +42,13 @@ let package = Package(
         .systemLibrary(name: "COpenSSL", pkgConfig: "openssl", providers: [.apt(["libssl-dev"])]),
         .systemLibrary(name: "CNghttp2", pkgConfig: "libnghttp2", providers: [.apt(["libnghttp2-dev"])]),
         .systemLibrary(name: "CZlib", pkgConfig: "zlib", providers: [.apt(["zlib1g-dev"])]),
+        .systemLibrary(
+            name: "CLuaJIT",
+            pkgConfig: "luajit",
+            providers: [.apt(["libluajit-5.1-dev", "lua-cjson-dev"])]
+        ),
         .target(name: "CLinux"),
+        .target(name: "CSandbox"),
         .systemLibrary(name: "CEdit", pkgConfig: "libedit", providers: [.apt(["libedit-dev"])]),
         .systemLibrary(name: "CSubreaper"),
         .systemLibrary(name: "CFloatText"),
@@ -89,6 +95,8 @@ let package = Package(
             "KVRedisPort",
             ["CKeyValueProto", "CProtobufC", "KVCore", "KVWire", "KVSharding", "KVEventLoop", "KVRedis"]
         ),
+        // Runs the Lua scripts of Redis clients in confined child processes.
+        .module("KVScripting", ["CLuaJIT", "CSandbox", "KVCore", "KVRedis", "KVWire"]),
         .module("ShardKVTesting", ["ShardKV"]),
         // Apart from ShardKV, so that only the programs that use ServiceLifecycle build it and its dependencies.
         .module("ShardKVLifecycle", ["ShardKV", .serviceLifecycle]),
@@ -97,7 +105,8 @@ let package = Package(
             "ShardKVServer",
             [
                 "CLinux", "KVCore", "KVWire", "KVSharding", "KVStorage", "KVSecurity", "KVRegistry", "KVDiskLog",
-                "KVMembership", "KVNode", "KVEventLoop", "KVConnections", "KVGRPC", "KVRedisPort", .logging, .nioCore,
+                "KVMembership", "KVNode", "KVEventLoop", "KVConnections", "KVGRPC", "KVRedisPort", "KVScripting",
+                .logging, .nioCore,
                 .nioHTTP1,
                 .nioPosix,
             ],
@@ -109,7 +118,7 @@ let package = Package(
                 "CEdit", "CLinux", "COpenSSL", "KVCore", "KVWire", "KVSharding", "KVStorage", "KVSecurity",
                 "KVRegistry", "KVRedis",
                 "KVDiskLog", "KVNode", "KVEventLoop", "KVClient", "KVConnections", "ShardKV", "ShardKVServer",
-                "CSubreaper", .argumentParser, .histogram, .logging, .nioCore, .nioPosix,
+                "CSubreaper", "KVScripting", .argumentParser, .histogram, .logging, .nioCore, .nioPosix,
             ]
         ),
         // Plays faulty clusters to clients under development, and judges what they do.
@@ -134,7 +143,7 @@ let package = Package(
         .tool(
             "Fuzz",
             [
-                "COpenSSL", "Fuzzing", "KVRegistry", "KVSecurity", "KVSharding", "KVWire",
+                "COpenSSL", "Fuzzing", "KVRedis", "KVRegistry", "KVSecurity", "KVSharding", "KVWire",
                 "TestCluster", .argumentParser,
             ]
         ),
@@ -177,7 +186,7 @@ let package = Package(
         .tool(
             "Chaos",
             [
-                "KVHistory", "KVRegistry", "KVSharding", "KVWire", "ShardKV", "TestCluster",
+                "KVHistory", "KVRedis", "KVRegistry", "KVSharding", "KVWire", "ShardKV", "TestCluster",
                 .argumentParser, .nioCore, .nioPosix,
             ]
         ),
@@ -188,6 +197,7 @@ let package = Package(
                 "Simulation",
             ]
         ),
+        .unitTests("KVScriptingTests", ["KVRedis", "KVScripting", "KVSharding", "KVWire"]),
         .unitTests("KVClientTests", ["KVCore", "KVWire", "KVSharding", "KVClient"]),
         .unitTests(
             "NetworkTests",

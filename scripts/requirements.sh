@@ -42,6 +42,8 @@ install_missing() {
     pkg-config --exists openssl 2>/dev/null || missing+=(libssl-dev)
     pkg-config --exists libnghttp2 2>/dev/null || missing+=(libnghttp2-dev)
     pkg-config --exists zlib 2>/dev/null || missing+=(zlib1g-dev)
+    pkg-config --exists luajit 2>/dev/null || missing+=(libluajit-5.1-dev)
+    [ -e /usr/include/lua5.1/lua-cjson.h ] || missing+=(lua-cjson-dev)
     [ ${#missing[@]} -gt 0 ] || return 0
 
     command -v apt-get >/dev/null || fail "missing: ${missing[*]}; install what your system calls them"
@@ -93,6 +95,12 @@ provide_python() {
     cmp -s clients/python/pyproject.toml .build/python/installed.toml && return 0
     .build/python/bin/pip install --quiet --disable-pip-version-check -e 'clients/python[test]'
     cp clients/python/pyproject.toml .build/python/installed.toml
+}
+
+# provide_redis_py adds redis-py to that environment.
+provide_redis_py() {
+    provide_python
+    .build/python/bin/pip install --quiet --disable-pip-version-check redis==8.2.1
 }
 
 # provide_server exports SHARDKV_BINARY. If that is not set, it makes a release build.

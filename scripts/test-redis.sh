@@ -17,8 +17,7 @@ if ! command -v valkey-server >/dev/null; then
     ln -sf "$(command -v redis-check-rdb)" .build/tools/usr/bin/redis-server
 fi
 provide_etcd
-provide_python
+provide_redis_py
 provide_server
-.build/python/bin/pip install --quiet --disable-pip-version-check redis==8.2.1
 [ "${1:-}" != --short ] || set -- -m "not long" "${@:2}"
 .build/python/bin/pytest Tests/Process/Redis --quiet -rsfE "$@"

@@ -1,5 +1,6 @@
 import ArgumentParser
 import Glibc
+import KVScripting
 
 /// The entry point of `shardkv`. It parses the arguments, runs a subcommand, and maps its errors to exit codes.
 @main
@@ -45,6 +46,9 @@ struct RootCommand: AsyncParsableCommand {
         // A write to a closed pipe then returns an error, which is handled separately from other errors.
         signal(SIGPIPE, SIG_IGN)
         var words = RawArgument.words
+        if words.first == ScriptWorker.command, let bytes = words.last.flatMap({ UInt32($0) }) {
+            ScriptWorker.main(memoryBytes: Int(bytes))
+        }
         let variables = words.first == ServerCommand.configuration.commandName ? ServerVariables() : nil
         if let variables { words.insert(contentsOf: variables.options, at: 1) }
         do {

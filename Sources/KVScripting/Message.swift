@@ -1,0 +1,124 @@
+import KVRedis
+import KVWire
+
+/// The messages between a server and a script worker. Each has its length, its kind, and the fields listed here.
+enum MessageKind: Int {
+    // From the server.
+    /// The source.
+    case compile
+    /// The SHA, RESP3?, read-only?, the time, the version, the limits of values and collections, KEYS, ARGV, and then
+    /// the fields of `record` for some of the keys.
+    case run
+    /// The source.
+    case source
+    /// The key, writable?, found?, the value, its expiry and its version.
+    case record
+    /// A `KeyObstacle`.
+    case obstacle
+
+    // From the worker.
+    /// The worker's private memory in bytes, and why it cannot confine itself, or an empty text.
+    case started
+    case needSource
+    /// The key, and writing?
+    case needRecord
+    /// The reply in RESP, and then any number of `Change`s.
+    case result
+}
+
+/// Why an exchange of messages ended without a result.
+enum ExchangeFailure: Error {
+    /// The other process had exited before it got the message.
+    case absent
+    case exited
+    case timedOut
+    case tooLarge
+    /// A message is malformed, or asks for something that its sender may not do.
+    case violation
+}
+
+/// One write of a script.
+struct Change {
+    enum Kind: Int { case set, expire, delete, publish }
+
+    var kind: Kind
+    /// A key or a channel.
+    var key: Bytes
+    var value = Bytes.empty
+    var expiresAt: Int64 = 0
+}
+
+/// Appends fields to a message. A number takes eight bytes, and a string or a list follows its length.
+struct MessageWriter {
+    let output: OutputBuffer
+
+    func add(_ number: Int) {
+        output.reserve(8).storeBytes(of: number, as: Int.self)
+        output.commit(8)
+    }
+
+    func add(_ flag: Bool) { add(flag ? 1 : 0) }
+
+    func add(_ bytes: Bytes) {
+        add(bytes.count)
+        output.append(bytes)
+    }
+
+    func add(_ list: Arguments) {
+        add(list.count)
+        for item in list { add(item) }
+    }
+
+    func add(_ record: KeyspaceRecord?) {
+        add(record != nil)
+        guard let record else { return }
+        add(record.value)
+        add(Int(record.expiresAt))
+        add(Int(truncatingIfNeeded: record.version))
+    }
+
+    func add(_ change: Change) {
+        add(change.kind.rawValue)
+        add(change.key)
+        add(change.value)
+        add(Int(change.expiresAt))
+    }
+}
+
+/// Reads the fields of a message without copying them. It is safe against any bytes.
+struct MessageReader {
+    private var rest: Bytes
+
+    init(_ fields: Bytes) { rest = fields }
+
+    var isAtEnd: Bool { rest.isEmpty }
+
+    mutating func number() throws(ExchangeFailure) -> Int { try take(8).loadUnaligned(as: Int.self) }
+    mutating func flag() throws(ExchangeFailure) -> Bool { try number() != 0 }
+    mutating func bytes() throws(ExchangeFailure) -> Bytes { try take(number()) }
+
+    mutating func kind() throws(ExchangeFailure) -> MessageKind {
+        guard let kind = MessageKind(rawValue: try number()) else { throw .violation }
+        return kind
+    }
+
+    mutating func record() throws(ExchangeFailure) -> KeyspaceRecord? {
+        guard try flag() else { return nil }
+        return try KeyspaceRecord(
+            value: bytes(),
+            expiresAt: Int64(number()),
+            version: UInt64(truncatingIfNeeded: number())
+        )
+    }
+
+    mutating func change() throws(ExchangeFailure) -> Change {
+        guard let kind = Change.Kind(rawValue: try number()) else { throw .violation }
+        return try Change(kind: kind, key: bytes(), value: bytes(), expiresAt: Int64(number()))
+    }
+
+    private mutating func take(_ count: Int) throws(ExchangeFailure) -> Bytes {
+        guard count >= 0, count <= rest.count else { throw .violation }
+        defer { rest = rest.part(count..<rest.count) }
+        return rest.part(0..<count)
+    }
+}

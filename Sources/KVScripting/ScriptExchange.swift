@@ -1,0 +1,133 @@
+import KVRedis
+import KVWire
+
+/// The server's side of one script: it lends records to the worker, and applies the result.
+///
+/// It trusts nothing that the worker sends. A worker that a script has taken over gets no more than that script's
+/// caller may read, and its result is checked completely before the first write.
+struct ScriptExchange {
+    /// The records of KEYS go along with the request until it has this size. The worker asks for the others.
+    private static var prefetchBytes: Int { 256 << 10 }
+    /// Bounds the time that applying one result takes.
+    private static var maxChanges: Int { 1 << 16 }
+
+    let call: ScriptCall
+    let keyspace: any Keyspace
+    let reply: ReplyWriter
+    let channel: Channel
+
+    /// If it throws, it has written neither a record nor a reply.
+    func run() throws(ExchangeFailure) {
+        try writeRequest()
+        while try !handle(channel.exchange()) {}
+    }
+
+    /// Applies a result and returns true, or begins the answer to a question.
+    private func handle(_ message: consuming MessageReader) throws(ExchangeFailure) -> Bool {
+        switch try message.kind() {
+        case .needSource:
+            try requireRoom(for: call.source.count)
+            channel.begin(.source).add(call.source)
+        case .needRecord:
+            let (key, writing) = try (CopiedBytes(message.bytes()), message.flag())
+            defer { extendLifetime(key) }
+            try answer(key.bytes, writing: writing)
+        case .result:
+            let result = try message.bytes()
+            try check(reply: result)
+            try check(changes: copy message)
+            var publisher = Publisher()
+            while !message.isAtEnd { apply(try message.change(), &publisher) }
+            reply.output.append(result)
+            return true
+        default: throw .violation
+        }
+        return false
+    }
+
+    private func writeRequest() throws(ExchangeFailure) {
+        try requireRoom(for: call.keys.reduce(0) { $0 + $1.count } + call.arguments.reduce(0) { $0 + $1.count })
+        let request = channel.begin(.run)
+        request.add(call.sha)
+        request.add(reply.resp3)
+        request.add(call.isReadOnly)
+        request.add(Int(keyspace.now))
+        request.add(Int(truncatingIfNeeded: keyspace.version))
+        request.add(keyspace.maxValueBytes)
+        request.add(call.maxCollectionBytes)
+        request.add(call.keys)
+        request.add(call.arguments)
+        for key in call.keys where obstacle(to: key, writing: !call.isReadOnly) == nil {
+            let record = keyspace.find(key, in: .key)
+            guard request.output.count + (record?.value.count ?? 0) <= Self.prefetchBytes else { break }
+            request.add(key)
+            request.add(!call.isReadOnly)
+            request.add(record)
+        }
+    }
+
+    private func answer(_ key: Bytes, writing: Bool) throws(ExchangeFailure) {
+        if let obstacle = obstacle(to: key, writing: writing) {
+            return channel.begin(.obstacle).add(Int(obstacle.rawValue))
+        }
+        let record = keyspace.find(key, in: .key)
+        try requireRoom(for: record?.value.count ?? 0)
+        let answer = channel.begin(.record)
+        answer.add(key)
+        answer.add(writing)
+        answer.add(record)
+    }
+
+    /// Refuses a large field before it is copied.
+    private func requireRoom(for bytes: Int) throws(ExchangeFailure) {
+        guard bytes <= channel.maxMessageBytes else { throw .tooLarge }
+    }
+
+    /// The worker sees each record that it writes, so writing needs the permission to read too.
+    private func obstacle(to key: Bytes, writing: Bool) -> KeyObstacle? {
+        if let obstacle = keyspace.obstacle(to: key, writing: false) { return obstacle }
+        guard writing else { return nil }
+        return call.isReadOnly ? .readOnly : keyspace.obstacle(to: key, writing: true)
+    }
+
+    /// Anything but exactly one reply would shift the replies to the connection's later commands.
+    private func check(reply bytes: Bytes) throws(ExchangeFailure) {
+        var reader = ReplyReader(bytes)
+        guard reader.skip() != nil, reader.isAtEnd else { throw .violation }
+    }
+
+    private func check(changes: consuming MessageReader) throws(ExchangeFailure) {
+        var count = 0
+        while !changes.isAtEnd {
+            let change = try changes.change()
+            count += 1
+            guard count <= Self.maxChanges, change.value.count <= keyspace.maxValueBytes else { throw .tooLarge }
+            guard obstacle(to: change.key, writing: true) == nil,
+                change.expiresAt == 0 || change.expiresAt > keyspace.now
+            else { throw .violation }
+        }
+    }
+
+    private func apply(_ change: Change, _ publisher: inout Publisher) {
+        switch change.kind {
+        case .set: keyspace.set(change.key, in: .key, to: change.value, expiresAt: change.expiresAt)
+        case .publish: publisher.publish(change.value, on: change.key, in: keyspace)
+        case _ where keyspace.find(change.key, in: .key) == nil: break
+        case .expire: keyspace.expire(change.key, in: .key, at: change.expiresAt)
+        case .delete: keyspace.delete(change.key, in: .key)
+        }
+    }
+}
+
+/// Bytes at a fixed address, which are freed with this object.
+final class CopiedBytes {
+    let bytes: Bytes
+
+    init(_ original: Bytes) {
+        let copy = UnsafeMutableRawBufferPointer.allocate(byteCount: original.count, alignment: 1)
+        copy.copyMemory(from: original)
+        bytes = Bytes(copy)
+    }
+
+    deinit { bytes.deallocate() }
+}

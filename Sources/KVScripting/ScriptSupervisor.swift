@@ -1,0 +1,160 @@
+import CSandbox
+import Dispatch
+import Glibc
+import KVCore
+import KVRedis
+import Synchronization
+
+/// Starts and reaps a server's script workers on a thread of its own, so that no event loop waits for either.
+///
+/// It does nothing until a loop asks for a worker. From then on it keeps a spare one, until the process exits.
+package final class ScriptSupervisor: Sendable {
+    /// Why a worker was killed.
+    package enum Loss: String, CaseIterable, Sendable {
+        case timeLimit = "time_limit"
+        /// It exceeded its memory, or crashed.
+        case memoryLimit = "memory_limit"
+        case violation
+        /// It got no CPU, or something else had killed it. The script is not to blame.
+        case unavailable
+    }
+
+    package struct Statistics: Sendable {
+        package var workers = 0
+        package var scripts = 0
+        /// The time for which event loops have waited for scripts.
+        package var nanoseconds: UInt64 = 0
+        package var losses: [Loss: Int] = [:]
+
+        package init() {}
+    }
+
+    /// A confined child process. One thread uses it at a time: the supervisor's, or that of the loop that took it.
+    struct Worker: @unchecked Sendable {
+        let channel: Channel
+        let cpuClock: clockid_t
+        fileprivate let id: pid_t
+        /// Its share of the node's memory budget.
+        fileprivate var chargedBytes = 0
+    }
+
+    struct StartFailure: Error, Equatable {
+        let reason: String
+    }
+
+    private struct State {
+        var hasThread = false
+        var spare: Result<Worker, StartFailure>?
+        var killed: [Worker] = []
+        var statistics = Statistics()
+    }
+
+    /// How much a worker may allocate.
+    let memoryBytes: Int
+
+    private let noteMemory: @Sendable (_ change: Int) -> Void
+    private let warn: @Sendable (String) -> Void
+    private let state = Mutex(State())
+    private let work = DispatchSemaphore(value: 0)
+
+    /// - Parameter noteMemory: gets each change in the bytes that the workers hold or may take at any moment.
+    package init(
+        memoryBytes: Int,
+        noteMemory: @escaping @Sendable (_ change: Int) -> Void,
+        warn: @escaping @Sendable (String) -> Void
+    ) {
+        self.memoryBytes = memoryBytes
+        self.noteMemory = noteMemory
+        self.warn = warn
+    }
+
+    package var statistics: Statistics { state.withLock { $0.statistics } }
+
+    /// Hands the spare worker over. Returns nil while one is starting.
+    func take() throws(StartFailure) -> Worker? {
+        defer { work.signal() }
+        return try state.withLock { state throws(StartFailure) in
+            if !state.hasThread { try startThread() }
+            state.hasThread = true
+            guard var worker = try state.spare?.get() else { return nil }
+            state.spare = nil
+            worker.chargedBytes += memoryBytes
+            noteMemory(memoryBytes)
+            return worker
+        }
+    }
+
+    func discard(_ worker: Worker, because loss: Loss) {
+        kill(worker.id, SIGKILL)
+        state.withLock {
+            $0.killed.append(worker)
+            $0.statistics.losses[loss, default: 0] += 1
+        }
+        work.signal()
+    }
+
+    func noteScript(nanoseconds: UInt64) {
+        state.withLock {
+            $0.statistics.scripts += 1
+            $0.statistics.nanoseconds += nanoseconds
+        }
+    }
+
+    /// The kernel kills the workers when this thread ends, so it cannot be one of a pool.
+    private func startThread() throws(StartFailure) {
+        var thread = pthread_t()
+        let failure = pthread_create(
+            &thread,
+            nil,
+            { Unmanaged<ScriptSupervisor>.fromOpaque($0!).takeRetainedValue().supervise() },
+            Unmanaged.passRetained(self).toOpaque()
+        )
+        guard failure == 0 else { throw StartFailure(reason: String(cString: strerror(failure))) }
+    }
+
+    private func supervise() -> Never {
+        var lastFailure: StartFailure?
+        while true {
+            work.wait()
+            while work.wait(timeout: .now()) == .success {}
+            for worker in state.withLock({ exchange(&$0.killed, with: []) }) { reap(worker) }
+            if case .success = state.withLock({ $0.spare }) { continue }
+            let spare = Result(catching: start)
+            state.withLock { $0.spare = spare }
+            guard case .failure(let failure) = spare else { continue }
+            if exchange(&lastFailure, with: failure) != failure {
+                warn("cannot start a script worker: \(failure.reason)")
+            }
+            sleep(1)
+            state.withLock { $0.spare = nil }
+        }
+    }
+
+    private func start() throws(StartFailure) -> Worker {
+        var (child, cpuClock) = (sandbox_child(), clockid_t())
+        let failure = sandbox_spawn(ScriptWorker.command, "\(memoryBytes)", &child)
+        guard failure == 0 else { throw StartFailure(reason: String(cString: strerror(failure))) }
+        state.withLock { $0.statistics.workers += 1 }
+        clock_getcpuclockid(child.id, &cpuClock)
+        let channel = Channel(input: child.output, output: child.input, maxMessageBytes: memoryBytes / 4)
+        channel.deadline = StopwatchTime(of: CLOCK_MONOTONIC).later(byNanoseconds: 30_000_000_000)
+        var worker = Worker(channel: channel, cpuClock: cpuClock, id: child.id)
+        var reason = "it did not answer"
+        if var message = try? channel.receive(), (try? message.kind()) == .started,
+            let fields = try? (message.number(), message.bytes().text)
+        {
+            (worker.chargedBytes, reason) = fields
+        }
+        noteMemory(worker.chargedBytes)
+        if reason.isEmpty { return worker }
+        kill(worker.id, SIGKILL)
+        reap(worker)
+        throw StartFailure(reason: reason)
+    }
+
+    private func reap(_ worker: Worker) {
+        while waitpid(worker.id, nil, 0) < 0, errno == EINTR {}
+        noteMemory(-worker.chargedBytes)
+        state.withLock { $0.statistics.workers -= 1 }
+    }
+}

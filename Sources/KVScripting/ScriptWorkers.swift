@@ -1,0 +1,103 @@
+import Glibc
+import KVCore
+package import KVRedis
+
+/// Runs the scripts of one event loop in a worker process, and replaces a worker that exceeds a limit.
+package final class ScriptWorkers: ScriptRunner {
+    /// The longest time for which the scripts of one Run hold the loop: a tenth of the default lease.
+    private static var runNanoseconds: UInt64 { 100_000_000 }
+    /// A pass of the loop that has spent this long on scripts starts no more, so that heartbeats go on.
+    private static var passNanoseconds: UInt64 { 20_000_000 }
+    /// A worker that misses the deadline with less CPU time than this was held up by the machine, not by its script.
+    private static var starvedNanoseconds: UInt64 { 20_000_000 }
+
+    private let supervisor: ScriptSupervisor
+    private var worker: ScriptSupervisor.Worker?
+    private var spentInPass: UInt64 = 0
+    private var spentInRun: UInt64 = 0
+    private var cpuTimeBeforeRun: StopwatchTime?
+    private var hasLostWorkerInRun = false
+
+    package init(_ supervisor: ScriptSupervisor) { self.supervisor = supervisor }
+
+    /// If no worker can start, scripts are let through to get that error.
+    package var isReady: Bool {
+        do { return try spentInPass < Self.passNanoseconds && currentWorker() != nil } catch { return true }
+    }
+
+    package func beginPass() { spentInPass = 0 }
+    package func beginRun() { (spentInRun, cpuTimeBeforeRun, hasLostWorkerInRun) = (0, nil, false) }
+
+    package func run(_ call: ScriptCall, in keyspace: any Keyspace, reply: ReplyWriter) throws(RunFailure) {
+        let error = try withWorker { channel throws(ExchangeFailure) in
+            try ScriptExchange(call: call, keyspace: keyspace, reply: reply, channel: channel).run()
+            return nil
+        }
+        if let error { reply.error(error) }
+    }
+
+    package func compileError(of source: Bytes) throws(RunFailure) -> String? {
+        try withWorker { channel throws(ExchangeFailure) in
+            guard source.count <= channel.maxMessageBytes else { throw .tooLarge }
+            channel.begin(.compile).add(source)
+            var message = try channel.exchange()
+            guard try message.kind() == .result else { throw .violation }
+            var reply = ReplyReader(try message.bytes())
+            return if case .error(let text) = reply.next() { text.text } else { nil }
+        }
+    }
+
+    private func currentWorker() throws(ScriptSupervisor.StartFailure) -> ScriptSupervisor.Worker? {
+        if worker == nil { worker = try supervisor.take() }
+        return worker
+    }
+
+    /// Runs `body` under the time limit. Both return the text of an error reply, or nil.
+    private func withWorker(_ body: (Channel) throws(ExchangeFailure) -> String?) throws(RunFailure) -> String? {
+        if hasLostWorkerInRun { return "ERR Script not run, because an earlier script of its transaction was killed" }
+        do { _ = try currentWorker() } catch { return "ERR The server cannot start a script worker: \(error.reason)" }
+        guard let worker else { throw .scriptsBusy }
+        let (start, cpuStart) = (
+            StopwatchTime(of: CLOCK_MONOTONIC), cpuTimeBeforeRun ?? StopwatchTime(of: worker.cpuClock)
+        )
+        cpuTimeBeforeRun = cpuStart
+        worker.channel.deadline = start.later(byNanoseconds: Self.runNanoseconds - min(Self.runNanoseconds, spentInRun))
+        defer {
+            let spent = StopwatchTime(of: CLOCK_MONOTONIC).nanoseconds(since: start)
+            spentInPass += spent
+            spentInRun += spent
+            supervisor.noteScript(nanoseconds: spent)
+        }
+        do {
+            defer { worker.channel.clear() }
+            return try body(worker.channel)
+        } catch {
+            let loss = Self.loss(
+                after: error,
+                cpuNanoseconds: StopwatchTime(of: worker.cpuClock).nanoseconds(since: cpuStart)
+            )
+            (self.worker, hasLostWorkerInRun, spentInPass) = (nil, true, Self.passNanoseconds)
+            supervisor.discard(worker, because: loss)
+            return "ERR Script killed, and its writes discarded: \(try explanation(of: loss))"
+        }
+    }
+
+    private static func loss(after failure: ExchangeFailure, cpuNanoseconds: UInt64) -> ScriptSupervisor.Loss {
+        switch failure {
+        case .absent: .unavailable
+        case .timedOut: cpuNanoseconds < starvedNanoseconds ? .unavailable : .timeLimit
+        case .exited, .tooLarge: .memoryLimit
+        case .violation: .violation
+        }
+    }
+
+    private func explanation(of loss: ScriptSupervisor.Loss) throws(RunFailure) -> String {
+        switch loss {
+        case .unavailable: throw .scriptsBusy
+        case .timeLimit: "it exceeded the time limit of \(Self.runNanoseconds / 1_000_000) ms. Do less in one call"
+        case .memoryLimit:
+            "it exceeded the memory limit of \(supervisor.memoryBytes >> 20) MiB, or crashed. Use less data in one call"
+        case .violation: "its worker sent an invalid message"
+        }
+    }
+}

@@ -1,0 +1,119 @@
+import Glibc
+import KVRedis
+import KVWire
+
+/// A worker's copies of the records that one script uses. It asks the server for those it lacks, and collects the
+/// writes. It has only the space of keys, and a value that is overwritten stays valid only until its command ends.
+final class BorrowedKeyspace: Keyspace {
+    private struct Name: Hashable {
+        let bytes: Bytes
+
+        static func == (left: Name, right: Name) -> Bool { left.bytes.equals(right.bytes) }
+        func hash(into hasher: inout Hasher) { hasher.combine(bytes: bytes) }
+    }
+
+    private final class Entry {
+        let key: CopiedBytes
+        var value: CopiedBytes?
+        var expiresAt: Int64
+        var version: UInt64
+        /// The server has confirmed that the caller may write the key.
+        var isWritable = false
+        var change: Change.Kind?
+
+        init(_ key: Bytes, _ record: KeyspaceRecord?) {
+            self.key = CopiedBytes(key)
+            value = record.map { CopiedBytes($0.value) }
+            (expiresAt, version) = (record?.expiresAt ?? 0, record?.version ?? 0)
+        }
+    }
+
+    var now: Int64 = 0
+    var version: UInt64 = 0
+    var maxValueBytes = 0
+    var isReadOnly = false
+    var isFull: Bool { false }
+
+    private let channel: Channel
+    private var entries: [Name: Entry] = [:]
+    /// Most scripts use one key, which then needs no hashing.
+    private var lastUsed: Entry?
+    private var overwritten: [CopiedBytes?] = []
+    private let messages = MessageWriter(output: OutputBuffer(capacity: 4 << 10))
+
+    init(_ channel: Channel) { self.channel = channel }
+
+    func addRecord(from message: inout MessageReader) throws(ExchangeFailure) {
+        let (key, isWritable, record) = try (message.bytes(), message.flag(), message.record())
+        let entry = known(key) ?? Entry(key, record)
+        entry.isWritable = isWritable
+        entries[Name(bytes: entry.key.bytes)] = entry
+        lastUsed = entry
+    }
+
+    /// Only the server can name a message's record, because the Run may have published others.
+    func queue(message: Bytes, on channel: Bytes) { messages.add(Change(kind: .publish, key: channel, value: message)) }
+
+    func addChanges(to result: MessageWriter) {
+        for entry in entries.values {
+            guard let kind = entry.change else { continue }
+            let value = kind == .set ? entry.value?.bytes : nil
+            result.add(Change(kind: kind, key: entry.key.bytes, value: value ?? .empty, expiresAt: entry.expiresAt))
+        }
+        result.output.append(messages.output.bytes)
+    }
+
+    func endCommand() { overwritten.removeAll(keepingCapacity: overwritten.count < 64) }
+
+    func clear() {
+        entries.removeAll(keepingCapacity: entries.count < 64)
+        lastUsed = nil
+        messages.output.clear()
+    }
+
+    // MARK: Keyspace
+
+    func obstacle(to key: Bytes, writing: Bool) -> KeyObstacle? {
+        if let entry = known(key), entry.isWritable || !writing { return nil }
+        let question = channel.begin(.needRecord)
+        question.add(key)
+        question.add(writing)
+        do {
+            var answer = try channel.exchange()
+            if try answer.kind() == .obstacle { return KeyObstacle(rawValue: UInt8(try answer.number())) }
+            try addRecord(from: &answer)
+            return nil
+        } catch { _exit(1) }
+    }
+
+    func find(_ name: Bytes, in space: RecordSpace) -> KeyspaceRecord? {
+        let entry = entry(name, in: space)
+        return entry.value.map { KeyspaceRecord(value: $0.bytes, expiresAt: entry.expiresAt, version: entry.version) }
+    }
+
+    func set(_ name: Bytes, in space: RecordSpace, to value: Bytes, expiresAt: Int64) {
+        replace(entry(name, in: space), with: CopiedBytes(value), expiresAt: expiresAt)
+    }
+
+    func expire(_ name: Bytes, in space: RecordSpace, at expiresAt: Int64) {
+        let entry = entry(name, in: space)
+        (entry.expiresAt, entry.change) = (expiresAt, entry.change ?? .expire)
+    }
+
+    func delete(_ name: Bytes, in space: RecordSpace) { replace(entry(name, in: space), with: nil, expiresAt: 0) }
+
+    private func replace(_ entry: Entry, with value: CopiedBytes?, expiresAt: Int64) {
+        overwritten.append(exchange(&entry.value, with: value))
+        (entry.expiresAt, entry.version, entry.change) = (expiresAt, version, value == nil ? .delete : .set)
+    }
+
+    private func entry(_ name: Bytes, in space: RecordSpace) -> Entry {
+        guard space == .key, let entry = known(name) else { preconditionFailure("a command used an unchecked key") }
+        return entry
+    }
+
+    private func known(_ key: Bytes) -> Entry? {
+        if lastUsed?.key.bytes.equals(key) != true { lastUsed = entries[Name(bytes: key)] }
+        return lastUsed
+    }
+}

@@ -1,0 +1,101 @@
+import CSandbox
+import Glibc
+import KVRedis
+import KVWire
+
+/// The child process `shardkv script-worker MEMORY_BYTES`. It runs one script at a time for its parent.
+///
+/// It simply exits when it runs out of memory, or when anything else goes wrong. The parent then replies with an error.
+package final class ScriptWorker {
+    package static let command = "script-worker"
+
+    private let channel: Channel
+    private let keyspace: BorrowedKeyspace
+    private let interpreter = Interpreter(scripts: nil, maxCollectionBytes: 0)
+    private let reply = OutputBuffer(capacity: 16 << 10)
+    private let memoryBytes: Int
+    private lazy var lua = makeLua()
+
+    /// Confines the process, which must still have only one thread, and serves until the parent closes the pipe.
+    package static func main(memoryBytes: Int) -> Never {
+        let worker = ScriptWorker(memoryBytes: memoryBytes)
+        try? worker.serve()
+        _exit(1)
+    }
+
+    private init(memoryBytes: Int) {
+        self.memoryBytes = memoryBytes
+        channel = Channel(input: STDIN_FILENO, output: STDOUT_FILENO, maxMessageBytes: memoryBytes)
+        keyspace = BorrowedKeyspace(channel)
+    }
+
+    private func makeLua() -> LuaMachine { LuaMachine { [unowned self] in execute($0, reply: $1) } }
+
+    private func serve() throws(ExchangeFailure) {
+        // Lua and the command table are set up here, so that the first script does not pay for them.
+        _ = (lua, CommandTable.find(name: Bytes(literal: "get")))
+        var privateBytes = 0
+        let failure = sandbox_enter(memoryBytes, &privateBytes).map {
+            "\(String(cString: $0)): \(String(cString: strerror(errno)))"
+        }
+        let greeting = channel.begin(.started)
+        greeting.add(privateBytes)
+        Array((failure ?? "").utf8).withUnsafeBytes { greeting.add($0) }
+        while case var request = try channel.exchange(), failure == nil {
+            var keepsWrites = false
+            if try request.kind() == .run {
+                keepsWrites = try run(&request)
+            } else if let error = lua.compile(try request.bytes()) {
+                ReplyWriter(reply, resp3: false).error(error)
+            }
+            // This also bounds the cache of compiled scripts, and leaves the next script most of the memory.
+            if !lua.isPristine || lua.heapBytes > min(memoryBytes / 4, 4 << 20) { lua = makeLua() }
+            let result = channel.begin(.result)
+            result.add(reply.bytes)
+            if keepsWrites { keyspace.addChanges(to: result) }
+            keyspace.clear()
+            reply.clear()
+        }
+    }
+
+    /// Returns false if the script has failed.
+    private func run(_ request: inout MessageReader) throws(ExchangeFailure) -> Bool {
+        let sha = CopiedBytes(try request.bytes())
+        defer { extendLifetime(sha) }
+        let writer = ReplyWriter(reply, resp3: try request.flag())
+        keyspace.isReadOnly = try request.flag()
+        keyspace.now = Int64(try request.number())
+        keyspace.version = UInt64(truncatingIfNeeded: try request.number())
+        keyspace.maxValueBytes = try request.number()
+        interpreter.maxCollectionBytes = try request.number()
+        try lua.setKeysAndArguments(from: &request)
+        while !request.isAtEnd { try keyspace.addRecord(from: &request) }
+        if !lua.hasScript(sha.bytes), let error = try fetchScript(sha.bytes) {
+            writer.error(error)
+            return false
+        }
+        return lua.run(sha.bytes, reply: writer)
+    }
+
+    /// Returns the text of an error reply, or nil.
+    private func fetchScript(_ sha: Bytes) throws(ExchangeFailure) -> String? {
+        channel.begin(.needSource)
+        var answer = try channel.exchange()
+        guard try answer.kind() == .source else { throw .violation }
+        let source = try answer.bytes()
+        // A native client can write anything into a script's record.
+        return source.sha1Hex.elementsEqual(sha) ? lua.compile(source) : "NOSCRIPT No matching script. Please use EVAL."
+    }
+
+    private func execute(_ command: Arguments, reply: ReplyWriter) {
+        if keyspace.isReadOnly || lua.forbidsWrites, CommandTable.find(name: command[0])?.writes == true {
+            return reply.error("ERR Write commands are not allowed from read-only scripts.")
+        }
+        if command.count == 3, command[0].spells("publish"), keyspace.obstacle(to: command[1], writing: true) == nil {
+            keyspace.queue(message: command[2], on: command[1])
+            return reply.integer(0)
+        }
+        interpreter.execute(command, in: keyspace, reply: reply)
+        keyspace.endCommand()
+    }
+}

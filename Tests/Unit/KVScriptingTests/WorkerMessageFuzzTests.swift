@@ -1,0 +1,117 @@
+import Glibc
+import KVRedis
+import KVSharding
+import KVWire
+import Testing
+
+@testable import KVScripting
+
+/// Allows reading "read" and "write", and writing "write". Any other use is a failure of the test.
+private final class GuardedKeyspace: Keyspace {
+    let (now, version, maxValueBytes, isFull) = (Int64(1000), UInt64(1), 8, false)
+    private(set) var writes = 0
+
+    func obstacle(to key: Bytes, writing: Bool) -> KeyObstacle? {
+        key.text == "write" || key.text == "read" && !writing ? nil : .denied
+    }
+
+    func find(_ name: Bytes, in space: RecordSpace) -> KeyspaceRecord? {
+        if space == .message { return nil }
+        #expect(space == .key && obstacle(to: name, writing: false) == nil)
+        return KeyspaceRecord(value: Bytes(literal: "value"), expiresAt: 0, version: 1)
+    }
+
+    func set(_ name: Bytes, in space: RecordSpace, to value: Bytes, expiresAt: Int64) {
+        #expect(value.count <= maxValueBytes)
+        expire(name, in: space, at: expiresAt)
+    }
+
+    func expire(_ name: Bytes, in space: RecordSpace, at expiresAt: Int64) {
+        #expect(expiresAt == 0 || expiresAt > now)
+        delete(name, in: space)
+    }
+
+    func delete(_ name: Bytes, in space: RecordSpace) {
+        #expect(space == .key && name.text == "write" || space == .message && name.text.hasPrefix("5:write"))
+        writes += 1
+    }
+}
+
+/// Plays a worker that a script has taken over.
+struct WorkerMessageFuzzTests {
+    private var random = SeededRandom(seed: 1)
+
+    @Test mutating func aMessageIsAppliedWholeOrNotAtAllAndWithinThePermissions() throws {
+        var (applied, refused) = (0, 0)
+        for round in 0..<5000 {
+            let (keyspace, replies) = (GuardedKeyspace(), OutputBuffer(capacity: 64))
+            let none = Arguments(UnsafeBufferPointer(start: nil, count: 0))
+            let call = ScriptCall(
+                sha: .empty,
+                source: .empty,
+                keys: none,
+                arguments: none,
+                isReadOnly: round % 5 == 0,
+                maxCollectionBytes: 8
+            )
+            let channel = try Self.channel(delivering: message())
+            do {
+                try ScriptExchange(
+                    call: call,
+                    keyspace: keyspace,
+                    reply: ReplyWriter(replies, resp3: true),
+                    channel: channel
+                ).run()
+                var reader = ReplyReader(replies.bytes)
+                let isOneReply = reader.skip() != nil && reader.isAtEnd
+                #expect(isOneReply && (!call.isReadOnly || keyspace.writes == 0))
+                applied += keyspace.writes
+            } catch {
+                #expect(keyspace.writes == 0 && replies.bytes.isEmpty)
+                refused += 1
+            }
+        }
+        #expect(applied > 50 && refused > 50)
+    }
+
+    private mutating func pick<Element>(_ elements: Element...) -> Element { elements.randomElement(using: &random)! }
+
+    private mutating func message() -> [UInt8] {
+        let message = MessageWriter(output: OutputBuffer(capacity: 256))
+        let kind: MessageKind = pick(.result, .result, .result, .result, .needRecord, .needSource, .run)
+        message.add(0)
+        message.add(kind.rawValue)
+        if kind == .needRecord {
+            message.add(Bytes(literal: pick("read", "write", "secret")))
+            message.add(pick(0, 1, -1))
+        } else {
+            message.add(
+                Bytes(literal: pick(":1\r\n", "+OK\r\n", "*1\r\n$1\r\na\r\n", "", ":1\r\n:2\r\n", "*2\r\n:1\r\n"))
+            )
+            for _ in 0..<pick(0, 1, 2, 3) {
+                var change = Change(kind: pick(.set, .expire, .delete, .publish), key: .empty)
+                change.key = Bytes(literal: pick("write", "write", "write", "write", "read", "secret"))
+                change.value = Bytes(literal: pick("", "a", "12345678", "123456789"))
+                change.expiresAt = pick(0, 0, 1001, .max, 1000, .min)
+                message.add(change)
+            }
+        }
+        let (base, count) = (message.output.base, message.output.count - pick(0, 0, 0, 0, 1, 9))
+        base.storeBytes(of: count, as: Int.self)
+        if pick(true, false, false) {
+            let offset = pick(0, 8, Int.random(in: 0...count - 8, using: &random))
+            base.storeBytes(of: pick(-1, 0, 7, 1000, Int.max, Int.min), toByteOffset: offset, as: Int.self)
+        }
+        return Array(message.output.bytes.prefix(count))
+    }
+
+    /// A channel whose other end sends these bytes, and exits.
+    private static func channel(delivering bytes: [UInt8]) throws -> Channel {
+        var ends: [Int32] = [0, 0]
+        try #require(socketpair(AF_UNIX, Int32(SOCK_STREAM.rawValue), 0, &ends) == 0)
+        write(ends[1], bytes, bytes.count)
+        shutdown(ends[1], Int32(SHUT_WR))
+        close(ends[1])
+        return Channel(input: ends[0], output: open("/dev/null", O_WRONLY), maxMessageBytes: 4096)
+    }
+}
