@@ -32,7 +32,7 @@ fresh_root() {
     for archive in "$archives"/*.deb; do dpkg -x "$archive" "$root"; done
 }
 
-# try PROGRAM [COMMAND…] makes a first write in $root, and then runs the command there.
+# try PROGRAM [COMMAND…] makes a first write and runs a Lua script in $root, and then runs the command there.
 try() {
     as_root mkdir -p "$root/proc" "$root/dev" "$root/tmp"
     # shellcheck disable=SC2016
@@ -43,11 +43,17 @@ try() {
         mount -t proc proc "$root/proc"
         mount --rbind /dev "$root/dev"
         inside=(env -i XDG_STATE_HOME=/tmp "$(command -v chroot)" "$root")
-        "${inside[@]}" "$program" server --data-dir /tmp/data &
+        "${inside[@]}" "$program" server --data-dir /tmp/data --redis-listen 127.0.0.1:6379 &
         trap "kill $!; wait $!" EXIT
         "${inside[@]}" "$program" status --wait-ready 60 >/dev/null
         "${inside[@]}" "$program" set greeting hello
         [ "$("${inside[@]}" "$program" get greeting)" = hello ]
+        exec 3<>/dev/tcp/127.0.0.1/6379
+        printf "EVAL return(cjson.decode(ARGV[1])[1]) 0 [42]\r\n" >&3
+        read -r -t 60 reply <&3
+        echo "the script replied $reply"
+        [[ $reply == :42? ]]
+        exec 3<&-
         [ $# -eq 0 ] || "${inside[@]}" "$@"
     ' "$root" "$@" >"$folder/log" 2>&1 || fail "$step_name does not work: $(cat "$folder/log")"
 }

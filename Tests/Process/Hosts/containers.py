@@ -10,6 +10,7 @@ import json
 import os
 import re
 import signal
+import socket
 import subprocess
 import time
 from pathlib import Path
@@ -157,8 +158,13 @@ def try_dockerfile(engine):
 def try_alone(engine):
     engine.add_host("alone")
     arguments = re.search(r"docker run .* (server .*)", (ROOT / "docs/containers.md").read_text())[1].split()
-    engine.create("alone", engine.image, arguments, {}, {"/data": engine.volume("alone")})
+    variables = {"SHARDKV_SERVER_REDIS_LISTEN": "0.0.0.0:6379"}
+    engine.create("alone", engine.image, arguments, variables, {"/data": engine.volume("alone")})
     eventually("a first write", lambda: engine.execute("alone", "set", "color", "red") is not None)
+    with socket.create_connection((engine.network.addresses["alone"], 6379), timeout=60) as connection:
+        connection.sendall(b"EVAL return(cjson.decode(ARGV[1])[1]) 0 [42]\r\n")
+        assert (reply := connection.makefile("rb").readline()) == b":42\r\n", reply
+    report("image", "a Lua script runs in its confined worker")
     assert engine.execute("alone", "get", "color") == "red" and engine.stop("alone") == [0]
     report("image", "the command of the page runs one node, which `shardkv set` and `get` find")
 

@@ -84,6 +84,16 @@ class Site(ExitStack):
     def processes(self):
         return [host.run("systemctl show -p InvocationID 'shardkv*'").split() for host in self.hosts.values()]
 
+    def evaluate(self, script):
+        """The first line of a Lua script's reply. Its worker runs under the restrictions of the systemd unit."""
+        context = ssl.create_default_context(cadata=self.run('cat "$SHARDKV_TLS_CA"'))
+        token = self.run('echo "$SHARDKV_TOKEN"').strip()
+        plain = socket.create_connection((self._addresses[1], 9102), timeout=60)
+        with context.wrap_socket(plain, server_hostname=self.names[1]) as connection, connection.makefile() as replies:
+            connection.sendall(f'AUTH {token}\r\nEVAL "{script}" 0\r\n'.encode())
+            assert replies.readline() == "+OK\n"
+            return replies.readline().strip()
+
     def shows(self, number, port, authority, file):
         """Whether a server shows this certificate of the folder, under the strict rules of Python 3.13."""
         folder = self.operator.root / "root/cluster"
@@ -105,6 +115,8 @@ def first_write(site):
     assert site.hosts[1].run("etcdctl get --print-value-only foreign") == "kept\n"
     site.hosts[1].run("systemd-analyze verify --man=no shardkv@n1.service shardkv-etcd.service")
     assert site.hosts[1].run("find /etc/shardkv -type f -perm /o+r ! -name '*.pem' -o -name '*ca.key'") == ""
+    assert "memory limit" in site.evaluate("string.rep('a', 2 ^ 30)")
+    assert site.evaluate("return redis.call('incrby', 'count', cjson.decode('42'))") == ":42"
     assert "UNAUTHENTICATED" in failure(site.run, "SHARDKV_TOKEN= shardkv get color")
     failure(site.run, "ETCDCTL_CERT=cluster/hosts/n1/node.pem ETCDCTL_KEY=cluster/hosts/n1/node.key etcdctl get x")
 

@@ -1,0 +1,268 @@
+"""Lua scripts: their replies beside a real Redis, and hostile ones against the sandbox."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+import signal
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+import redis
+from harness import Cluster, eventually
+from servers import connect, real_redis
+
+ORDINARY = r"""
+return {1, 2.9, -2.9, 'text', true, false, {KEYS[1], {ARGV[2]}}, nil, 'unreached'}
+return {10 / 2 .. '', 2 ^ 53 .. '', string.format('%d %5.2f', 3, 1 / 3), table.getn(ARGV), math.pow(2, 3)}
+return {{map = {a = 1}}, {set = {a = true}}, {double = 1.5}, {ok = 'FINE'}}
+return {redis.call('set', KEYS[1], 'v', 'px', 100000), redis.call('get', KEYS[1]), redis.call('get', 'absent')}
+redis.call('set', KEYS[1], 1700000000123456) return redis.call('incrby', KEYS[1], 1)
+redis.call('rpush', KEYS[1], unpack(ARGV)) return redis.call('lrange', KEYS[1], 0, -1)
+redis.call('zadd', KEYS[1], 1.5, 'a') return redis.call('zrange', KEYS[1], 0, -1, 'withscores')
+redis.setresp(3) redis.call('hset', KEYS[1], 'a', 1) return {redis.call('hgetall', KEYS[1]), true, false}
+redis.call('rename', 'old', KEYS[1]) return redis.call('exists', 'old', KEYS[1])
+redis.call('get', 'old') return redis.call('expire', 'old', 1000)
+redis.call('del', 'old') redis.call('set', 'old', '') return redis.call('mset', '', 'a\0b', KEYS[1], 1)
+redis.call('set', KEYS[1], 'kept') return redis.error_reply('MINE is this')
+return (string.gsub('old', '%a+', function(key) return redis.call('get', key) end))
+return {redis.pcall('incr', 'old').err, select(2, pcall(redis.call, 'lpop', 'old'))}
+return {#redis.call('time'), redis.call('publish', 'channel', 'message'), redis.replicate_commands()}
+return {cjson.encode({a = {1, 'b', cjson.null}}), cjson.decode('{"a": [1.5, 2]}').a, bit.band(6, 3)}
+redis.log(redis.LOG_DEBUG, 'ignored') return {redis.sha1hex('a'), redis.status_reply('DONE')}
+return redis.call('incr', 'old')
+return redis.error_reply('word')
+error('mine')
+error({err = 'MINE is this'})
+return unknown
+unknown = 1
+redis.call = nil
+local a = nil return a.b
+""".strip().splitlines()
+
+TIME, MEMORY = "time limit of 100 ms", "memory limit of 8 MiB"
+HOSTILE = {
+    "while true do end": TIME,
+    "while true do pcall(function() while true do end end) end": TIME,
+    "string.find(('a'):rep(5000), '.-.-.-.-b')": TIME,
+    "while true do redis.call('incr', 'counter') end": TIME,
+    "for i = 1, 1e9 do redis.call('get', i) end": f"{TIME}|{MEMORY}",
+    "pcall(string.rep, 'a', 2 ^ 30)": MEMORY,
+    "local s = 'a' while true do s = s .. s end": MEMORY,
+    "local s = ('a'):rep(2 ^ 20) for i = 1, 100 do redis.call('set', i, s) end": MEMORY,
+    "local t = {('a'):rep(2 ^ 16)} for i = 1, 40 do t = {t, t} end cjson.encode(t)": f"{TIME}|{MEMORY}",
+    "local t = {('a'):rep(2 ^ 16)} t[2], t[3] = t, t return t": MEMORY,
+    "local function f() string.gsub('a', '.', f) end f()": f"stack overflow|{MEMORY}",
+    "local function f() return 1 + f() end f()": "stack overflow",
+    "local function f() redis.pcall() return 1 + f() end f(unpack({}, 1, 7000))": f"stack overflow|{TIME}",
+    "unpack({}, 0, 2 ^ 31 - 1)": "too many results",
+    "cjson.decode(('['):rep(1e5))": "too many nested",
+    "error(setmetatable({}, {__index = error, __tostring = error}))": "unknown error",
+    "error('a\\r\\n+OK')": "a  \\+OK",
+    "redis.call('eval', 'return 1', 0)": "not allowed from script",
+    "redis.call('keys', '*')": "not allowed from script",
+    "redis.call('get', {})": "must be strings or integers",
+    "string.dump(type)": "attempt to call",
+    "(''):dump()": "attempt to call",
+    "return 1LL": "malformed number",
+    **{f"return {name}": "nonexistent global" for name in "os io ffi jit debug require getfenv newproxy".split()},
+    **{f"return {name}.pack": f"{name} is not supported" for name in "struct cmsgpack load loadstring".split()},
+}
+
+
+def small_node() -> Cluster:
+    options = {"max_memory": "128MiB"}
+    return Cluster(1, shard_map=[["n1"]], etcd_members=0, disks=False, secure=False, redis=True, options=options)
+
+
+@pytest.fixture(scope="module")
+def alone() -> Iterator[Cluster]:
+    with small_node() as started:
+        yield started
+
+
+def workers(cluster: Cluster) -> list[int]:
+    found = []
+    for path in Path("/proc").glob("[0-9]*/stat"):
+        with contextlib.suppress(OSError):
+            if re.search(rf"\(shardkv-script\) [^Z] {cluster.nodes['n1'].process.pid} ", path.read_text()):
+                found.append(int(path.parent.name))
+    return found
+
+
+def is_dead(process: int) -> bool:
+    try:
+        return ") Z " in Path(f"/proc/{process}/stat").read_text()
+    except OSError:
+        return True
+
+
+def outcome(client: redis.Redis, script: str) -> Any:
+    """The reply or the error. A script that got too little CPU to be judged has not run, so it is sent again."""
+    for _ in range(30):
+        try:
+            return client.eval(script, 1, "key", "first", "second")
+        except redis.exceptions.TryAgainError:
+            continue
+        except redis.ResponseError as error:
+            return f"error: {error}"
+    raise AssertionError("the machine is too busy for scripts")
+
+
+@pytest.mark.parametrize("protocol", [2, 3])
+def test_replies_and_effects_equal_those_of_redis(cluster: Cluster, tmp_path: Path, protocol: int) -> None:
+    def play(client: redis.Redis, script: str) -> Any:
+        keys = ["key", "old", ""]
+        client.pipeline().delete(*keys).set("old", "value").execute()
+        return outcome(client, script), client.mget(keys), client.type("key"), [min(1, client.ttl(key)) for key in keys]
+
+    with real_redis(tmp_path) as port, connect(cluster, protocol=protocol) as ours:
+        theirs = redis.Redis(port=port, protocol=protocol)
+        for script in [*ORDINARY, "local a\nredis.call('incr', 'old')\nreturn 1"]:
+            assert play(ours, script) == play(theirs, script), script
+
+
+@pytest.mark.parametrize("script", HOSTILE)
+def test_hostile_script_fails_alone_and_writes_nothing(alone: Cluster, script: str) -> None:
+    with connect(alone) as client:
+        assert re.search(HOSTILE[script], outcome(client, f"redis.call('set', 'half', 1); {script}"))
+        assert client.eval("return redis.call('exists', 'half', 'counter', 1)", 0) == 0
+
+
+def test_bytecode_is_refused(alone: Cluster) -> None:
+    with connect(alone) as client, pytest.raises(redis.ResponseError, match="wrong mode"):
+        client.eval(b"\x1bLJ\x02\x0a\x0b\x02\x00\x01\x00\x00\x00\x01K\x00\x01\x00\x00", 0)
+
+
+@pytest.mark.parametrize(
+    ("change", "probe"),
+    [
+        ("rawset(_G, 'KEYS', {})", "KEYS[1]"),
+        ("rawset(redis, 'call', type)", "redis.call('ping')"),
+        ("table.insert(math, 'secret')", "math[1]"),
+        ("setmetatable(string, {})", "string.len('a')"),
+        ("getmetatable('').__index.len = type", "('a'):len()"),
+        ("ARGV[3] = 'secret'", "ARGV[3]"),
+        ("cjson.encode_number_precision(1)", "cjson.encode(1.25)"),
+        ("cjson.new().encode_number_precision(1)", "cjson.encode(1.25)"),
+        ("redis.setresp(3)", "type(redis.call('get', 'absent'))"),
+        ("math.randomseed(1)", "math.random() == (math.randomseed(1) or math.random())"),
+    ],
+)
+def test_no_state_outlasts_a_script(alone: Cluster, change: str, probe: str) -> None:
+    with connect(alone) as client:
+        before = outcome(client, f"return {probe}")
+        assert not isinstance(before, str)
+        outcome(client, change)
+        assert outcome(client, f"return {probe}") == before
+
+
+def test_garbage_of_earlier_scripts_fails_no_later_one(alone: Cluster) -> None:
+    with connect(alone) as client:
+        for number in range(40):
+            text = f"{number:03}" * 100_000
+            assert client.eval(f"redis.call('set', 'big', ARGV[1]) return '{text}'", 0, text) == text.encode()
+
+
+def test_killed_script_ends_the_scripts_of_its_transaction_only(alone: Cluster) -> None:
+    with connect(alone) as client:
+        for is_atomic, expected in ((False, "7"), (True, "earlier script")):
+            batch = client.pipeline(is_atomic).set("n", 1).eval("('a'):rep(2 ^ 30)", 0).eval("return 7", 0).incr("n")
+            _, killed, later, count = batch.execute(raise_on_error=False)
+            assert MEMORY in str(killed) and expected in str(later) and count == 2
+
+
+def test_script_has_only_the_permissions_of_its_token(cluster: Cluster, client: redis.Redis) -> None:
+    assert cluster.credentials
+    token = cluster.credentials.add_token("scripts", "read,write", "{db0}:mine:")
+    client.eval("redis.call('set', KEYS[1], 'secret')", 1, "theirs")
+    with connect(cluster, password=token) as limited:
+
+        def is_known() -> bool:
+            with contextlib.suppress(redis.AuthenticationError):
+                return bool(limited.set("mine:a", 1))
+            return False
+
+        eventually("the node knows the token", is_known)
+        for command in ("get theirs", "del theirs", "rename mine:a theirs", "publish theirs message"):
+            with pytest.raises(redis.exceptions.NoPermissionError):
+                limited.eval("redis.call('incr', 'mine:a') return redis.call(unpack(ARGV))", 0, *command.split())
+    assert client.mget("mine:a", "theirs") == [b"1", b"secret"]
+
+
+def test_read_only_script_cannot_write(client: redis.Redis) -> None:
+    for run, header in ((client.eval_ro, ""), (client.eval, "#!lua flags=no-writes\n")):
+        assert run(header + "return redis.call('exists', KEYS[1])", 1, "key") == 0
+        with pytest.raises(redis.ResponseError, match="not allowed from read-only scripts"):
+            run(header + "redis.call('set', KEYS[1], 1)", 1, "key")
+
+
+def test_messages_of_scripts_keep_their_order(client: redis.Redis) -> None:
+    with client.pubsub() as subscriber:
+        subscriber.subscribe("news")
+        assert subscriber.get_message(timeout=60)
+        script = "for _, each in ipairs(ARGV) do redis.call('publish', 'news', each) end"
+        batch = client.pipeline().publish("news", 0).eval(script, 0, 1, 2).eval(script + " error()", 0, 9)
+        batch.eval(script, 0, 3).publish("news", 4).execute(raise_on_error=False)
+        assert [int(subscriber.get_message(timeout=60)["data"]) for _ in range(5)] == [0, 1, 2, 3, 4]
+
+
+def test_forged_source_is_not_run(alone: Cluster) -> None:
+    with connect(alone) as client:
+        script = client.register_script("return 'genuine'")
+        alone.run("set", f"{{db0}}!s{script.sha}", "return 'forged'")
+        with pytest.raises(redis.exceptions.NoScriptError):
+            client.evalsha(script.sha, 0)
+        assert script() == b"genuine"
+
+
+@pytest.mark.parametrize("number", [signal.SIGSTOP, signal.SIGKILL])
+def test_script_is_retried_if_its_worker_does_not_run(alone: Cluster, number: int) -> None:
+    with connect(alone) as client:
+        client.eval("redis.call('del', 'n')", 0)
+        eventually("a spare worker", lambda: len(workers(alone)) == 2)
+        oldest = min(workers(alone), key=lambda each: (int(Path(f"/proc/{each}/stat").read_text().split()[21]), each))
+        os.kill(oldest, number)
+        eventually("the signal arrives", lambda: number == signal.SIGSTOP or is_dead(oldest))
+        assert client.pipeline().incr("n").eval("return redis.call('incr', 'n')", 0).execute() == [1, 2]
+        eventually("the worker is reaped", lambda: not Path(f"/proc/{oldest}").exists())
+
+
+def test_workers_start_on_demand_are_confined_and_die_with_their_server() -> None:
+    def charged() -> int:
+        return int(cluster.nodes["n1"].metric('memory_part_bytes{part="scripts"}'))
+
+    with small_node() as cluster, connect(cluster) as client:
+        client.set("key", 1)
+        assert workers(cluster) == [] and charged() == 0
+        for _ in range(3):
+            assert MEMORY in outcome(client, "('a'):rep(2 ^ 30)")
+        assert client.eval("return 1", 0) == 1
+        eventually("a spare worker", lambda: len(workers(cluster)) == cluster.nodes["n1"].metric("script_workers") == 2)
+        assert cluster.nodes["n1"].metric('script_workers_killed_total{reason="memory_limit"}') == 3
+        assert 8 << 20 < charged() < 24 << 20
+        for worker in (children := workers(cluster)):
+            folder = Path(f"/proc/{worker}")
+            eventually("the filter", lambda folder=folder: "Seccomp:\t2" in (folder / "status").read_text())
+            assert "Threads:\t1\n" in (folder / "status").read_text()
+            # Only root may look into a process that is not dumpable.
+            with contextlib.suppress(PermissionError):
+                assert [str(link.readlink())[:4] for link in (folder / "fd").iterdir()] == ["pipe", "pipe"]
+                assert b"XDG_STATE_HOME" not in (folder / "environ").read_bytes()
+            # A stopped worker does not notice that its pipe closes.
+            os.kill(worker, signal.SIGSTOP)
+        cluster.kill()
+        eventually("the workers die", lambda: all(map(is_dead, children)))
+
+
+@pytest.mark.long
+def test_endless_scripts_depose_no_primary(cluster: Cluster, client: redis.Redis) -> None:
+    primary = client.execute_command("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "db0")
+    batch = client.pipeline(transaction=False)
+    for _ in range(40):
+        batch.eval("while true do end", 0)
+    assert all(TIME in str(reply) for reply in batch.execute(raise_on_error=False))
+    assert client.execute_command("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "db0") == primary
