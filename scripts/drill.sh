@@ -28,7 +28,7 @@ caller=$PWD
 cd "$root"
 install_missing cc:gcc openssl:openssl
 provide_etcd
-provide_python
+provide_redis_py
 provide_server
 # A relative --result is meant from the caller's directory.
 cd "$caller"

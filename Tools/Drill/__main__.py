@@ -19,6 +19,7 @@ import steps
 from access import Access
 from drill import Drill
 from harness import HarnessError
+from ledger import REDIS_WRITES
 from load import Load
 
 from shardkv import ShardKVError
@@ -78,7 +79,7 @@ def run(drill: Drill) -> None:
         actions = steps.WITHOUT_DISKS if drill.options.without_disks else steps.UNDER_LOAD
         for action in actions:
             with step(drill, action.__doc__):
-                drill.load.resume()
+                drill.load.resume(drill.cluster)
                 drill.run_load()
                 drill.cluster.wait_ready(drill.options.wait_seconds)
                 action(drill)
@@ -86,6 +87,8 @@ def run(drill: Drill) -> None:
                 drill.run_load()
                 drill.ledger.record(drill.load.pause())
                 drill.check(drill.cluster, is_complete=action is actions[-1])
+    if not drill.ledger.counts[REDIS_WRITES]:
+        raise HarnessError("no write through the Redis port was acknowledged; that takes 10 clients or more")
     for action in steps.AFTERWARDS:
         with step(drill, action.__doc__):
             action(drill)

@@ -63,7 +63,7 @@ class Drill:
         """The reference cluster, with the departures that the command line asks for."""
         options = {each: value for each in ("threads", "durability") if (value := getattr(self.options, each))}
         policy = {"shards": self.options.shards} if self.options.shards else None
-        cluster = Cluster(options=options, policy=policy, disks=not self.options.without_disks)
+        cluster = Cluster(options=options, policy=policy, redis=True, disks=not self.options.without_disks)
         cluster.callback(_keep_logs, cluster, LOGS / name)
         return cluster
 

@@ -16,6 +16,7 @@ import values
 
 IN_DOUBT = math.inf
 """The `acknowledged_at` of a write that may or may not have taken effect."""
+REDIS_WRITES = "session writes through the Redis port"
 CLOCK_TOLERANCE_SECONDS = 1.0
 """Deadlines pass through the wall clock when they are stored on a disk."""
 
@@ -89,6 +90,7 @@ class Ledger:
                 case Write():
                     self._writes[event.key].append(event)
                     name = "session deletes" if event.value_number is None else "session writes"
+                    name = REDIS_WRITES if event.key.startswith(b"{db") else name
                 case Increment():
                     self._increments[event.key].append(event)
                     name = "increments and transfers"

@@ -17,8 +17,9 @@ from typing import Any
 
 import values
 from access import LONG_TTL_SECONDS, Access
-from harness import HarnessError
+from harness import Cluster, HarnessError
 from ledger import IN_DOUBT, Audit, Event, Increment, Tenure, Write
+from redis_user import DATABASE, RedisUser
 
 from shardkv import AsyncClient, Do, LockLostError, ShardKVError
 from shardkv.operations import Operation
@@ -27,7 +28,7 @@ WORKERS = 2
 COUNTERS, LOCKS, BANKS, ACCOUNTS = 16, 8, 16, 10
 LOCK_TTL_SECONDS = 30
 CALL_TIMEOUT_SECONDS = 5
-BANK_NAMES = [b"{bank-%d}" % bank for bank in range(BANKS)]
+BANK_NAMES = [b"{bank-%d}" % bank for bank in range(BANKS)] + [DATABASE]
 """Hash tags: a bank's keys are in one shard, so that a transaction can span them."""
 
 
@@ -57,8 +58,8 @@ class Load(contextlib.ExitStack):
             self._workers[worker.pid] = own
         self._receive()
 
-    def resume(self) -> None:
-        self._send()
+    def resume(self, cluster: Cluster) -> None:
+        self._send([(node.host, node.redis_port) for node in cluster.nodes.values()])
 
     def pause(self) -> list[Event]:
         """Waits until no call is under way. Returns what has happened since `resume`."""
@@ -76,9 +77,9 @@ class Load(contextlib.ExitStack):
             for worker in self._workers:
                 os.kill(worker, signal.SIGCONT)
 
-    def _send(self) -> None:
+    def _send(self, message: object = None) -> None:
         for connection in self._workers.values():
-            connection.send(None)
+            connection.send(message)
 
     def _receive(self) -> list[Event]:
         try:
@@ -93,19 +94,24 @@ def _work(connection: Connection, access: Access, numbers: range, mean_pause: fl
     async def main() -> None:
         events: list[Event] = []
         async with contextlib.AsyncExitStack() as stack:
-            users = []
+            users, redis_users = [], []
             for number in numbers:
+                if number % 10 >= 8:
+                    redis_users.append(RedisUser(number, access, ACCOUNTS, events))
+                    continue
                 options = access.options(timeout=CALL_TIMEOUT_SECONDS, replicate=number % 3 == 0)
                 client = await stack.enter_async_context(AsyncClient(access.url, options=options))
                 users.append(User(number, client, events))
             while True:
                 connection.send(events)
                 events.clear()
-                await asyncio.to_thread(connection.recv)
+                redis_addresses = await asyncio.to_thread(connection.recv)
                 is_paused = asyncio.Event()
                 async with asyncio.TaskGroup() as tasks:
                     for user in users:
                         tasks.create_task(user.run(is_paused, mean_pause))
+                    for redis_user in redis_users:
+                        tasks.create_task(redis_user.run(is_paused, mean_pause, redis_addresses))
                     await asyncio.to_thread(connection.recv)
                     is_paused.set()
 

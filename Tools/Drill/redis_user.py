@@ -1,0 +1,71 @@
+"""The part of the load that goes through the Redis port."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import random
+from time import monotonic
+from typing import Any
+
+import redis.asyncio
+import values
+from access import LONG_TTL_SECONDS, Access
+from ledger import IN_DOUBT, Event, Increment, Write
+
+DATABASE = b"{db0}"
+"""The hash tag of the database. It is also one of the banks, so scripts and native transactions share accounts."""
+TRANSFER = """
+    redis.call('decrby', KEYS[1], ARGV[1])
+    redis.call('incrby', KEYS[2], ARGV[1])
+    return redis.call('incr', 'transfers')
+"""
+
+
+class RedisUser:
+    """One connection to any node, as behind a load balancer. It never retries a command."""
+
+    def __init__(self, number: int, access: Access, accounts: int, events: list[Event]) -> None:
+        self._events = events
+        self._accounts = [b"account:%d" % account for account in range(accounts)]
+        self._random = random.Random(number)
+        self._value_numbers = itertools.count((number + 1) * 10**12)
+        self._connection = redis.asyncio.SSLConnection(
+            ssl_ca_certs=str(access.authority), password=access.token, socket_timeout=5, socket_connect_timeout=5
+        )
+
+    async def run(self, is_paused: asyncio.Event, mean_pause: float, addresses: list[tuple[str, int]]) -> None:
+        while not is_paused.is_set():
+            try:
+                if not self._connection.is_connected:
+                    self._connection.host, self._connection.port = self._random.choice(addresses)
+                    await self._connection.connect()
+                await self._random.choice([self._log_in, self._count, self._transfer])()
+            except (redis.ConnectionError, redis.TimeoutError, redis.exceptions.TryAgainError):
+                # The connection was not made, or the command was not executed.
+                await self._connection.disconnect(nowait=True)
+            await asyncio.sleep(self._random.uniform(0, 2 * mean_pause))
+
+    async def _log_in(self) -> None:
+        number, began_at = next(self._value_numbers), monotonic()
+        _, done_at = await self._outcome("SET", b"session:%d" % number, values.value(number), "EX", LONG_TTL_SECONDS)
+        self._events.append(Write(b"%s:session:%d" % (DATABASE, number), number, LONG_TTL_SECONDS, began_at, done_at))
+
+    async def _count(self) -> None:
+        self._events.append(Increment(DATABASE + b":counter", *await self._outcome("INCR", "counter")))
+
+    async def _transfer(self) -> None:
+        command = ["EVAL", TRANSFER, 2, *self._random.sample(self._accounts, 2), self._random.randrange(1, 1000)]
+        self._events.append(Increment(DATABASE + b":transfers", *await self._outcome(*command)))
+
+    async def _outcome(self, *command: object) -> tuple[Any, float]:
+        """The reply to a write and the time of its acknowledgement, or else None and IN_DOUBT."""
+        try:
+            await self._connection.send_command(*command)
+            return await self._connection.read_response(), monotonic()
+        except (redis.ConnectionError, redis.TimeoutError):
+            await self._connection.disconnect(nowait=True)
+        except redis.ResponseError as error:
+            if not str(error).startswith("INDETERMINATE"):
+                raise
+        return None, IN_DOUBT
