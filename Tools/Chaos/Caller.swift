@@ -8,6 +8,7 @@ struct Caller {
     let contents: Contents
     /// Some Sets go to a new key, which only the check at the end reads. No later write can hide their loss.
     var writesNewKeys = false
+    var keyPrefix = ""
     var random: SeededRandom
     private var lastValue = 0
 
@@ -38,7 +39,7 @@ struct Caller {
         let number = contents.key(&random)
         // One key in four is a number that callers add to.
         if number % 4 == 3 { return try await count("number\(number)") }
-        let key = "key\(number)"
+        let key = "\(keyPrefix)key\(number)"
         switch random.number(1...100) {
         case 1...45: _ = try await store.get(key)
         case 46...65: try await store.set(key, value())

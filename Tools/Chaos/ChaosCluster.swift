@@ -102,7 +102,7 @@ final class ChaosCluster: Sendable {
     }
 
     private func text(ofMap number: Int) throws -> String {
-        try scenario.series.map(UInt64(number), addresses: addresses).json()
+        try scenario.series.map(UInt64(number), addresses: addresses, hashTags: true).json()
     }
 
     private func writeMap(_ text: String) throws {

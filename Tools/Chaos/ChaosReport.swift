@@ -75,6 +75,7 @@ struct ChaosTotals {
         for (name, count) in [
             ("operations", operations.count + failedReads),
             ("writes", writes.count { $0.outcome == .done }),
+            ("Redis writes", writes.count { $0.outcome == .done && $0.client.hasPrefix(RedisCaller.namePrefix) }),
             ("unknown writes", writes.count { $0.outcome == .unknown }),
             ("failed reads", failedReads),
             ("unchecked reads", report.doubtfulReads),

@@ -30,7 +30,11 @@ struct ChaosRun {
         )
         var failures: [String] = []
         let watch = Task { await cluster.losses.run() }
-        let map = try scenario.series.map(UInt64(scenario.series.maps.count), addresses: cluster.addresses)
+        let map = try scenario.series.map(
+            UInt64(scenario.series.maps.count),
+            addresses: cluster.addresses,
+            hashTags: true
+        )
         var clients: [ShardKVClient] = []
         do {
             try await cluster.etcd?.start()
@@ -96,6 +100,7 @@ struct ChaosRun {
                     group.addTask { [contents = scenario.contents] in
                         var caller = Caller(store, contents, random)
                         caller.writesNewKeys = cluster.scenario.mode.hasDisks
+                        if number == 1 { caller.keyPrefix = RedisCaller.keyPrefix }
                         await caller.call(pause: pause)
                     }
                 }
@@ -106,6 +111,9 @@ struct ChaosRun {
                 let owner = LockOwner(client: clients[Scenario.clientCount + index], recorder: recorder)
                 group.addTask { await bank.run(pause: pause, .stream(UInt64(60 + index), of: scenario.seed)) }
                 group.addTask { await owner.run(.stream(UInt64(70 + index), of: scenario.seed)) }
+            }
+            for number in 1...Scenario.redisCallerCount {
+                group.addTask { try await RedisCaller.run(number: number, cluster, recorder, pause: pause) }
             }
             let scanner = store(0, caller: "scan")
             group.addTask { await observer.scanRepeatedly(writingTo: scanner) }

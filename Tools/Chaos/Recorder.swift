@@ -26,7 +26,7 @@ final class Recorder: Sendable {
 
     init(shardCount: Int, hasDisks: Bool) {
         self.hasDisks = hasDisks
-        state.withLock { $0.history.shardCount = shardCount }
+        state.withLock { ($0.history.shardCount, $0.history.hashTags) = (shardCount, true) }
     }
 
     /// Microseconds since the run's begin.

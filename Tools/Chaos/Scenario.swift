@@ -20,6 +20,7 @@ struct Scenario {
 
     static let clientCount = 4
     static let callersPerClient = 5
+    static let redisCallerCount = 4
 
     init(seed: UInt64, milliseconds: Int, mode: Mode) {
         self.mode = mode

@@ -9,6 +9,7 @@ final class ServerProcess: Sendable {
         /// It has started completely, and was not asked to end.
         var isUp = false
         var hasDied = false
+        var redisPort = 0
     }
 
     private static let startTime = Duration.seconds(120)
@@ -28,6 +29,7 @@ final class ServerProcess: Sendable {
 
     /// One of its processes ended though it was not asked to.
     var hasDied: Bool { state.withLock { $0.hasDied || $0.isUp && $0.child?.isRunning == false } }
+    var redisPort: Int { state.withLock { $0.redisPort } }
 
     /// Starts a process and waits until it has registered. The process itself waits while etcd is away.
     func start() async throws {
@@ -83,7 +85,7 @@ final class ServerProcess: Sendable {
 
     /// Each process chooses its own ports, so that two of one node can run at the same time.
     private func launch() throws -> RunningProcess {
-        let ports = ["--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0"]
+        let ports = ["--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0", "--redis-listen", "127.0.0.1:0"]
         return try cluster.launch(node, options: ports, environment: machine.environment)
     }
 
@@ -103,9 +105,11 @@ final class ServerProcess: Sendable {
             if ContinuousClock.now > deadline { throw ChaosError("\(node) does not start") }
             let output = child.errors
             if let port = Self.port(after: "listening on ", in: output),
+                let redis = Self.port(after: "serving Redis on ", in: output),
                 let admin = Self.port(after: "metrics at http://", in: output)
             {
                 proxy.lead(to: port)
+                state.withLock { $0.redisPort = redis }
                 if await http("GET /metrics", port: admin) != nil {
                     return true
                 }

@@ -36,6 +36,7 @@ final class FuzzCluster: Sendable {
         let shards = (1...Self.shardCount).map { [$0 % 3 + 1, ($0 + 1) % 3 + 1] }
         var options = Cluster.Options.minimal(nodes: Self.nodes.count, shards: shards)
         options.registry = .directory
+        options.hasHashTags = true
         options.hasDisks = security != nil
         options.ports = security?.ports.map(\.native)
         options.serverOptions = ["--max-memory", "512MiB"]
@@ -44,7 +45,7 @@ final class FuzzCluster: Sendable {
         let cluster = try Cluster(options)
         ports = cluster.nodes.map(cluster.port)
         // The first server would write the same.
-        identity = ClusterIdentity(name: "fuzz \(seed)", shardCount: Self.shardCount, secret: "\(seed)")
+        identity = ClusterIdentity(name: "fuzz \(seed)", shardCount: Self.shardCount, hashTags: true, secret: "\(seed)")
         let registry = try openRegistry(cluster.registry!)
         _ = try await registry.replace([RegistryChange(key: "cluster", expected: 0, value: identity.json)])
         let library = try await Binary.library(from: Repository.file("Tools/FuzzPreload/heap.c"), in: directory)

@@ -7,6 +7,7 @@ final class FuzzSecurity: Sendable {
     struct Ports {
         var native: Int
         var grpc: Int
+        var redis: Int
         var admin: Int
     }
 
@@ -25,9 +26,9 @@ final class FuzzSecurity: Sendable {
     private var tokenFile: URL { certificates.directory.appendingPathComponent("tokens") }
 
     init() throws {
-        let free = try freePorts(3 * FuzzCluster.nodes.count)
-        ports = stride(from: 0, to: free.count, by: 3).map {
-            Ports(native: free[$0], grpc: free[$0 + 1], admin: free[$0 + 2])
+        let free = try freePorts(4 * FuzzCluster.nodes.count)
+        ports = stride(from: 0, to: free.count, by: 4).map {
+            Ports(native: free[$0], grpc: free[$0 + 1], redis: free[$0 + 2], admin: free[$0 + 3])
         }
         certificates = try TestCertificates(["listed", "unlisted"])
         foreign = try TestCertificates(["listed", "n1"])
@@ -52,6 +53,7 @@ final class FuzzSecurity: Sendable {
             "--tls-ca", certificates.authority, "--tls-mode", node == Self.lenientNode ? "prefer" : "require",
             "--tokens", tokenFile.path, "--threads", "\(node + 1)",
             "--grpc-listen", "127.0.0.1:\(ports[node].grpc)", "--admin-listen", "127.0.0.1:\(ports[node].admin)",
+            "--redis-listen", "127.0.0.1:\(ports[node].redis)",
             "--max-connections", "48", "--max-connection-memory", "2MiB", "--max-value-bytes", "256KiB",
         ]
     }

@@ -49,7 +49,7 @@ struct Asker {
     func may(_ method: Method) -> Bool {
         switch method {
         case .set, .delete, .replicateSet, .raiseVersions, .increment, .touch, .transact, .lock: mayWrite
-        case .get, .getShardContents, .getStatus, .getShardMap, .getView, .authenticate, .scan, .watch: mayRead
+        case .get, .getShardContents, .getStatus, .getShardMap, .getView, .authenticate, .scan, .watch, .run: mayRead
         default: false
         }
     }

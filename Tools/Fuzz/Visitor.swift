@@ -7,7 +7,7 @@ internal import TestCluster
 /// One connection to any port of a server. It takes small steps in any order: it asks, sends a part, reads a part,
 /// garbles, changes its keys, and vanishes.
 final class Visitor {
-    enum Port: CaseIterable { case native, grpc, admin }
+    enum Port: CaseIterable { case native, grpc, redis, admin }
 
     enum Credential: CaseIterable {
         case nothing, wrongToken, readToken, writeToken, listedCertificate, unlistedCertificate, foreignCertificate
@@ -29,7 +29,7 @@ final class Visitor {
 
         init(_ fuzzer: inout RequestFuzzer) {
             node = fuzzer.number(in: 0...FuzzCluster.nodes.count - 1)
-            port = fuzzer.pick([.native, .native, .native, .native, .grpc, .grpc, .admin])
+            port = fuzzer.pick([.native, .native, .native, .native, .grpc, .grpc, .redis, .redis, .admin])
             credential = port == .admin ? .nothing : fuzzer.pick(Credential.allCases + [.readToken, .writeToken])
             usesTLS = fuzzer.chance(port == .admin ? 0.05 : node == FuzzSecurity.lenientNode ? 0.3 : 0.95)
             helloRecordBytes = fuzzer.chance(0.25) ? fuzzer.pick([1, 1, 7, 100]) : nil
@@ -73,6 +73,7 @@ final class Visitor {
         switch kind.port {
         case .native: (number, language) = (ports.native, NativeLanguage(asker, &fuzzer))
         case .grpc: (number, language) = (ports.grpc, GRPCLanguage(asker))
+        case .redis: (number, language) = (ports.redis, RedisLanguage(asker))
         case .admin: (number, language) = (ports.admin, HTTPLanguage())
         }
         socket = try FuzzSocket(number, tls: kind.usesTLS ? tls : nil, isNarrow: kind.isDeaf)

@@ -1,4 +1,4 @@
-internal import KVCore
+internal import KVSharding
 
 /// What was done to a cluster, and what was seen of it. The order within each list means nothing.
 package struct History: Sendable {
@@ -6,6 +6,7 @@ package struct History: Sendable {
     package var losses: [Loss] = []
     /// Decides which keys a loss concerns.
     package var shardCount = 1
+    package var hashTags = false
     /// How much sooner or later than asked for a value may expire: clocks drift, and messages take time.
     package var expiryTolerance = ExpiryTolerance()
 
@@ -49,7 +50,7 @@ package struct History: Sendable {
     }
 
     private func shard(of key: [UInt8]) -> Int {
-        Int(key.withUnsafeBytes { RoutingHash.fnv1($0) } % UInt32(shardCount)) + 1
+        Int(key.withUnsafeBytes(KeyRouting(shardCount: shardCount, hashTags: hashTags).hash) % UInt32(shardCount)) + 1
     }
 
     /// Ends the spans of writes in doubt. A client's call tells the shard which of its calls are closed, and the shard

@@ -60,11 +60,14 @@ package struct MapSeries: Sendable {
     }
 
     /// The map of an epoch as one process sees it.
-    package func map(_ epoch: UInt64, addresses: [String: NodeAddress]) throws(ShardMapError) -> ShardMap {
+    package func map(_ epoch: UInt64, addresses: [String: NodeAddress], hashTags: Bool = false) throws(ShardMapError)
+        -> ShardMap
+    {
         let owners = maps[Int(epoch) - 1]
         return try ShardMap(
             epoch: epoch,
             numShards: owners.count,
+            hashTags: hashTags,
             nodes: addresses,
             members: Dictionary(uniqueKeysWithValues: owners.enumerated().map { ($0.offset + 1, $0.element) })
         )

@@ -40,6 +40,8 @@ package final class Cluster: Sendable {
         /// More nodes that have an address and a certificate, but that only `start(_:)` starts.
         package var spares: [String] = []
         package var placement = Placement.planned([])
+        /// Whether the map file turns hash tags on.
+        package var hasHashTags = false
         package var registry = Registry.etcd(members: 3)
         package var hasDisks = true
         /// TLS, also to etcd, and tokens.
@@ -214,7 +216,7 @@ package final class Cluster: Sendable {
         }
         return """
             {"numShards": \(shards.count), "nodes": {\(nodeList.joined(separator: ", "))},
-             "shards": {\(shardList.joined(separator: ", "))}}
+             "shards": {\(shardList.joined(separator: ", "))}\(options.hasHashTags ? ", \"hashTags\": true" : "")}
             """
     }
 

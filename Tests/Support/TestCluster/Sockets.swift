@@ -39,18 +39,24 @@ package func http(_ request: String, body: String = "", host: String = "127.0.0.
 
 /// Sends a text, and blocks until the peer closes the connection.
 private func roundTrip(_ text: String, host: String, port: Int) -> String {
-    let socket = socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
+    guard let socket = connectedSocket(host: host, port: port) else { return "" }
     defer { close(socket) }
+    guard send(socket, text, text.utf8.count, Int32(MSG_NOSIGNAL)) == text.utf8.count else { return "" }
+    var (response, buffer) = ([UInt8](), [UInt8](repeating: 0, count: 65_536))
+    while case let count = recv(socket, &buffer, 65_536, 0), count > 0 { response += buffer[..<count] }
+    return String(decoding: response, as: UTF8.self)
+}
+
+/// A blocking socket whose calls time out after five seconds, or nil if it cannot connect. The caller closes it.
+package func connectedSocket(host: String = "127.0.0.1", port: Int) -> Int32? {
+    let socket = socket(AF_INET, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
     var limit = timeval(tv_sec: 5, tv_usec: 0)
     for option in [SO_SNDTIMEO, SO_RCVTIMEO] {
         setsockopt(socket, SOL_SOCKET, option, &limit, socklen_t(MemoryLayout<timeval>.size))
     }
-    guard withAddress(host, port, { connect(socket, $0, $1) }) == 0,
-        send(socket, text, text.utf8.count, Int32(MSG_NOSIGNAL)) == text.utf8.count
-    else { return "" }
-    var (response, buffer) = ([UInt8](), [UInt8](repeating: 0, count: 65_536))
-    while case let count = recv(socket, &buffer, 65_536, 0), count > 0 { response += buffer[..<count] }
-    return String(decoding: response, as: UTF8.self)
+    if withAddress(host, port, { connect(socket, $0, $1) }) == 0 { return socket }
+    close(socket)
+    return nil
 }
 
 private func withAddress(_ host: String, _ port: Int, _ call: (UnsafePointer<sockaddr>, socklen_t) -> Int32) -> Int32 {
