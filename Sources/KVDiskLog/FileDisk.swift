@@ -18,7 +18,7 @@ package final class FileDisk: Disk {
             let code = errno
             close(directory)
             throw code == EWOULDBLOCK
-                ? DiskError("use \(path)", "another process uses it") : DiskError(code, "lock \(path)")
+                ? DiskError("use \(path)", "another process is using it") : DiskError(code, "lock \(path)")
         }
     }
 

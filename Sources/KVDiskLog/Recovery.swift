@@ -125,7 +125,7 @@ package final class Recovery: Sendable {
         // delete it.
         for case (let file, nil) in zip(manifest.files, state.withLock { $0.outcomes }) where names.contains(file.name)
         {
-            throw DiskError("read \(file.name)", "check its owner and mode, or move it away to go on without it")
+            throw DiskError("read \(file.name)", "check its owner and mode, or move it away to start without it")
         }
         // A killed process may have left unflushed writes. They were just read, and a power cut could still lose them.
         for case (let file, let outcome?) in zip(manifest.files, state.withLock { $0.outcomes }) where file.end == nil {

@@ -67,7 +67,7 @@ package enum LogError: Error, Hashable, CustomStringConvertible {
     package var description: String {
         switch self {
         case .disk(let error): "\(error)"
-        case .noData: "the directory holds no data of a node"
+        case .noData: "the directory holds no ShardKV data"
         case .noMemory: "the system has no memory for its records: raise the limits of the process (ulimit -v)"
         case .overLimit(let bytes):
             "its records need more memory than the server may take for them (limit \(bytes) bytes): raise --max-memory"

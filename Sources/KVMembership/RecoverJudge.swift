@@ -43,7 +43,7 @@ struct RecoverJudge {
         guard let view = replica.view, view.member(name) != nil || plan?.awaited.contains(name) == true else {
             return "\(shard) does not wait for \(name); nothing to do"
         }
-        if known.reaches(name) { return "\(name) is there and answers; nothing to do" }
+        if known.reaches(name) { return "\(name) is running and answers; nothing to do" }
         if let registration = known.roster.registrations[name], known.now < registration.learnedAt + known.times.silence
         {
             return "\(name) or \(known.node) has just started: see shardkv status in a second"
@@ -51,8 +51,8 @@ struct RecoverJudge {
         guard plan == nil else { return nil }
         let serving = view.members.filter { !known.roster.isOver($0) && known.reaches($0.node) }.map(\.node)
         return serving.isEmpty
-            ? "no other node is to have \(shard): give it one in the shard map first"
-            : "\(shard) goes on with \(serving.listed); nothing to do"
+            ? "no other node is assigned to \(shard): assign one in the shard map first"
+            : "\(shard) is still served by \(serving.listed); nothing to do"
     }
 
     /// Describes the outcome of the recovery. The text omits the shard, so that the command can print it once for many
@@ -65,12 +65,12 @@ struct RecoverJudge {
         if !plan.missingDisks.isEmpty {
             return (.stillWaits, "then waits for the missing disk of \(plan.missingDisks.listed)")
         }
-        let older = "no other node has all records, so the shard goes on with OLDER ones, from"
+        let older = "no other node has all records, so the shard continues with OLDER ones, from"
         switch winner.loss {
-        case nil: return (.nothingLost, "goes on with the copy of \(winner.node), which has every acknowledged write")
+        case nil: return (.nothingLost, "continues with the copy of \(winner.node), which has every acknowledged write")
         case .recentWrites?:
             let lack = "has all durable writes, and may lack the other ones of the last second"
-            return (.recentWritesLost, "goes on with the disk of \(winner.node), which \(lack)")
+            return (.recentWritesLost, "continues with the disk of \(winner.node), which \(lack)")
         case .olderCopy?:
             let left = view.former.first { $0.replica.node == winner.node && $0.leftIn > 0 }
             let age = left.map { "which was complete until \(self.age(of: $0)) ago" } ?? "whose age is unknown"

@@ -47,10 +47,10 @@ package struct RecordLoss: Sendable, Hashable {
             "recovered from the disks after a crash of \(nodes.listed); the last writes may be missing, unless they "
                 + "were durable"
         case .olderCopy:
-            "went on with older records from \(source), since \(nodes.listed) lost records; the latest writes may be "
+            "continued with older records from \(source), since \(nodes.listed) lost records; the latest writes may be "
                 + "missing"
         case .mixedCopy:
-            "went on with an incomplete copy from \(source), since \(nodes.listed) lost records; writes and parts of "
+            "continued with an incomplete copy from \(source), since \(nodes.listed) lost records; writes and parts of "
                 + "transactions may be missing, and deleted keys may be back"
         case .everything: "began empty, since \(nodes.listed) lost the records"
         }

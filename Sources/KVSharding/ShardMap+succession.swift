@@ -31,7 +31,7 @@ extension ShardMap {
         if !lost.isEmpty {
             let list = lost.prefix(10).map(String.init).joined(separator: ", ") + (lost.count > 10 ? ", …" : "")
             faults.append(
-                Fault(place: "shards", message: "misses shard \(list): name its nodes, or [] to delete what it holds")
+                Fault(place: "shards", message: "omits shard \(list): name its nodes, or [] to delete what it holds")
             )
         }
         if let old = current.epoch, let new = next.epoch, new < old || (new == old && !next.hasSameContent(as: current))

@@ -48,7 +48,7 @@ struct ShardMapReader {
             let place = "nodes.\(JSONText.quotedShort(member.name))"
             check(member.name, called: "name", allowsSpace: true, at: place)
             guard names.insert(member.name).inserted else {
-                fault(place, "the node is there twice")
+                fault(place, "the node appears twice")
                 continue
             }
             zones[member.name] = zone(member.value, at: place)
@@ -90,7 +90,7 @@ struct ShardMapReader {
             let place = "shards.\(JSONText.quotedShort(list.name))"
             let members = members(list.value, at: place, names: names)
             if !seen.insert(list.name).inserted {
-                fault(place, "the shard is there twice")
+                fault(place, "the shard appears twice")
             } else if !Self.isCanonicalInteger(list.name) {
                 fault(place, "not a shard number (an integer in plain digits)")
             } else if let numShards {
@@ -120,7 +120,7 @@ struct ShardMapReader {
                 fault("\(place)[\(index)]", "unknown node \(JSONText.quotedShort(name))")
             }
             if !seen.insert(name).inserted {
-                fault("\(place)[\(index)]", "node \(JSONText.quotedShort(name)) is there twice")
+                fault("\(place)[\(index)]", "node \(JSONText.quotedShort(name)) appears twice")
             }
             members.append(name)
         }
@@ -184,7 +184,7 @@ extension ShardMapReader {
         var fields: [String: JSONValue] = [:]
         for member in members where names.contains(member.name) {
             if fields.updateValue(member.value, forKey: member.name) != nil {
-                fault(prefix + member.name, "is there twice")
+                fault(prefix + member.name, "appears twice")
             }
         }
         return fields

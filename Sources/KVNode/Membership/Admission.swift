@@ -27,7 +27,7 @@ package struct Admission: Sendable {
             return isLost ? outdated("\(hello.node) runs in cluster \(hello.cluster), which it does not have") : nil
         }
         if hello.node == node {
-            return "node \(node) is running already; end that process first, or start this one under another name"
+            return "node \(node) is running already; stop that process first, or start this one under another name"
         }
         let newest = entries.map(\.revision).max() ?? 0
         guard hello.registryRevision > newest else { return nil }

@@ -14,7 +14,7 @@ enum Refusal: Error {
             "request_id must be a UUIDv7, or 32 hexadecimal digits that begin with the time in milliseconds as 12 digits"
         case callWithoutClient = "the field call has no client: leave it out, and set request_id to a new UUIDv7"
         case twoIDs = "the write has both request_id and call: leave out call"
-        case emptyCondition = "the condition says nothing: set absent, present, a version above 0, or a value"
+        case emptyCondition = "the condition is empty: set absent, present, a version above 0, or a value"
         case lockWithoutOwnerOrEnd = "a lock needs an owner that is not empty, and a time to live above 0"
         case touchWithoutTimeToLive = "a Touch needs either ttl_ms above 0, or persist for a key that never expires"
         case incrementWithoutAmount = "the amount is 0 or missing: set it, or set zero_allowed"
@@ -82,7 +82,7 @@ enum Refusal: Error {
         case .negativeTimeToLive(let milliseconds):
             RPCError(.invalidArgument, "a negative time to live: \(milliseconds) ms")
         case .invalid(let mistake): RPCError(.invalidArgument, mistake.rawValue)
-        case .severalShards: RPCError(.invalidArgument, "a transaction's keys must be of one shard")
+        case .severalShards: RPCError(.invalidArgument, "a transaction's keys must be in one shard")
         case .longResult(let bytes):
             RPCError(
                 .resourceExhausted,
@@ -190,7 +190,7 @@ enum Refusal: Error {
             age < CallTimes.ahead
             ? "the shard has just restarted, or has dropped the result, so it cannot tell whether this request_id has run"
             : "the request_id is \(age / 1000) s old by the clock of \(node.name), and the shard may have forgotten it"
-        let clock = age < CallTimes.ahead ? "" : ", and the caller's clock is behind or the id is no UUIDv7"
+        let clock = age < CallTimes.ahead ? "" : ", and the caller's clock is behind or the id is not a UUIDv7"
         return RPCError(
             .unknown,
             "outcome unknown: \(cause). After a retry, read the key. If this was the first attempt, nothing was "

@@ -27,7 +27,7 @@ final class ShardDirectory: Sendable {
         let publication = publication(of: shard)
         return RPCError(
             .unavailable,
-            publication?.tooFewMembers ?? "node \(node) can't answer for shard \(shard) now",
+            publication?.tooFewMembers ?? "node \(node) cannot serve shard \(shard) now",
             reason: .notReady,
             retryAfterMilliseconds: 10,
             view: publication?.redirect

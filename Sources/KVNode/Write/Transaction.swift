@@ -106,7 +106,7 @@ extension TransactRequest {
         func describe(_ key: [UInt8]) -> String {
             let tag = key.withUnsafeBytes { KeyRouting.tag(of: $0).map { [UInt8]($0) } }
             let reason = tag.map { " by its tag \(quoted($0))" } ?? " and has no tag"
-            return "\(quoted(key)) is of shard \(shard(of: key))\(routing.hashTags ? reason : "")"
+            return "\(quoted(key)) is in shard \(shard(of: key))\(routing.hashTags ? reason : "")"
         }
         func quoted(_ bytes: [UInt8]) -> String { JSONText.quotedShort(String(decoding: bytes, as: UTF8.self)) }
         let other = keys.first { shard(of: $0) != shard(of: key) } ?? key
@@ -114,6 +114,6 @@ extension TransactRequest {
             routing.hashTags
             ? "give them the same tag, as in {user:7}:cart and {user:7}:orders"
             : "a {tag} brings keys together only in a cluster that began with \"hashTags\": true in its map"
-        return "a transaction's keys must be of one shard, but \(describe(key)), and \(describe(other)): \(remedy)"
+        return "a transaction's keys must be in one shard, but \(describe(key)), and \(describe(other)): \(remedy)"
     }
 }

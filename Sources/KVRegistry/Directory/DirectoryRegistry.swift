@@ -83,7 +83,7 @@ extension DirectoryRegistry {
         let holder = nodes.holder(of: node) ?? "another process"
         throw RegistryError(
             .nodeIsRunning,
-            "node \(node) is running already, as \(holder); end that one first, or start this one under another name"
+            "node \(node) is running already, as \(holder); stop that one first, or start this one under another name"
         )
     }
 

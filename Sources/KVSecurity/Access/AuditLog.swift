@@ -62,7 +62,7 @@ package final class AuditLog: Sendable {
             let ended = exchange(&state, with: State())
             return ended.pending
                 + ended.omitted.flatMap { kind, counts in
-                    counts.map { Event(kind, name: $0, host: "", "\($1) more that are not logged one by one") }
+                    counts.map { Event(kind, name: $0, host: "", "\($1) more that are not logged individually") }
                 }
         }
     }

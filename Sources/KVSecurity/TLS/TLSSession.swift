@@ -185,7 +185,7 @@ package struct TLSSession: ~Copyable {
             return TLSError("its certificate is from an unknown CA")
         case (X509_V_ERR_INVALID_PURPOSE, _):
             return TLSError("its certificate is not for this role: a client needs clientAuth, a node serverAuth too")
-        case (X509_V_OK, SSL_R_PEER_DID_NOT_RETURN_A_CERTIFICATE): return TLSError("it shows no certificate")
+        case (X509_V_OK, SSL_R_PEER_DID_NOT_RETURN_A_CERTIFICATE): return TLSError("it presented no certificate")
         case (X509_V_OK, SSL_R_CALLBACK_FAILED):
             let limits = "\(ClientHello.maxBytes) bytes, and \(ClientHello.maxNamesBytes) for names of CAs"
             return TLSError("its hello is too large (limit \(limits)): offer fewer CAs, ciphers and keys")

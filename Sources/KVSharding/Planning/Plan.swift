@@ -69,7 +69,7 @@ extension Plan.Reason {
         case .firstMapWaits(let present, let wanted):
             ("the first shard map waits for \(wanted) nodes, and has \(present)", "start the others")
         case .paused:
-            ("the planner is paused, so no replica moves", "wait, or end that with shardkv policy --resume")
+            ("the planner is paused, so no replica moves", "wait, or run shardkv policy --resume")
         case .silent(let nodes):
             (
                 "the planner replaces \(nodes.listed) after \(Self.text(policy.replaceAfterMilliseconds)) of silence",
@@ -77,8 +77,8 @@ extension Plan.Reason {
             )
         case .noSpare(let nodes, let others):
             (
-                "the planner cannot replace \(nodes.listed), since \(policy.replicas) replicas need as many other "
-                    + "nodes, and it has \(others)",
+                "the planner cannot replace \(nodes.listed): it needs \(policy.replicas) healthy "
+                    + "nodes, and has \(others)",
                 "bring \(nodes.listed) back, or start another node"
             )
         case .returned(let nodes):

@@ -41,7 +41,7 @@ extension ShardMap {
         let old = nodeNames.firstIndex(of: node)!
         for shard in shards(of: node) where !placement.place(shard - 1, for: old, [.zonesAndHosts, .zones, .none]) {
             guard members(of: shard).count > 1 else {
-                throw ShardMapError(place: "shards.\"\(shard)\"", message: "no other node can have it: add one first")
+                throw ShardMapError(place: "shards.\"\(shard)\"", message: "no other node can host it: add one first")
             }
             placement.move(shard - 1, from: old, to: nil)
         }
@@ -131,7 +131,7 @@ extension ShardMap {
     /// The same map with one more node, which has no shards.
     private func with(_ new: String, at address: NodeAddress, zone: String?) throws(ShardMapError) -> ShardMap {
         guard nodes[new] == nil else {
-            throw ShardMapError(place: "nodes", message: "\(new) is there already: a new node needs a new name")
+            throw ShardMapError(place: "nodes", message: "\(new) already exists: a new node needs a new name")
         }
         var (nodes, zones) = (nodes, zones)
         nodes[new] = address

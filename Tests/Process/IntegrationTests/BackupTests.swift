@@ -77,7 +77,7 @@ extension ProcessTests {
             try await target.waitReady()
             let arguments = ["restore"] + directories + ["--shardmap", target.mapPath]
             let running = try await RunningProcess(arguments).finish()
-            #expect(running.exitCode == 2 && running.errors.contains("another process uses it"), "\(running)")
+            #expect(running.exitCode == 2 && running.errors.contains("another process is using it"), "\(running)")
             try await source.stopAll(SIGTERM)
             #expect(mkdir(directories[0] + "/lost+found", 0o700) == 0)
             let restored = try await RunningProcess(arguments).finish()

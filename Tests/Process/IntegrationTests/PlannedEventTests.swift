@@ -134,7 +134,7 @@ extension ProcessTests {
             let cluster = try Cluster.minimal(nodes: 2, shards: [[1], [2]])
             try await cluster.waitReady()
             for (words, reason) in [
-                (["remove", "n7"], "there is no node n7"), (["add", "n2", "--address", "h:1"], "n2 is there already"),
+                (["remove", "n7"], "there is no node n7"), (["add", "n2", "--address", "h:1"], "n2 already exists"),
                 (["replace", "n1", "n3", "--address", "127.0.0.1:\(cluster.port("n2"))"], "has the same address"),
             ] {
                 let result = try await RunningProcess(["shardmap"] + words + ["--shardmap", cluster.mapPath]).finish()

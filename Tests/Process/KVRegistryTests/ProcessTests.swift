@@ -76,7 +76,7 @@ import Testing
         try await check(output, server.registry(), maxUntold: 30)
     }
 
-    /// Each step was taken from the one before it, so no value and no revision of a key is there twice, and both grow
+    /// Each step was taken from the one before it, so no value and no revision of a key appears twice, and both grow
     /// together.
     private func check(_ output: String, _ registry: some Registry, maxUntold: Int) async throws {
         var steps: [Substring: [(value: Int, revision: UInt64)]] = [:]

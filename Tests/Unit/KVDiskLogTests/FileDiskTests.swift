@@ -17,7 +17,7 @@ import Testing
         try Self.withFolder { path in
             #expect(throws: DiskError.self) { try FileDisk(path: path, creates: false) }
             let disk = try FileDisk(path: path, creates: true)
-            #expect(throws: DiskError("use \(path)", "another process uses it")) {
+            #expect(throws: DiskError("use \(path)", "another process is using it")) {
                 try FileDisk(path: path, creates: false)
             }
             _ = consume disk

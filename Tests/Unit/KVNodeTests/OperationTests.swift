@@ -103,7 +103,7 @@ import Testing
         let server = Server()
         let checks = [1, 2].map { TransactRequest.Check(key: server.key(shard: $0), condition: .absent) }
         let error = #expect(throws: RPCError.self) { try server.call(TransactRequest(checks: checks)) }
-        #expect(error?.message.contains("is of shard 2") == true && error?.message.contains("hashTags") == true)
+        #expect(error?.message.contains("is in shard 2") == true && error?.message.contains("hashTags") == true)
     }
 
     @Test func aResultIsLimited() throws {

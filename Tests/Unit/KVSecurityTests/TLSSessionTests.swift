@@ -190,7 +190,8 @@ struct TLSSessionTests {
     @Test func aCertificateIsDemandedWhereItHasTo() throws {
         let outcome = try TLSPair(client: client(nil), server: server()).shakeHands()
         #expect(
-            outcome == TLSPair.Outcome(client: "it requires a client certificate", server: "it shows no certificate")
+            outcome
+                == TLSPair.Outcome(client: "it requires a client certificate", server: "it presented no certificate")
         )
         let pair = try TLSPair(client: client(nil), server: server(needsCertificate: false))
         #expect(pair.shakeHands() == TLSPair.Outcome())

@@ -31,7 +31,7 @@ import Testing
                 #"shards."01": not a shard number (an integer in plain digits)"#,
                 #"shards."1.0": not a shard number (an integer in plain digits)"#,
                 #"shards."-1": shard -1 is outside 1…4"#,
-                #"shards."1"[1]: node "n1" is there twice"#,
+                #"shards."1"[1]: node "n1" appears twice"#,
                 #"shards."1"[2]: unknown node "n9""#,
                 #"shards."1"[3]: expected a string, found 7"#,
                 #"shards."2": expected an array of node names, found a string"#,
@@ -68,12 +68,12 @@ import Testing
             ]
         ),
         (text(numShards: #"4,"epoch":null"#), ["epoch: expected an integer, found null"]),
-        (text(numShards: #"4,"numShards":5"#), ["numShards: is there twice"]),
-        (text(nodes: #""n1":{"address":"h","port":1,"port":2}"#), [#"nodes."n1".port: is there twice"#]),
+        (text(numShards: #"4,"numShards":5"#), ["numShards: appears twice"]),
+        (text(nodes: #""n1":{"address":"h","port":1,"port":2}"#), [#"nodes."n1".port: appears twice"#]),
         (
             text(nodes: #""n1":{"address":"h","port":1},"n1":{"address":"i","port":1}"#),
             [
-                #"nodes."n1": the node is there twice"#
+                #"nodes."n1": the node appears twice"#
             ]
         ),
         (
@@ -89,7 +89,7 @@ import Testing
                 #"nodes."n1".address: the address has a space"#, #"nodes."n1".port: 0 is outside 1…65535"#,
             ]
         ),
-        (text(shards: #""1":["n1"],"1":[]"#), [#"shards."1": the shard is there twice"#]),
+        (text(shards: #""1":["n1"],"1":[]"#), [#"shards."1": the shard appears twice"#]),
         (
             text(shards: #""99999999999999999999":[]"#),
             [#"shards."99999999999999999999": shard 99999999999999999999 is outside 1…4"#]

@@ -46,7 +46,7 @@ import Testing
         )
         #expect(
             faults(current, try Self.map(epoch: 8)) == [
-                "shards: misses shard 1: name its nodes, or [] to delete what it holds"
+                "shards: omits shard 1: name its nodes, or [] to delete what it holds"
             ]
         )
         #expect(faults(current, try Self.map(epoch: 8, members: [1: []])) == [])

@@ -119,7 +119,7 @@ import Testing
         func isAdvised() -> Bool { cluster.lines.contains { $0.contains("shardkv recover") } }
         #expect(!isAdvised(), "n3 serves the shard")
         #expect(cluster.status.objection(toRecovering: 1, without: "n2") == "shard 1 is served by n3")
-        #expect(cluster.status.objection(toRecovering: 1, without: "n3") == "n3 is there and answers")
+        #expect(cluster.status.objection(toRecovering: 1, without: "n3") == "n3 is running and answers")
         cluster.silence("n3")
         #expect(!isAdvised(), "n3 may serve the shard")
         cluster.silence("n3", hasEnded: true)

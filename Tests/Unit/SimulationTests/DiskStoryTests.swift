@@ -104,7 +104,7 @@ import Testing
         cluster.cutPower(["n1", "n2"])
         restart(cluster, ["n2", "n3"])
         cluster.run(milliseconds: 5000)
-        #expect(cluster.recover(1, without: "n1", on: "n3").contains("goes on with the copy of n2"))
+        #expect(cluster.recover(1, without: "n1", on: "n3").contains("continues with the copy of n2"))
         #expect(cluster.run(atMost: 10_000) { cluster.get("key", on: "n3") == "value" }, story(cluster))
         cluster.start("n1")
         #expect(cluster.run(atMost: 10_000) { cluster.isSettled(map) }, story(cluster))

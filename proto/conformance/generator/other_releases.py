@@ -22,7 +22,7 @@ def tolerated():
     return [
         reads("unknown fields are skipped", answer(unknown + found + unknown), **get),
         reads("fields in another order", answer(reversed_fields), **get),
-        reads("of a field that is there twice, the last counts", answer(twice), **get),
+        reads("of a field that appears twice, the last counts", answer(twice), **get),
         reads("unknown flags are ignored", answer(found, flags=0xFE), **get),
         reads(
             "an unknown status is UNKNOWN",

@@ -140,7 +140,7 @@ def invalid():
         ("nodes", ',"nodes":{}'),
         ("shards", ',"shards":{}'),
     ):
-        yield invalid_map(f"{name} is there twice", text(more=more), (name, "is there twice"))
+        yield invalid_map(f"{name} appears twice", text(more=more), (name, "appears twice"))
     yield from invalid_nodes()
     yield from invalid_shards()
     yield from no_json()
@@ -154,7 +154,7 @@ def invalid_nodes():
     yield node("a node is an array", "[]", (place, "expected an object, found an array"))
     yield node("a node without a port", '{"address":"h"}', (place + ".port", "missing"))
     yield node("a node without an address", '{"port":1}', (place + ".address", "missing"))
-    yield node("two ports", '{"address":"h","port":1,"port":2}', (place + ".port", "is there twice"))
+    yield node("two ports", '{"address":"h","port":1,"port":2}', (place + ".port", "appears twice"))
     for port in ("0", "-1", "65536", "70000"):
         yield node(f"port {port}", f'{{"address":"h","port":{port}}}', (place + ".port", f"{port} is outside 1…65535"))
     yield node(
@@ -185,7 +185,7 @@ def invalid_nodes():
         key='"' + "é" * 128 + '"',
     )
     yield invalid_map(
-        "a node is there twice", text(nodes=NODE + ',"n1":{"address":"i","port":1}'), (place, "the node is there twice")
+        "a node appears twice", text(nodes=NODE + ',"n1":{"address":"i","port":1}'), (place, "the node appears twice")
     )
     twins = ',"n2":{"address":"h","port":1}'
     yield invalid_map(
@@ -207,13 +207,13 @@ def invalid_shards():
             f'"{number}":[]',
             (f'shards."{number}"', "not a shard number (an integer in plain digits)"),
         )
-    yield shard("a shard is there twice", '"1":["n1"],"1":[]', ('shards."1"', "the shard is there twice"))
+    yield shard("a shard appears twice", '"1":["n1"],"1":[]', ('shards."1"', "the shard appears twice"))
     for entry, found in (('"n1"', "a string"), ("{}", "an object"), ("1", "1"), ("false", "false")):
         yield shard(
             f"a shard is {found}", f'"1":{entry}', ('shards."1"', f"expected an array of node names, found {found}")
         )
     yield shard("an unknown node", '"1":["n1","n9"]', ('shards."1"[1]', 'unknown node "n9"'))
-    yield shard("a node twice in one shard", '"1":["n1","n1"]', ('shards."1"[1]', 'node "n1" is there twice'))
+    yield shard("a node twice in one shard", '"1":["n1","n1"]', ('shards."1"[1]', 'node "n1" appears twice'))
     yield shard("a node's name is a number", '"1":[7]', ('shards."1"[0]', "expected a string, found 7"))
     yield shard("a node's name is null", '"1":[null]', ('shards."1"[0]', "expected a string, found null"))
     yield invalid_map(

@@ -62,7 +62,7 @@ final class LockWaiter: Waiter {
         budget -= 5000
         let standing = queues.standing(of: place, for: lock.key)
         if standing == .replaced {
-            return refuse(.inDoubt("a later copy of the call waits in its place", mayRepeat: true, view: nil))
+            return refuse(.inDoubt("a retry of the call waits in its place", mayRepeat: true, view: nil))
         }
         if interruption == .callerLeft { return refuse(RPCError(.cancelled, "the wait for the lock is cancelled")) }
         let isFirst = standing == .first
@@ -130,7 +130,7 @@ final class ForwardedLock: Waiter {
 
 extension RPCError {
     /// L3: the primary's answer to another node, before that node's request times out. The node asks again at once.
-    static let lockIsHeld = RPCError(.unavailable, "the lock has another owner: ask again", reason: .lockIsHeld)
+    static let lockIsHeld = RPCError(.unavailable, "the lock has another owner: retry", reason: .lockIsHeld)
 }
 
 extension RequestFrame {

@@ -60,7 +60,7 @@ class _Reader:
             place = f"nodes.{quoted(name)}"
             self._check_name(name, "name", place)
             if name in names:
-                self.faults.append(f"{place}: the node is there twice")
+                self.faults.append(f"{place}: the node appears twice")
                 continue
             names.add(name)
             address = self._address(entry, place)
@@ -94,7 +94,7 @@ class _Reader:
             place = f"shards.{quoted(name)}"
             members = self._members(entry, place, names)
             if name in seen:
-                self.faults.append(f"{place}: the shard is there twice")
+                self.faults.append(f"{place}: the shard appears twice")
             elif not _INTEGER.fullmatch(name) or name == "-0":
                 self.faults.append(f"{place}: not a shard number (an integer in plain digits)")
             elif num_shards is not None and not _is_between(name, 1, num_shards):
@@ -118,7 +118,7 @@ class _Reader:
             if names is not None and name not in names:
                 self.faults.append(f"{place}[{index}]: unknown node {quoted(name)}")
             if name in members:
-                self.faults.append(f"{place}[{index}]: node {quoted(name)} is there twice")
+                self.faults.append(f"{place}[{index}]: node {quoted(name)} appears twice")
             members.append(name)
         return tuple(members)
 
@@ -160,7 +160,7 @@ class _Reader:
         for name, value in members:
             if name in names:
                 if name in fields:
-                    self.faults.append(f"{prefix}{name}: is there twice")
+                    self.faults.append(f"{prefix}{name}: appears twice")
                 fields[name] = value
         return fields
 
