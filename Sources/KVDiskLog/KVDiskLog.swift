@@ -1,0 +1,5 @@
+// KVDiskLog persists a node's records in a write-ahead log, which checkpoints keep short. Event loops append to buffers
+// and never wait for the disk; one thread flushes those buffers as a group commit. The files are replayed at startup,
+// and requests never read them.
+//
+// Start with `RecordLog` for writing and `Recovery` for reading. docs/log.md describes the format and its guarantees.

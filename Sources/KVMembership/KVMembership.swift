@@ -1,0 +1,8 @@
+// KVMembership decides which nodes hold each shard, which replica is the primary, and which may serve reads. A shard's
+// replica list is its view, and changes only by compare-and-set in the registry. The module implements the R rules of
+// docs/replication.md without I/O or clocks, so tests and the simulation can drive it.
+//
+// Start with `ReplicationCoordinator`, which turns inputs into actions. In a failover, `LinkMonitor` detects the silent
+// node, `Grants` lets its read lease expire, and `ViewRules` proposes a view without it. The first remaining member
+// then collects the others' uncommitted writes, and becomes the primary. If no member is left, `ShardRecovery` asks the
+// nodes for their copies, and `RecoveryPlan` picks the best.

@@ -1,0 +1,5 @@
+// KVRedis implements Redis commands on top of a shard's records. The `Interpreter` parses RESP, executes each command
+// against a `Keyspace` and writes the reply. It knows nothing of sockets or replication: the node supplies the
+// keyspace, and replicates the resulting writes.
+//
+// `CommandTable` lists the commands, and docs/redis.md the differences from Redis.
