@@ -1,12 +1,17 @@
 import KVMembership
 
-/// A rule of docs/replication.md left out, to prove that the tests would notice.
+/// Switches that each disable one replication rule, for mutation tests. Each case gives the rule's number in
+/// docs/replication.md, and describes the bug that the switch introduces.
+///
+/// A view is a shard's replica list, and its members are the in-sync replicas. A member's read lease needs a grant from
+/// every other replica. The call table deduplicates retries. A witness is a replica that holds a Set sent directly by a
+/// replicating client until the primary replicates it.
 package enum Ablation: String, Sendable, CaseIterable {
-    /// R1: every connection may send what servers send.
+    /// R1: any connection may call the methods that are reserved for servers.
     case membership
     /// R7: members read without a lease.
     case lease
-    /// R7: a grant counts from its arrival.
+    /// R7: a grant is timed from its arrival, instead of from its request.
     case sentAt = "sent-at"
     /// R7: a grant of any process of a node counts for that node's replica.
     case twins
@@ -16,17 +21,17 @@ package enum Ablation: String, Sendable, CaseIterable {
     case regrant
     /// R8: a node knows only its own links.
     case rows
-    /// R8: a member does not let a better group act first.
+    /// R8: in a partition, a member does not let a better-connected group act first.
     case betterGroup = "better-group"
     /// R8: the wait for a better group also runs while the registry is away.
     case registryWait = "registry-wait"
-    /// R8: heartbeats are always small.
+    /// R8: heartbeats are never padded, so a link that loses large packets looks healthy.
     case padding
     /// R9: a returning replica trusts the entries that it had not committed.
     case tailSuspects = "tail-suspects"
-    /// R9: a mark counts though the member has removed newer tombstones.
+    /// R9: a returning replica copies only newer records, although its source has removed tombstones that it missed.
     case markHorizon = "mark-horizon"
-    /// R9: a mark counts though the shard has lost its memory since.
+    /// R9: a returning replica trusts its old commit, although the shard has been recovered from another copy since.
     case markStream = "mark-stream"
     /// R9: a returning replica leaves records on its disk that were never committed.
     case suspects
@@ -44,7 +49,7 @@ package enum Ablation: String, Sendable, CaseIterable {
     case admission
     /// R14: a replica joins before its disk has what it copied.
     case kept
-    /// R14: a joining replica does not log that it is mixed.
+    /// R14: a joining replica does not log that its copy is inconsistent while it catches up.
     case mixedMark = "mixed-mark"
     /// R14: an entry without records leaves no trace in the log.
     case positionRecord = "position-record"
@@ -54,7 +59,7 @@ package enum Ablation: String, Sendable, CaseIterable {
     case flushed
     /// R15: a dropped replica erases its records.
     case keepCopy = "keep-copy"
-    /// R16: a copy that knows more than its shard is brought up to date like any other.
+    /// R16: a copy with records that its shard lacks is overwritten without a backup.
     case setAside = "set-aside"
     /// R17: a replica stays though its disk fails.
     case failedDisk = "failed-disk"
@@ -64,34 +69,35 @@ package enum Ablation: String, Sendable, CaseIterable {
     case loweredLevel = "lowered-level"
     /// S1: a write whose condition fails makes no entry.
     case entryForEveryWrite = "entry-for-every-write"
-    /// S1: each replica ends a value by its own clock.
+    /// S1: each replica expires values by its own clock.
     case primaryExpires = "primary-expires"
-    /// S2: a replica applies an entry behind a gap.
+    /// S2: a replica applies an entry although an earlier one is missing.
     case inOrder = "in-order"
     /// S2: a replica applies the entries of any view.
     case oneView = "one-view"
     /// S3: the commit does not wait for joining replicas.
     case joiningCounts = "joining-counts"
-    /// S4: the answer to a write, a read, a repeated call or a page leaves at once.
+    /// S4: a write, a read, a retry or a page is answered without waiting for its commit.
     case holdWrite = "hold-write"
     case holdRead = "hold-read"
     case holdRetry = "hold-retry"
     case holdPage = "hold-page"
     /// S4: a shard takes writes, and answers them, below its minimum of members.
     case minMembers = "min-members"
-    /// S5: a repeated call is executed again.
+    /// S5: a retried call is executed again.
     case callTable = "call-table"
     /// S5: a joining replica does not copy the call table.
     case copyCalls = "copy-calls"
     /// S5: a call that the table has forgotten counts as new.
     case floor
-    /// S5: after a loss the floor begins at 0.
+    /// S5: a shard that has lost its call table accepts calls from before the loss.
     case lossFloor = "loss-floor"
-    /// S6: a witness reads a key that it witnesses.
+    /// S6: a witness serves a read of a key for which it holds a pending Set.
     case witnessRead = "witness-read"
-    /// S6: a primary without a lease answers reads without an empty entry.
+    /// S6: a primary without a lease answers reads without committing an empty entry to confirm that it is still the
+    /// primary.
     case emptyEntry = "empty-entry"
-    /// S7: a new primary orders before it has asked the others.
+    /// S7: a new primary accepts writes before it has collected the other replicas' entries.
     case gather
     /// S8: a joining replica does not skip to a greater commit.
     case skipAhead = "skip-ahead"
@@ -99,7 +105,8 @@ package enum Ablation: String, Sendable, CaseIterable {
     case joinerTombstones = "joiner-tombstones"
     /// S8: a Touch sends a joining replica only the new deadline.
     case wholeRecords = "whole-records"
-    /// S9: a joining replica becomes a member as soon as it has all pages.
+    /// S9: a joining replica becomes a member as soon as it has copied the records, without waiting for a commit in its
+    /// view.
     case caughtUp = "caught-up"
     /// S10: a witness takes a Set of any view.
     case witnessView = "witness-view"
@@ -107,7 +114,7 @@ package enum Ablation: String, Sendable, CaseIterable {
     case witnessConflict = "witness-conflict"
     /// S10: a replica takes a Set while a call on several keys is uncommitted.
     case severalKeys = "several-keys"
-    /// S10: a call that only reads several keys does not count as such a call.
+    /// S10: a replica takes a Set while a read-only call on several keys is uncommitted.
     case severalKeysRead = "several-keys-read"
     /// S11: a witness forgets a Set as soon as it has passed it to the primary.
     case witnessKeeps = "witness-keeps"
@@ -115,7 +122,7 @@ package enum Ablation: String, Sendable, CaseIterable {
     case witnessPasses = "witness-passes"
     /// S12: a new primary forgets what it has witnessed.
     case replay
-    /// S12: it executes a client's later call first.
+    /// S12: a new primary executes a client's later call first.
     case replayOrder = "replay-order"
     /// S13: a replica that is dropped forgets what it has witnessed.
     case keptWitness = "kept-witness"
@@ -144,7 +151,7 @@ package struct Ablations: Sendable, Hashable, ExpressibleByArrayLiteral {
         package func contains(_ rule: Ablation) -> Bool { false }
     #endif
 
-    /// Those that are rules of the coordinator.
+    /// The disabled rules that KVMembership implements.
     var ofMembership: Set<MembershipRule> {
         Set(Ablation.allCases.filter(contains).compactMap { MembershipRule(rawValue: $0.rawValue) })
     }

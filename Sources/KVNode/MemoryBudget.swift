@@ -12,31 +12,32 @@ import Synchronization
 package final class MemoryBudget: Sendable {
     /// The working memory of a node without a limit.
     private static let unlimitedBytes = 2 << 30
-    /// What a shard may always hold.
+    /// The bytes that a shard may always buffer, however short memory is.
     static let leastShardBytes = 16 << 10
 
     private let pool: MemoryPool
     private let reserveBytes: Atomic<Int>
 
-    /// Tails, held answers, witnessed Sets and Stores under way.
+    /// The bytes of uncommitted writes, of responses that wait for a commit, and of replication requests in flight.
     let streams = Atomic(0)
     let snapshots = Atomic(0)
     let calls = Atomic(0)
     let waiters = Atomic(0)
     let journals = Atomic(0)
     let forwarded = Atomic(0)
-    /// The child processes that run Lua scripts.
+    /// The memory of the child processes that run Lua scripts.
     let scripts = Atomic(0)
-    /// These two are copies of their owners' counts, as of the last tick.
+    /// The bytes in connection buffers and in the write-ahead log's buffer, sampled at the last timer tick.
     let connections = Atomic(0)
     let log = Atomic(0)
 
-    /// As of the last tick.
+    /// Whether another node was short of memory for its call tables at the last timer tick.
     let peerHasCrowdedCalls = Atomic(false)
 
     /// The requests that were refused for want of working memory.
     private let refusals = Atomic(0)
-    /// A bit for each of the last seconds that had one, and the state when the newest second began.
+    /// A bit for each recent second that had a refusal, and the refusal count and the time at the start of the current
+    /// second.
     private let history = Mutex<(seconds: UInt16, refusals: Int, at: MonotonicTime)>((0, 0, .zero))
 
     init(pool: MemoryPool) {
@@ -44,17 +45,17 @@ package final class MemoryBudget: Sendable {
         reserveBytes = Atomic(max(4 << 20, pool.limitBytes / 3))
     }
 
-    /// Divides the memory anew.
-    /// - Parameter recordBytes: 0 = no limit.
+    /// Sets the limit for records, where 0 means no limit, and the size of the reserve.
     package func divide(recordBytes: Int, reserveBytes: Int) {
         pool.limitBytes = recordBytes
         self.reserveBytes.store(reserveBytes, ordering: .relaxed)
     }
 
-    /// Of all parts together; 0 = no limit.
+    /// The limit for all parts together, or 0 if there is no limit.
     var totalBytes: Int { pool.limitBytes == 0 ? 0 : pool.limitBytes + reserveBytes.load(ordering: .relaxed) }
 
-    /// Replicas store what their primaries have accepted, so records can take a part of the reserve too.
+    /// The current size of the working memory. Records can eat into the reserve, because a replica must store every
+    /// write that its primary has accepted.
     package var workingBytes: Int {
         let (limit, reserve) = (pool.limitBytes, reserveBytes.load(ordering: .relaxed))
         return limit == 0 ? Self.unlimitedBytes : max(reserve / 2, reserve + limit - pool.allocatedBytes)
@@ -72,41 +73,46 @@ package final class MemoryBudget: Sendable {
 
     // MARK: What may grow
 
-    /// Whether one shard's tail, or one of its queues, may reach this size.
+    /// Whether a shard's uncommitted entries, or one of its queues, may reach this size.
     @inline(__always)
     func admits(shardBytes: Int) -> Bool { shardBytes <= Self.leastShardBytes || shardBytes <= freeBytes / 2 }
 
-    /// Durable writes stop here. At twice as much the log drops records.
+    /// The backlog of the write-ahead log at which durable writes are refused. At twice this size the log drops
+    /// records.
     var maxUnflushedBytes: Int { min(128 << 20, workingBytes / 4) }
 
     private var maxCallBytes: Int { min(256 << 20, workingBytes / 3) }
 
     var hasCrowdedCalls: Bool { calls.load(ordering: .relaxed) > maxCallBytes / 2 }
 
-    /// A replica forgets calls only when its primary does, so that does it early also for another node's sake.
+    /// Whether primaries should evict the results kept for retries early. Replicas evict them only when their primary
+    /// does, so a shortage at another node counts too.
     var forgetsCallsEarly: Bool { hasCrowdedCalls || peerHasCrowdedCalls.load(ordering: .relaxed) }
 
-    /// Otherwise large results are forgotten at once, so that they never cause a refusal.
+    /// Whether a large result may be kept for retries. If not, it is dropped at once, so that it never causes a
+    /// refusal.
     var admitsLargeResult: Bool { calls.load(ordering: .relaxed) < maxCallBytes / 4 * 3 }
 
-    /// The more a client holds in one shard, the earlier its next call is refused.
+    /// Whether a call table, which keeps results for retries, may take another call. Clients that hold more are refused
+    /// first.
     /// - Parameter clientBytes: see `CallTable.bytes(with:)`.
     @inline(__always)
     func admitsCall(clientBytes: Int) -> Bool {
         clientBytes == 0 || 16 * clientBytes <= maxCallBytes - calls.load(ordering: .relaxed)
     }
 
-    /// What new waiters may still take. A connection gets no more once it holds as much as that.
+    /// The bytes still available to watchers and lock waiters. A connection that already holds this much gets no more.
     var roomForWaiters: Int { min(256 << 20, workingBytes / 8) - waiters.load(ordering: .relaxed) }
 
-    /// Watchers may read changes ahead.
+    /// Whether watchers may buffer more changes ahead of their next request.
     var admitsChanges: Bool { waiters.load(ordering: .relaxed) < min(512 << 20, workingBytes / 4) }
 
     var maxJournalBytes: Int { min(16 << 20, workingBytes / 16) }
     var maxSnapshotBytes: Int { min(256 << 20, workingBytes / 4) }
     var maxForwardedBytes: Int { min(256 << 20, workingBytes / 8) }
 
-    /// R11: tombstones take more than the records may still grow, so they go as soon as that is safe.
+    /// Whether tombstones take more memory than is left for records. They are then removed as soon as that is safe
+    /// (R11).
     var hasCrowdedTombstones: Bool {
         pool.limitBytes > 0 && pool.tombstoneBytes > max(0, pool.limitBytes - pool.allocatedBytes)
     }
@@ -124,7 +130,7 @@ package final class MemoryBudget: Sendable {
         ].map { MemoryPart(name: $0, bytes: $1) }
     }
 
-    /// What the parts other than records and tombstones take.
+    /// The bytes used by all parts other than records and tombstones.
     package var usedWorkingBytes: Int { parts.dropFirst(2).reduce(0) { $0 + $1.bytes } }
 
     func noteRefusal() { refusals.add(1, ordering: .relaxed) }
@@ -137,6 +143,6 @@ package final class MemoryBudget: Sendable {
         }
     }
 
-    /// It has refused requests in five of the last ten seconds.
+    /// Whether the node has refused requests in five of the last ten seconds.
     var hasLastingRefusals: Bool { history.withLock { $0.seconds.nonzeroBitCount >= 5 } }
 }

@@ -13,7 +13,8 @@ final class AccessControl: Authenticator {
         case denied
     }
 
-    /// A reference, so that the requests of one connection need no further lookup.
+    /// The state of one connection. It is a class so that consecutive requests can reuse it without a dictionary
+    /// lookup.
     private final class Entry {
         @exclusivity(unchecked) var caller = Caller()
         @exclusivity(unchecked) var name = ClientName()
@@ -21,17 +22,17 @@ final class AccessControl: Authenticator {
         @exclusivity(unchecked) var runACL: [UInt8]?
     }
 
-    /// Nil = clients need no token.
+    /// The server's ACL, or nil if clients need no token.
     private let rules: AccessRules?
     private let node: String
     private let meter: RequestMeter
-    /// `Ablation.membership`.
+    /// Lets any connection call server-only methods. It is set only by the mutation test `Ablation.membership`.
     private let trustsStrangers: Bool
     private var list = AccessList()
     @exclusivity(unchecked) private(set) var revision: UInt64 = 0
     @exclusivity(unchecked) private var entries: [UInt64: Entry] = [:]
     @exclusivity(unchecked) private var latest: (connection: UInt64, entry: Entry)?
-    /// Stands for a connection that has ended.
+    /// The anonymous entry that is used for a closed connection.
     private let nobody = Entry()
 
     init(rules: AccessRules?, node: String, meter: RequestMeter, trustsStrangers: Bool) {
@@ -50,7 +51,7 @@ final class AccessControl: Authenticator {
 
     func name(of connection: UInt64) -> ClientName { entry(connection).name }
 
-    /// Notes what has become known of a connection.
+    /// Changes a connection's identity, and looks up its permissions again.
     func update(_ connection: UInt64, _ change: (inout Caller) -> Void) {
         let entry = entries[connection] ?? Entry()
         entries[connection] = entry
@@ -117,10 +118,10 @@ final class AccessControl: Authenticator {
         return prefixes.contains { redisKey.starts(with: $0.bytes) }
     }
 
-    /// The encoded field that limits this caller's Runs, or nil if the caller may read and write every key.
+    /// The encoded field that limits this caller's Redis commands, or nil if the caller may read and write every key.
     func runACL(of connection: UInt64) -> [UInt8]? { entry(connection).runACL }
 
-    /// The whole check of a request off the hot path. An administrative call goes to the audit log.
+    /// Checks all permissions of a request that is not on the hot path. An administrative call goes to the audit log.
     func admit(_ request: RequestFrame) throws(RPCError) {
         let (method, connection) = (request.method, request.connection)
         switch verdict(on: method, of: connection) {
@@ -159,7 +160,7 @@ final class AccessControl: Authenticator {
         return audited(caller(connection).refusal(of: method, at: node), on: connection)
     }
 
-    /// The same for a call that only members of the cluster may make.
+    /// Returns and audits the error for a call that only members of the cluster may make.
     func denial(ofStranger connection: UInt64, _ call: String) -> RPCError {
         let message = "only servers of the cluster may call \(call), after Introduce"
         return audited(RPCError(.unauthenticated, message), on: connection)

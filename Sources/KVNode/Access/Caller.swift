@@ -1,27 +1,27 @@
 import KVSecurity
 import KVWire
 
-/// The other side of a connection: what it has proved, and what the access list grants for that.
+/// The client of a connection: the credentials that it has presented, and the permissions that the ACL gives it.
 struct Caller {
-    /// Its numeric address.
+    /// The caller's IP address.
     var host = ""
-    /// It is a server of the cluster, or an operator who has the cluster's secret.
+    /// Whether the caller is a server of the cluster, or an operator who has the cluster's secret.
     var isMember = false
-    /// The DNS names of its verified certificate. They count only without a token.
+    /// The DNS names in the caller's verified certificate. They are used only if it has sent no token.
     var certificateNames: [String] = []
     var token: TokenDigest?
-    /// Nil = the list does not know it.
+    /// The caller's permissions, or nil if the access list does not know it.
     private(set) var grant: Grant?
 
-    /// Its name in the access list, or what else it is.
+    /// The caller's name in the access list, `(cluster)` for another server, or `(none)` if it is unknown.
     var name: String { isMember ? "(cluster)" : grant?.name ?? "(none)" }
 
-    /// To be called when its proofs or the list have changed.
+    /// Looks up the caller's permissions. Call it whenever the credentials or the list change.
     mutating func lookUp(in list: AccessList) {
         grant = if let token { list.grant(of: token) } else { list.grant(ofCertificate: certificateNames) }
     }
 
-    /// Says what it lacks for a request that was refused.
+    /// Returns an error that explains which credential or permission the caller lacks.
     func refusal(of method: Method, at node: String) -> RPCError {
         let needed: Permissions = if case .permission(let permission) = method.need { permission } else { [] }
         let what = "\(method.name) needs \(needed.isEmpty ? "a token" : "the permission \(needed)")"

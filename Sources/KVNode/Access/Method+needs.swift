@@ -2,17 +2,18 @@ import KVSecurity
 import KVWire
 
 extension Method {
-    /// What a caller must have proved before it may call a method, where a server has a list of who may do what.
+    /// The authorisation that a method requires on a server with an ACL.
     enum Need: Equatable {
         case nothing
-        /// To be on the list.
+        /// The caller must be in the ACL, with any permission.
         case anyPermission
         case permission(Permissions)
-        /// To be a server of the cluster.
+        /// The caller must be a server of the cluster.
         case membership
     }
 
-    /// A method that is not listed here needs an operator's permission. An unknown method reveals nothing.
+    /// The authorisation that this method requires. Methods not listed here need `administer`. An unknown method number
+    /// needs nothing, because it only gets an error.
     var need: Need {
         switch self {
         case .authenticate, .introduce: .nothing
@@ -27,11 +28,12 @@ extension Method {
         }
     }
 
-    /// Even a server without an access list allows it only to members of the cluster.
+    /// Whether only members of the cluster may call this method, even on a server without an ACL.
     @inline(__always)
     var isForMembers: Bool { rawValue >> 8 == 1 && self != .introduce || self == .recover }
 
-    /// Its request names all the keys that it reads or writes, so a token that is limited to prefixes may call it.
+    /// Whether the method's request names all the keys that it reads or writes, so a token that is limited to prefixes
+    /// may call it.
     var namesItsKeys: Bool {
         switch self {
         case .get, .set, .delete, .replicateSet, .increment, .touch, .transact, .lock, .scan, .watch, .run: true

@@ -4,7 +4,7 @@ import KVRedis
 import KVSecurity
 import KVWire
 
-/// The limits of a token, as they travel inside a Run.
+/// The key prefixes that a token allows, as carried in a Run request (a batch of Redis commands).
 ///
 /// A script chooses its keys as it runs, often on another node than the one that knows the caller. So that node adds
 /// the caller's ACL to the request. A key must pass every ACL of the request, so a caller gains nothing by adding one.

@@ -3,19 +3,19 @@ import KVStorage
 import KVWire
 import Synchronization
 
-/// Brings a joining replica that began with a kept copy up to date, in place (R9). It removes a record only when a
-/// member has shown that the record is wrong, so the copy is never worse than it was.
+/// Updates a returning replica's old copy of a shard in place, from a member (an in-sync replica). A record is removed
+/// only when the member shows it to be wrong, so the copy never gets worse (R9).
 ///
-/// 1. Copy what is newer than the mark.
-/// 2. Find the suspects. An exact mark lists them, unless the member has removed a newer tombstone. Otherwise they are
-///    the records of all buckets whose digests differ.
+/// 1. Copy the records that are newer than the mark, the version up to which the old copy is trusted.
+/// 2. Find the suspects: the old records that may be wrong. An exact mark lists them, unless the member has removed a
+///    newer tombstone. Otherwise they are the records of all buckets whose digests differ.
 /// 3. Copy the buckets of the suspects. The member's record replaces a suspect, whatever its version.
 /// 4. Remove the suspects that the member lacks. The log gets a tombstone for each.
 ///
-/// It begins when the replica has committed its opening entry, and asks a member of that entry's view. So the member
-/// has every entry that a suspect could hide.
+/// The catch-up starts once the replica has committed its opening entry, the first entry of a view (replica list) that
+/// includes it. The source is a member of that view, so it has every entry that a suspect could hide.
 final class CatchUp: Sendable {
-    /// How far the member's wall clock may be from the one by which this process has read its disk's deadlines.
+    /// The clock skew to the member above which the expiry times that were read from disk are not trusted.
     private static let clockToleranceMilliseconds: UInt64 = 250
 
     private let copier: ShardCopier
@@ -26,9 +26,10 @@ final class CatchUp: Sendable {
     private let suspects: ShardStore
     /// The buckets to copy.
     private let buckets = Mutex(BucketSet(bits: []))
-    /// The member's horizon. The replica may lack tombstones up to this version.
+    /// The version of the newest tombstone that the member has removed. The replica may lack tombstones up to this
+    /// version.
     private let horizon = Mutex(Version.none)
-    /// Then it may also lack those up to its mark.
+    /// Whether the digests were compared. The replica may then also lack tombstones up to its mark.
     private let hasComparedDigests = Atomic(false)
     private let hasWrongDeadlines = Atomic(false)
 
@@ -41,7 +42,7 @@ final class CatchUp: Sendable {
         suspects = ShardStore(pool: copier.replica.node.pool, stripeCount: 1, bucketCount: 16)
     }
 
-    /// After a failure another catch-up begins with the same mark.
+    /// Runs the catch-up. After a failure, another attempt can start from the same mark.
     func run(_ completion: @escaping ShardCopier.Completion) {
         for (key, version) in mark.suspects where !node.ablations.contains(.tailSuspects) { suspect(key, version) }
         let steps: [ShardCopier.Step] = [
@@ -70,7 +71,7 @@ final class CatchUp: Sendable {
     private func findSuspects(_ completion: @escaping ShardCopier.Completion) {
         let hasAllTombstones = horizon.withLock { $0 <= mark.version } || node.ablations.contains(.markHorizon)
         if mark.isExact && hasAllTombstones { return completion(.success(())) }
-        // Digests show no tombstones.
+        // Digests cover only live records, so comparing them does not reveal missing tombstones.
         hasComparedDigests.store(true, ordering: .relaxed)
         let askedAt = node.environment.now
         copier.copy(ShardCopy(part: .digests, view: view), visit: { self.compare($0, askedAt: askedAt) }) {
@@ -91,7 +92,7 @@ final class CatchUp: Sendable {
     }
 
     private func compare(_ page: GetShardContentsResponse, askedAt: MonotonicTime) {
-        // A slow answer says nothing against the clocks.
+        // Allow for the whole round trip, so that a slow response is not mistaken for clock skew.
         let (theirs, tolerance) = (page.wallMilliseconds, Self.clockToleranceMilliseconds)
         let isClockOff =
             theirs < askedAt.earlier(by: tolerance).milliseconds
@@ -127,7 +128,8 @@ final class CatchUp: Sendable {
 
     // MARK: The member's word
 
-    /// The page is merged already, so a suspect is in place only if it is right, or hides the right record.
+    /// Resolves the suspects in a page from the member. The page is already merged, so a suspect that is still stored
+    /// is either correct or hides the correct record.
     @Sendable private func settle(_ page: GetShardContentsResponse) {
         horizon.withLock { $0 = max($0, page.horizon) }
         let (context, hasWrongDeadlines) = (node.streamContext, hasWrongDeadlines.load(ordering: .relaxed))
@@ -145,7 +147,7 @@ final class CatchUp: Sendable {
         }
     }
 
-    /// The member has no record of this key.
+    /// Removes a suspect for whose key the member has no record.
     @Sendable private func discard(_ key: [UInt8], _ version: Version, _: ShardStore) {
         _ = copier.replica.change { stream, store in
             guard remove(key, version, from: store, if: { _ in true }), stream.keeps(.suspects) else { return }
@@ -180,7 +182,8 @@ final class CatchUp: Sendable {
         }
     }
 
-    /// Shows `body` the chosen records of `source` with the replica's store, in slices between which requests go on.
+    /// Calls `body` for the chosen records of `source`, passing the replica's store. It works in short slices, so that
+    /// requests run in between.
     private func forEachSlice(
         of source: ShardStore,
         from cursor: ScanCursor = .start,

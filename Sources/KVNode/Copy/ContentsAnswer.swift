@@ -3,26 +3,27 @@ import KVStorage
 import KVWire
 import Synchronization
 
-/// A page of a shard's records, or all of them, in steps. Clients and servers that copy the shard (S8) ask alike.
+/// Builds a GetShardContents response in small steps, for clients and for servers that copy the shard.
 ///
-/// A page is a read: it leaves when its newest record is committed (S4).
+/// Like any read, the page is sent only once all replicas have its newest record (S4).
 final class ContentsAnswer: LongAnswer {
     static let maxPageBytes = 4 << 20
-    /// What a record takes in a response beside its key and value, at most.
+    /// An upper bound on a record's encoding overhead, in addition to its key and value.
     private static let recordBytes = 48
 
     private let loop: LoopContext
     private let request: GetShardContentsRequest
-    /// Without its payload.
+    /// The request's frame. Its payload must not be used.
     private let frame: RequestFrame
     private let store: ShardStore
-    /// The generation of the shard's replica.
+    /// Identifies the local replica, to detect that it was dropped or replaced between two steps.
     private let generation: UInt64
     private let first: ScanCursor
-    /// Nil = the shard's end is reached.
+    /// The position at which the scan continues, or nil at the end of the shard.
     private var cursor: ScanCursor?
     private var bytesLeft: Int
-    /// A page ends after some steps, even if it is empty. Others wait while it is sent.
+    /// The steps left before the page is sent, even if it is empty. The limit keeps other requests from waiting too
+    /// long.
     private var stepsLeft: Int
     private var newest = Version.none
     /// The page was too large, and is written again with one record.
@@ -64,7 +65,7 @@ final class ContentsAnswer: LongAnswer {
             let bytes = part.values.reduce(output.count - start!) {
                 $0 + $1.key.count + $1.value.count + Self.recordBytes
             }
-            // The repeated fields of messages that follow each other are put together.
+            // Protobuf merges the repeated fields of concatenated messages, so the part can simply be appended.
             if bytes + 128 <= loop.settings.maxResponseBytes { part.append(to: output) } else { try retry(output) }
             return false
         } catch {
@@ -74,7 +75,7 @@ final class ContentsAnswer: LongAnswer {
         }
     }
 
-    /// The records that one step may look at.
+    /// Scans as many records as one step's budget allows.
     private func scan(from position: ScanCursor, now: MonotonicTime) throws(RPCError) -> GetShardContentsResponse {
         var part = GetShardContentsResponse()
         let buckets = request.copy.flatMap { $0.buckets.isEmpty ? nil : BucketSet(bits: $0.buckets) }
@@ -83,7 +84,7 @@ final class ContentsAnswer: LongAnswer {
         let isThere = loop.withStores {
             guard isStillThere else { return false }
             cursor = store.scan(from: position, since: since, maxBytes: bytesLeft, budget: budget) { record in
-                // That a record is left out depends on it too.
+                // Count omitted records too: a key's absence must not be revealed before its deletion is committed.
                 newest = max(newest, record.version)
                 if let copy = request.copy {
                     guard record.version > copy.since, buckets.map({ store.isInBuckets(record.key, $0) }) ?? true
@@ -103,11 +104,11 @@ final class ContentsAnswer: LongAnswer {
     }
 
     private var isStillThere: Bool {
-        // The next replica may have the same store.
+        // Compare generations, because a later replica of the shard may reuse the same store.
         loop.withStream(request.shard) { $0.generation == generation }
     }
 
-    /// A page ends with the record that fills it. If that record is very large, it gets a page of its own.
+    /// Restarts a page that has outgrown the response limit, this time with a single record.
     private func retry(_ output: OutputBuffer) throws(RPCError) {
         if request.maxPageBytes == 0 { throw .shardTooLarge(request.shard, limit: loop.settings.maxResponseBytes) }
         if isRetry { throw RPCError(.internal, "a record of shard \(request.shard) is larger than a response can be") }

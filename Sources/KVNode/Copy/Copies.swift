@@ -1,7 +1,7 @@
 import KVCore
 import Synchronization
 
-/// The copies that fill this node's replicas: their common rate, and how far each one is.
+/// Tracks the progress of the shard transfers into this node, and limits their combined rate.
 final class Copies: Sendable {
     struct Progress {
         /// Tells this copy from earlier ones of the shard.
@@ -12,9 +12,10 @@ final class Copies: Sendable {
         var bytes = 0
     }
 
-    /// Copies of several pages at a time. They share the rate, so with few of them the first shards are whole early.
+    /// The maximum number of concurrent multi-page copies. They share the rate, so a low limit completes the first
+    /// shards early.
     private static let longCopiesMax = 2
-    /// A shard that lacks no replica is copied so many times more slowly.
+    /// The factor by which copies for rebalancing are slower than copies that replace a missing replica.
     private static let balancingSlowdown = 4
 
     let pageBytes: Int
@@ -30,7 +31,7 @@ final class Copies: Sendable {
         pacer = Mutex(CopyPacer(bytesPerSecond: options.bytesPerSecond))
     }
 
-    /// An earlier copy of the shard is no longer current.
+    /// Registers a copy, superseding any earlier copy of the same shard.
     func begin(_ shard: Int, id: UInt64, from source: String, now: MonotonicTime) {
         running.withLock { if $0[shard]?.id ?? 0 < id { $0[shard] = Progress(id: id, source: source, startedAt: now) } }
     }
@@ -46,7 +47,7 @@ final class Copies: Sendable {
 
     func end(_ shard: Int, id: UInt64) { running.withLock { if $0[shard]?.id == id { $0[shard] = nil } } }
 
-    /// Nil = no copy of the shard runs.
+    /// Returns the progress of the shard's copy, or nil if none is running.
     func progress(of shard: Int) -> Progress? { running.withLock { $0[shard] } }
 
     /// How many milliseconds a copy must wait after a page of this size.
@@ -56,7 +57,7 @@ final class Copies: Sendable {
     }
 
     /// Runs `body` when few enough long copies run. The copy calls `endTurn` at its end.
-    /// - Parameter members: those of the shard. The shards with the fewest go first.
+    /// - Parameter members: the shard's number of in-sync replicas. The shards with the fewest go first.
     func takeTurn(members: Int, _ body: @escaping @Sendable () -> Void) {
         let isFree = turns.withLock { turns in
             guard turns.taken < Self.longCopiesMax else {

@@ -2,7 +2,7 @@ import KVCore
 
 /// Limits the rate of copies, so that they leave most of the machine to requests.
 struct CopyPacer: Sendable {
-    /// 0 = as fast as it goes.
+    /// The rate limit, or 0 for no limit.
     let bytesPerSecond: Int
     /// When the rate limit has covered all bytes copied so far, in microseconds of the clock of `pause`.
     private var paidAt: UInt64 = 0

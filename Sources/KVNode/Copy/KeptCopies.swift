@@ -6,27 +6,29 @@ import KVStorage
 import KVWire
 import Synchronization
 
-/// How far a kept copy can be trusted (R9).
+/// How far the data that a node kept after leaving a shard can be trusted when the node rejoins (R9).
 struct CopyMark: Sendable {
     /// The copy has most records up to this version.
     var version: Version
-    /// `version` is a commit that the replica knew as a member. So the copy has all records up to it, and only
-    /// `suspects` may be wrong.
+    /// Whether `version` was known to be committed while the replica was in sync. If so, the copy has all records up to
+    /// it, and only `suspects` may be wrong.
     var isExact = false
     /// The records of the entries that were not committed when the replica ended.
     var suspects: [[UInt8]: Version] = [:]
-    /// The deadlines came from the disk, and no member's clock has confirmed them.
+    /// Whether the expiry times came from disk, and have not been checked against another replica's clock.
     var hasDiskDeadlines = false
-    /// What the replica witnessed when it was last a member.
+    /// The Sets from replicating clients that were still pending when the replica was last in sync.
     var sets: [KeptSet] = []
-    /// S5: no call that has taken effect in the copy began after this wall time, in milliseconds. Nil = unknown.
+    /// An upper bound on the start times of all calls applied to the copy, in wall-clock milliseconds, or nil if it is
+    /// unknown. After a recovery, later calls cannot be duplicates (S5).
     var callCeiling: UInt64?
 }
 
-/// S13: a replicated Set that may be done, though its entry never reached this copy.
+/// A Set that a replicating client sent directly to this replica. It may have been acknowledged although the primary
+/// never replicated it here, so it is kept with the copy (S13).
 struct KeptSet: Sendable {
     let request: SetRequest
-    /// When its time to live began.
+    /// When the replica received the Set, which is when its time to live began.
     let takenAt: MonotonicTime
 
     func taken(at time: WallTime) -> KeptSet {
@@ -42,7 +44,8 @@ struct KeptSet: Sendable {
     }
 }
 
-/// The records of a shard at a node that has no replica of it: of a replica that has ended, or from the disk.
+/// The data of a shard that this node does not currently serve. It is left from a dropped replica, or was loaded from
+/// disk.
 struct KeptCopy: Sendable {
     let store: ShardStore
     let position: CopyPosition
@@ -55,7 +58,8 @@ struct KeptCopy: Sendable {
     var state: CopyState { CopyState(position: position, newest: newest, hasWitnessedSets: !mark.sets.isEmpty) }
 }
 
-/// R15: a node keeps these until a better copy is complete. They change only under the coordinator's lock.
+/// The node's kept copies, each retained until a better copy is complete (R15). They change only under the replication
+/// coordinator's lock.
 final class KeptCopies: Sendable {
     private let copies: Mutex<[Int: KeptCopy]>
 
@@ -67,22 +71,23 @@ final class KeptCopies: Sendable {
 }
 
 extension ShardStream {
-    /// Nil = the node has no replica.
+    /// How up to date this replica is, or nil if the node has no replica.
     var copyState: CopyState? {
         guard let store else { return nil }
-        // The first pages may come before the stream does.
+        // A joining replica may have copied records before it has received any entry from the primary.
         let floor = last.isNone && store.statistics.liveCount > 0 ? Version(view: view, count: 0) : .none
         return CopyState(position: position, newest: max(last, floor), hasWitnessedSets: !keptSets.isEmpty)
     }
 
-    /// S13: the Sets that stay with the records if the replica ends now. Those of its earlier time as a member count
-    /// until it has caught up.
+    /// The pending Sets to keep if the replica is dropped now (S13). A rejoining replica retains its earlier ones until
+    /// it has caught up.
     var keptSets: [KeptSet] {
         guard role.isMember else { return loggedPosition.isMixed ? mark?.sets ?? [] : [] }
         return keeps(.keptWitness) ? witnessed.sets.map { KeptSet(request: $0.request, takenAt: $0.takenAt) } : []
     }
 
-    /// See `CopyMark.callCeiling`. Only a member's call table is complete, and only once the stream has opened.
+    /// The current value for `CopyMark.callCeiling`. It is nil unless the replica is in sync and has the first entry of
+    /// its view, because only then does it know all calls.
     var callCeiling: UInt64? { role.isMember && !opening.isNone ? max(calls.floor, calls.newestBegan) : nil }
 
     /// The mark that this replica's records have if it ends now.

@@ -15,7 +15,7 @@ struct PageToken {
         self.cursor = cursor
     }
 
-    /// Nil for bytes that are no token.
+    /// Parses a token. Returns nil if the length is wrong.
     init?(_ bytes: [UInt8]) {
         guard bytes.count == Self.byteCount else { return nil }
         self = bytes.withUnsafeBytes { bytes in
@@ -30,7 +30,7 @@ struct PageToken {
         }
     }
 
-    /// `byteCount` bytes.
+    /// The encoded token, which is `byteCount` bytes long.
     var bytes: [UInt8] {
         [UInt8](unsafeUninitializedCapacity: Self.byteCount) { buffer, count in
             let bytes = UnsafeMutableRawBufferPointer(buffer)

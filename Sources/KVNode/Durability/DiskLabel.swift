@@ -8,16 +8,16 @@ import Synchronization
 /// Tells a data directory from any other one that its node has had. A volume that is not mounted must not pass for an
 /// empty copy (R10).
 struct DiskLabel: Sendable {
-    /// The number of the first process that used the directory.
+    /// The random id of the first process that used the directory.
     let id: UInt64
-    /// The last incarnation that wrote to it; 0 = none has.
+    /// The incarnation (registration number) of the last process that wrote to the directory, or 0 if none has.
     var incarnation: UInt64 = 0
 
     var bytes: [UInt8] { NodeNote.bytes([id, incarnation]) }
 }
 
 extension DiskLabel {
-    /// Nil = the directory has no label.
+    /// Decodes the label from its note in the log. Returns nil if there is no label.
     init?(_ note: [UInt8]?) {
         let numbers = NodeNote.numbers(note ?? [])
         guard numbers.count == 2 else { return nil }
@@ -25,12 +25,12 @@ extension DiskLabel {
     }
 }
 
-/// What a process leaves beside its records when it shuts down. It counts only if the log was then closed without a
-/// gap. The next process has all that this one had, as if the node had kept its memory.
+/// The note that a process writes to its log at a clean shutdown. It is valid only if the log was then closed with no
+/// records missing. The next process can then act as if the node had never lost its memory.
 struct CleanStop: Sendable {
     /// The earliest incarnation since which each process of the node has stopped in this way.
     let intactSince: UInt64
-    /// `CopyMark.callCeiling` of each shard, in order.
+    /// For each shard, an upper bound on the start times of its applied calls (see `CopyMark.callCeiling`).
     var callCeilings: [UInt64?] = []
 
     var bytes: [UInt8] { NodeNote.bytes([intactSince] + callCeilings.map { $0 ?? .max }) }
@@ -45,10 +45,10 @@ extension CleanStop {
     }
 }
 
-/// A replicated Set that a process held as a witness when it shut down (S13). It stays valid for as long as the shard's
-/// copy on the disk stays at its position, even if later processes crash.
+/// A Set from a replicating client that the primary had not yet replicated here when the process shut down (S13). It
+/// stays valid for as long as the shard's copy on the disk stays at its position, even if later processes crash.
 struct SavedSet {
-    /// With its time by the wall clock.
+    /// The Set, with its arrival time converted to the wall clock.
     let set: KeptSet
     /// The position of the shard's copy at the shutdown.
     let position: Version

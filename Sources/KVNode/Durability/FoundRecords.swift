@@ -4,18 +4,18 @@ package import KVSharding
 package import KVStorage
 import KVWire
 
-/// The copies of shards that a node finds on its disk at its start. The views decide whether they are used (R10).
+/// The shard data that a node loads from its disk at startup. The membership rules later decide whether it is used.
 package struct FoundRecords: Sendable {
-    /// What the log has said of one shard so far.
+    /// The state of one shard at the current point of the replay.
     private struct Trace {
-        /// Nil = the node has no copy.
+        /// How up to date the copy is, or nil if the node has no copy.
         var position: CopyPosition?
         /// The greatest version of the copy's records and positions.
         var newest = Version.none
 
         mutating func noteRecord(_ version: Version) {
             newest = max(newest, version)
-            // A checkpoint has a shard's position behind its records.
+            // A checkpoint stores a shard's position after its records, so the copy counts as inconsistent until then.
             let known = position ?? CopyPosition(isMixed: true)
             position = known.isMixed ? known : CopyPosition(version: max(known.version, version))
         }
@@ -23,16 +23,16 @@ package struct FoundRecords: Sendable {
         mutating func note(_ next: CopyPosition) { (position, newest) = (next, max(newest, next.version)) }
     }
 
-    /// By shard. A copy may have a position and no records.
+    /// The loaded copies, by shard. A copy may have a position and no records.
     let copies: [Int: KeptCopy]
-    /// The last incarnation that wrote to the disk; 0 = none has.
+    /// The incarnation (registration number) of the last process that wrote to the disk, or 0 if none has.
     package let incarnation: UInt64
-    /// See `CleanStop`; nil = the last process has not left all that it had.
+    /// The incarnation since which the node has always shut down cleanly, or nil if the last shutdown was not clean.
     let intactSince: UInt64?
     /// The log was closed cleanly and is whole: it has all that the last process had in memory.
     package let wasClosed: Bool
 
-    /// By shard. On a damaged disk every shard has a mixed copy without a position.
+    /// The position of each shard's copy. On a damaged disk, all copies are marked inconsistent and have no version.
     package var positions: [Int: CopyPosition] { copies.mapValues(\.position) }
 
     /// Live records by shard.
@@ -40,8 +40,8 @@ package struct FoundRecords: Sendable {
 
     /// Replays all that the disk holds, in order.
     /// - Parameters:
-    ///   - pool: the node's.
-    ///   - bucketCount: as the node's.
+    ///   - pool: the node's memory pool.
+    ///   - bucketCount: the number of digest buckets per shard, which must match the node's.
     package init(_ recovery: Recovery, pool: MemoryPool, routing: KeyRouting, bucketCount: Int? = nil) throws(LogError)
     {
         let shardCount = routing.shardCount

@@ -2,11 +2,11 @@ import KVCore
 import KVDiskLog
 import KVSharding
 
-/// One shard's way into the node's log. Use it under the shard's lock, right after the change in memory: then the log
-/// has the shard's changes in the order in which they happened.
+/// Appends one shard's changes to the node's write-ahead log. Use it under the shard's lock, right after the change in
+/// memory: then the log has the shard's changes in the order in which they happened.
 struct ShardLog {
     private let shard: Int
-    /// The node keeps both alive.
+    /// These references are unmanaged because the node keeps the log and the appender alive.
     private let log: Unmanaged<NodeLog>
     private let appender: Unmanaged<LogAppender>
 

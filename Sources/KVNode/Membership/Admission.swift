@@ -11,15 +11,15 @@ package struct Admission: Sendable {
     private let entries: [RegistryEntry]
 
     /// - Parameters:
-    ///   - registry: its location.
-    ///   - entries: all that it holds, read after the servers answered.
+    ///   - registry: the registry's location.
+    ///   - entries: all of the registry's entries, read after the servers answered.
     package init(node: String, registry: String, entries: [RegistryEntry]) {
         self.node = node
         self.registry = registry
         self.entries = entries
     }
 
-    /// Why the process must not start, by a running server's first frame; nil = it may.
+    /// Checks a running server's HELLO. Returns why this process must not start, or nil if it may.
     package func objection(of hello: Hello) -> String? {
         let cluster = entries.first { $0.key == "cluster" }.flatMap { try? ClusterIdentity(json: $0.value) }
         guard hello.cluster == cluster?.name else {
@@ -34,7 +34,7 @@ package struct Admission: Sendable {
         return outdated("its revision is \(newest), and \(hello.node) has seen \(hello.registryRevision)")
     }
 
-    /// The same by the incarnation that last wrote to the node's disk.
+    /// Returns an objection if the node's disk was written under a newer registration than the registry has.
     package func objection(ofDisk incarnation: UInt64) -> String? {
         let registered = entries.first { $0.key == "node/\(node)" }?.revision ?? 0
         return incarnation > registered ? outdated("the data directory of \(node) is newer") : nil
@@ -44,7 +44,7 @@ package struct Admission: Sendable {
         "the registry \(registry) has lost writes: \(evidence); \(RegistryError.howToRepair)"
     }
 
-    /// Of etcd only the prefix counts: its members have many addresses.
+    /// Hashes a registry's location. For etcd it uses only the key prefix, because one etcd cluster has many addresses.
     static func hash(ofRegistry location: String) -> UInt64 {
         let path = location.trimmingPrefix("etcd://").drop { $0 != "/" }
         return Array(path.utf8).withUnsafeBytes(RoutingHash.fingerprint)

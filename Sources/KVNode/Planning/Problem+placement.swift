@@ -15,7 +15,7 @@ extension Problem {
 
     /// What a plan leaves undone, and why.
     package static func of(_ plan: Plan, _ policy: ClusterPolicy) -> [Problem] {
-        // A node that hears few others may be the one that is cut off, so it advises nothing against them.
+        // A planner that hears few nodes may itself be partitioned, so it does not advise removing them.
         for case .tooManySilent(let silent, let nodeCount) in plan.reasons where 2 * silent.count > nodeCount {
             let summary = "the planner does not hear \(silent.count) of \(nodeCount) nodes, and may itself be cut off"
             return [Problem(.plannerWaits, .notice, summary, remedy: "check the network, and bring them back")]

@@ -9,13 +9,13 @@ struct ColdMethod: Sendable {
     typealias Answer =
         @Sendable (NodeHandler, RequestFrame, _ now: MonotonicTime, OutputBuffer) throws(RPCError) -> (any LongAnswer)?
 
-    /// What a request may hold, so that decoding one does not take long.
+    /// The size limit of a method's requests, which bounds the time to decode one.
     enum Size {
         /// A few numbers and names.
         case small
-        /// A key too, or something of each shard.
+        /// A request that may also hold a key, or some data for each shard.
         case medium
-        /// A key, and a cursor.
+        /// A request that may hold a key and a watch cursor.
         case large
     }
 

@@ -6,7 +6,7 @@ import KVWire
 struct Target {
     let shard: Int
     let place: KeyPlace
-    /// `ReadGate.store` when the target was found.
+    /// The address of the shard's store at the time of the lookup, used to detect that it has been replaced.
     let store: UInt
     let stripe: Stripe
 }
@@ -18,15 +18,15 @@ enum Command {
     /// Redis commands, which are decoded when their turn comes.
     case run
     case store(UnsafeMutablePointer<Kv__StoreRequest>)
-    /// Not of the hot path: decoded when its turn comes.
+    /// A method off the hot path, whose request is decoded when it is executed.
     case cold
     case refused(Refusal)
     /// This node has no replica of the key's shard.
     case elsewhere(key: UnsafeRawBufferPointer, shard: Int)
-    /// Its caller lacks the permission.
+    /// The caller lacks the permission for the request.
     case denied
 
-    /// The key by which it is routed; empty = it has none.
+    /// The key by which the request is routed. It is empty if the request has none.
     var key: UnsafeRawBufferPointer {
         switch self {
         case .get(let get, _): get.pointee.key.view

@@ -8,13 +8,13 @@ final class ConnectionLiveness: Sendable {
     let hasEnded = Atomic(false)
 }
 
-/// Takes requests to their shard's primary, and repeats them through a failover, as a client would.
+/// Forwards requests to their shard's primary, and retries them through a failover, as a client would.
 final class Forwarder: Sendable {
     /// The caller of a request that is forwarded.
     struct Caller: Sendable {
         let shard: Int
         let address: ReplyAddress
-        /// When it stops waiting, by the monotonic clock.
+        /// When the caller stops waiting, by the monotonic clock.
         let deadline: MonotonicTime
         let connection: ConnectionLiveness?
         /// The size of the request, and of its answer if that is known.
@@ -26,13 +26,14 @@ final class Forwarder: Sendable {
     private let environment: any NodeEnvironment
     private let times: ReplicationTimes
     private let budget: MemoryBudget
-    /// For the writes that come without an id (S5).
+    /// The client number in the ids that this node gives to writes without one, so that its retries are deduplicated
+    /// (S5).
     private let client: UInt64
     private let series = Mutex<[Int: CallSeries]>([:])
 
-    /// What a request takes beside its bytes.
+    /// The estimated memory overhead of a forwarded request.
     private static let requestBytes = 1024
-    /// The slowest link that a large value is expected on.
+    /// The lowest network throughput that is assumed when a timeout is extended for a large value.
     private static let bytesPerMillisecond = 10_000
 
     /// - Parameter client: a random number, not 0.
@@ -78,7 +79,7 @@ final class Forwarder: Sendable {
 
     // MARK: Reads
 
-    /// - Parameter request: one that its recipient does not forward again.
+    /// Forwards a read. The request must be marked so that its recipient does not forward it again.
     func read(_ request: some RequestMessage, for caller: Caller) {
         budget.forwarded.add(caller.bytes + Self.requestBytes, ordering: .relaxed)
         attemptRead(request, caller, lastError: nil)
@@ -100,7 +101,7 @@ final class Forwarder: Sendable {
 
     private struct ForwardedWrite<Request: MutationRequest>: Sendable {
         var request: Request
-        /// The caller gave it no id, so only this node can repeat it.
+        /// Whether this node assigned the write's id. The caller then cannot retry it safely; only this node can.
         let isNamedHere: Bool
         /// An attempt may have been executed, or may still be.
         var isInDoubt: Bool
@@ -109,7 +110,8 @@ final class Forwarder: Sendable {
         var waitEnd: MonotonicTime?
     }
 
-    /// - Parameter repeated: the id under which this node has executed the write as its primary; nil = it has not.
+    /// Forwards a write.
+    /// - Parameter repeated: the write's id, if this node already executed it while it was the primary.
     func write<Request: MutationRequest>(_ request: Request, repeating repeated: CallID? = nil, for caller: Caller) {
         budget.forwarded.add(caller.bytes + Self.requestBytes, ordering: .relaxed)
         var write = ForwardedWrite(request: request, isNamedHere: request.callerID.isNone, isInDoubt: repeated != nil)
@@ -153,8 +155,8 @@ final class Forwarder: Sendable {
         }
     }
 
-    /// L3: gives a lock up that was taken for a caller that has left. That caller must not be able to repeat the call,
-    /// because it would hear that it has the lock.
+    /// Releases a lock that was acquired for a caller that has disconnected (L3). Use it only for calls without a
+    /// caller's id, because a retry would be told that it holds the lock.
     private func release(_ key: [UInt8], after response: MutationResponse, _ caller: Caller) -> Bool {
         guard !response.isConditionFailed, !response.wasFound,
             caller.connection?.hasEnded.load(ordering: .relaxed) == true
@@ -163,10 +165,11 @@ final class Forwarder: Sendable {
         return true
     }
 
-    /// A refusal speaks only of the attempt that it answers (S5).
+    /// Fails a write. An error covers only its own attempt, so the outcome is reported as unknown if an earlier attempt
+    /// may have run.
     private func fail<Request>(_ write: ForwardedWrite<Request>, _ caller: Caller, _ error: RPCError) {
         endCall(write.request.call, of: caller.shard)
-        // A remembered id shows that no attempt has run, and UNKNOWN already says that one may have.
+        // `idReused` proves that no attempt has run, and UNKNOWN already says that one may have.
         guard write.isInDoubt, error.reason != .idReused, error.code != .unknown else { return end(caller, error) }
         let mayRepeat = !write.isNamedHere && error.code == .unavailable
         end(caller, .inDoubt(error.message, mayRepeat: mayRepeat, view: directory.view(of: caller.shard)))
@@ -193,7 +196,8 @@ final class Forwarder: Sendable {
         environment.now < caller.deadline && caller.connection?.hasEnded.load(ordering: .relaxed) != true
     }
 
-    /// The first attempts end before a failover does, so that a primary that hangs holds up nobody for longer.
+    /// Sends one attempt to the current primary. Its timeout is normally shorter than a failover, so that a hung
+    /// primary adds no further delay.
     private func send<Request: RequestMessage>(
         _ request: Request,
         _ caller: Caller,
@@ -241,8 +245,8 @@ extension RPCError {
         code == .unavailable || code == .deadlineExceeded || reason == .wrongView || reason == .notHosted
     }
 
-    /// A write may have taken effect, or may still.
-    /// - Parameter mayRepeat: it has its caller's id, so the caller can send it again.
+    /// Makes the error for a write whose outcome is unknown.
+    /// - Parameter mayRepeat: whether the caller gave the write an id, and so can retry it safely.
     static func inDoubt(_ cause: String, mayRepeat: Bool, view: View?) -> RPCError {
         let message = "the write may or may not have happened: \(cause)"
         return RPCError(mayRepeat ? .unavailable : .unknown, message, reason: .indeterminate, view: view)

@@ -7,7 +7,7 @@ import KVWire
 /// Why a request is refused. The sender must correct it or send it elsewhere. The value is small, because it is made on
 /// the hot path. Its message is built only for the answer.
 enum Refusal: Error {
-    /// A request that no state of the cluster makes right.
+    /// An error in the request itself, regardless of the cluster's state.
     enum Mistake: String {
         case notReplicable = "a replicated Set needs a call id, and has no condition and no options: use Set"
         case malformedRequestID =
@@ -45,16 +45,17 @@ enum Refusal: Error {
     /// The caller of a Run may not store scripts in its database.
     case scriptDenied
     case notACounter
-    /// No answer: the Lock joins its key's queue.
+    /// The lock has another owner. The request joins the lock's queue instead of failing.
     case lockIsHeld
     case overflow(counter: Int64)
-    /// The call table cannot tell whether the call has taken effect, or its time is ahead (S5).
+    /// The shard can no longer tell whether this call is a retry, or the call's start time is in the future. The shard
+    /// accepts new calls that began after `floor` (S5).
     case tooOld(floor: UInt64)
     /// The two cases of `tooOld` for a `request_id`, with the id's time in milliseconds since 1970.
     case forgotten(idTime: UInt64)
     case clockAhead(idTime: UInt64)
     case idReused
-    /// The shard's number, which need not be one of the map's.
+    /// This node has no replica of the shard, or the shard does not exist.
     case notHosted(shard: Int)
     case notReady(shard: Int)
     case wrongView(shard: Int)
@@ -63,7 +64,7 @@ enum Refusal: Error {
     case replicaFull(shard: Int)
     /// A write needs disks, and a replica has none, or one that fails.
     case noDisk(shard: Int)
-    /// A durable write, while the disk takes none.
+    /// The write must be durable, but this node's disk is not accepting writes.
     case diskFails
     /// Too much of the shard waits for its other replicas, or too many requests wait for a primary.
     case overloaded
@@ -211,7 +212,7 @@ enum Refusal: Error {
         )
     }
 
-    /// This node is not the shard's primary, or not yet.
+    /// Returns the error for a node that is not the shard's active primary, redirecting to the primary if it is known.
     private func wrongView(_ shard: Int, _ node: Node) -> RPCError {
         guard let view = node.directory.view(of: shard), view.number > 0, view.members.first?.node != node.name else {
             return node.directory.notReady(shard)

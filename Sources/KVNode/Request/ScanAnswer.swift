@@ -3,12 +3,12 @@ import KVMembership
 import KVStorage
 import KVWire
 
-/// Where a scan goes on. Clients send it back as they got it.
+/// The position at which a scan continues. Clients treat it as opaque.
 struct ScanToken {
     var shard: Int
-    /// Nil = at the shard's beginning.
+    /// The position within the shard, or nil at its beginning.
     var page: PageToken?
-    /// Another node has forwarded the request, so its recipient must not.
+    /// Another node has forwarded the request, so its recipient must not forward it again.
     var isForwarded = false
 
     func isOfTable(process: UInt64, generation: UInt64) -> Bool {
@@ -26,7 +26,7 @@ struct ScanToken {
 }
 
 extension ScanToken {
-    /// Nil for bytes that are no token.
+    /// Parses a token. Returns nil if it is malformed.
     init?(_ bytes: [UInt8]) {
         guard bytes.count == 5 || bytes.count == 5 + PageToken.byteCount, bytes[0] <= 1 else { return nil }
         let shard = bytes.withUnsafeBytes { $0.loadUnaligned(fromByteOffset: 1, as: UInt32.self) }
@@ -34,19 +34,20 @@ extension ScanToken {
     }
 }
 
-/// A page of a Scan, in steps. It goes on into the next shard while it has room, and this node can answer for that one.
+/// Builds one page of a Scan in small steps. It continues into the next shard if the page has room and this node can
+/// serve that shard.
 ///
-/// A page is a read: it leaves when its newest record is committed (S4).
+/// Like any read, the page is sent only once all replicas have its newest record (S4).
 final class ScanAnswer: LongAnswer {
     struct Place {
         let shard: Int
         let store: ShardStore
         let generation: UInt64
-        /// Nil = the shard's end is reached.
+        /// The position at which the scan continues, or nil at the end of the shard.
         var cursor: ScanCursor?
     }
 
-    /// What an item takes in a response beside its key and value, at most.
+    /// An upper bound on an item's encoding overhead, in addition to its key and value.
     private static let itemBytes = 48
     /// A page ends after so many steps or milliseconds, even if it is empty.
     private static let (maxSteps, maxMilliseconds) = (256, UInt64(50))
@@ -54,7 +55,7 @@ final class ScanAnswer: LongAnswer {
     private let loop: LoopContext
     private let service: ScanService
     private let request: ScanRequest
-    /// Without its payload.
+    /// The request's frame, without its payload.
     private let frame: RequestFrame
     private let lastShard: Int
     /// Nil unless the caller wants its tokens in that form.
@@ -103,7 +104,8 @@ final class ScanAnswer: LongAnswer {
         return true
     }
 
-    /// A page is held for one shard only, so the shard before must have committed what the page shows.
+    /// Moves on to the next shard if possible. A page can wait for only one shard's commit, so its records from the
+    /// current shard must already be committed.
     private func beginNextShard(now: MonotonicTime) -> Bool {
         guard place.shard < lastShard,
             loop.withStream(place.shard, { $0.generation == place.generation && newest <= $0.commit }),
@@ -113,7 +115,7 @@ final class ScanAnswer: LongAnswer {
         return true
     }
 
-    /// Appends the records of one step. False = the page has to end before them.
+    /// Appends the records of one step. Returns false if the page has to end before them.
     private func read(now: MonotonicTime, _ output: OutputBuffer) -> Bool {
         guard let from = place.cursor, loop.table.store(place.shard)?.takeUnretainedValue() === place.store else {
             return false
@@ -123,7 +125,7 @@ final class ScanAnswer: LongAnswer {
             var (part, added) = (ScanResponse(), 0)
             func take(_ record: RecordView) -> Bool {
                 guard record.key.begins(with: request.prefix) else { return false }
-                // That a record is left out depends on it too.
+                // Count omitted records too: a key's absence must not be revealed before its deletion is committed.
                 newest = max(newest, record.version)
                 guard record.hasValue(at: now) else { return false }
                 part.items.append(item(record, now: now))
@@ -142,7 +144,7 @@ final class ScanAnswer: LongAnswer {
             guard size <= loop.settings.maxResponseBytes || isEmpty && maxBytes == 1 else {
                 if isEmpty { continue } else { return false }
             }
-            // The repeated fields of messages that follow each other are put together.
+            // Protobuf merges the repeated fields of concatenated messages, so the part can simply be appended.
             if !part.items.isEmpty { part.append(to: output) }
             (place.cursor, bytes) = (next, bytes + added)
             break

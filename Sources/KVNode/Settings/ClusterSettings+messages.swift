@@ -12,7 +12,7 @@ extension DurabilityLevel {
         }
     }
 
-    /// Nil = it names no level.
+    /// The corresponding cluster setting, or nil if the level is unspecified.
     package var setting: ClusterSettings.Durability? {
         ClusterSettings.Durability.allCases.first { DurabilityLevel(setting: $0) == self }
     }

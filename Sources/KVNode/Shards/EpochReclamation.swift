@@ -11,11 +11,12 @@ final class EpochReclamation: Sendable {
     struct ReadSection: @unchecked Sendable {
         fileprivate let count: UnsafeMutablePointer<Atomic<UInt64>>
 
-        /// Sequentially consistent: the reads of the table that follow are not done before the count is seen.
+        /// Enters the read section. The ordering ensures that other threads see the counter before this one reads the
+        /// table.
         func begin() { count.pointee.add(1, ordering: .sequentiallyConsistent) }
-        /// Between `begin` and `end`. For the thread that owns the section.
+        /// Whether the thread is between `begin` and `end`. Only the owning thread may ask.
         var isInside: Bool { count.pointee.load(ordering: .relaxed) & 1 == 1 }
-        /// No other thread writes the count, so a plain store does.
+        /// Leaves the read section. A plain store suffices, because no other thread writes the counter.
         func end() {
             count.pointee.store(count.pointee.load(ordering: .relaxed) + 1, ordering: .releasing)
         }
@@ -55,7 +56,7 @@ final class EpochReclamation: Sendable {
         return section
     }
 
-    /// Takes over a store that is in the table no more.
+    /// Takes over a store that was removed from the shard table, and frees it once no thread can be using it.
     func retire(_ store: ShardStore) {
         store.isRetired.store(true, ordering: .sequentiallyConsistent)
         state.withLock { state in

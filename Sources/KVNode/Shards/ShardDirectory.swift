@@ -2,7 +2,7 @@ import KVMembership
 import KVWire
 import Synchronization
 
-/// What a node knows of each shard's replicas, also where it has none: where requests go.
+/// A node's routing table: the known replicas of every shard, including the shards that it does not host.
 final class ShardDirectory: Sendable {
     private let node: String
     private let publications: Mutex<[ReplicaState?]>
@@ -12,15 +12,15 @@ final class ShardDirectory: Sendable {
         publications = Mutex(Array(repeating: nil, count: shardCount))
     }
 
-    /// Nil = the node does not know yet.
+    /// Returns the shard's membership state, or nil if the node does not know it yet.
     func publication(of shard: Int) -> ReplicaState? { publications.withLock { $0[shard - 1] } }
 
     func set(_ publication: ReplicaState, of shard: Int) { publications.withLock { $0[shard - 1] = publication } }
 
-    /// The newest view that the node knows.
+    /// Returns the newest replica list that the node knows for the shard.
     func view(of shard: Int) -> View? { publications.withLock { $0[shard - 1]?.redirect } }
 
-    /// See `ReplicaState.isWaiting`. That also holds until the node has read the registry.
+    /// Whether this node expects to get a replica of the shard, or has not read the registry yet.
     func isWaiting(for shard: Int) -> Bool { publications.withLock { $0[shard - 1]?.isWaiting ?? true } }
 
     func notReady(_ shard: Int) -> RPCError {

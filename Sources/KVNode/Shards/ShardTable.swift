@@ -2,21 +2,21 @@ import KVCore
 import KVStorage
 import Synchronization
 
-/// What a read needs to know of a shard, without its lock.
+/// The state of a shard that reads can check without taking the shard's lock.
 struct ReadGate: ~Copyable {
-    /// The address of the replica's store; 0 = the node has none. `EpochReclamation` needs its loads and stores to be
-    /// sequentially consistent.
+    /// The address of the replica's store, or 0 if the node has none. `EpochReclamation` needs its loads and stores to
+    /// be sequentially consistent.
     let store = Atomic<UInt>(0)
-    /// The end of the lease, by the monotonic clock (R7).
+    /// The end of the replica's lease. Until then it may serve reads without asking the other replicas (R7).
     let readsUntil = Atomic(MonotonicTime.zero)
     let commit = Atomic<UInt64>(0)
-    /// The replica witnesses a Set of some key.
+    /// Whether the replica holds a Set from a replicating client that the primary has not yet replicated.
     let hasWitnessed = Atomic(false)
-    /// Since the last tick, a write has named a lower level than the shard's (R18).
+    /// Whether a write has asked for less durability than the shard provides, since the last timer tick (R18).
     let hasLoweredWrite = Atomic(false)
 }
 
-/// The streams of all shards, each under a lock of its own. Owned by a `Node`.
+/// The replication state of all shards, each under its own lock. Owned by a `Node`.
 ///
 /// Locks are taken in this order: the coordinator's, a shard's, a stripe's.
 struct ShardTable: @unchecked Sendable {
@@ -25,7 +25,7 @@ struct ShardTable: @unchecked Sendable {
         var stream: ShardStream
     }
 
-    /// The end of the lease of a replica that has no others.
+    /// The lease end of a shard's only replica, whose lease never expires.
     static let alone = MonotonicTime.max
 
     let shardCount: Int
@@ -59,7 +59,8 @@ struct ShardTable: @unchecked Sendable {
     @inline(__always)
     func gate(_ shard: Int) -> UnsafePointer<ReadGate> { UnsafePointer(gates + (shard - 1)) }
 
-    /// The store, not counted as used: call only while it cannot be released (`EpochReclamation`).
+    /// Returns the shard's store without retaining it. Call it only where the store cannot be freed (see
+    /// `EpochReclamation`).
     @inline(__always)
     func store(_ shard: Int) -> Unmanaged<ShardStore>? {
         let address = gate(shard).pointee.store.load(ordering: .sequentiallyConsistent)
@@ -71,7 +72,7 @@ struct ShardTable: @unchecked Sendable {
         now < gate(shard).pointee.readsUntil.load(ordering: .relaxed)
     }
 
-    /// - Parameter client: 0 = none.
+    /// Prefetches a client's part of the shard's call table. It does nothing if `client` is 0 or the shard is locked.
     @inline(__always)
     func prefetchCall(_ part: CallTable.Prefetch, of client: UInt64, in shard: Int) {
         guard client != 0, case let slot = slots + (shard - 1), slot.pointee.lock._unsafeTryLock() else { return }
@@ -80,7 +81,7 @@ struct ShardTable: @unchecked Sendable {
     }
 
     /// Runs `body` under the shard's lock.
-    /// - Returns: its result, and the event loops that the caller has to tell to look at the shard.
+    /// - Returns: the result of `body`, and a bit mask of the event loops that the caller must notify about the shard.
     @inline(__always)
     func withStream<Result>(_ shard: Int, _ body: (inout ShardStream) -> Result) -> (result: Result, loops: UInt64) {
         let slot = slots + (shard - 1)

@@ -21,7 +21,7 @@ struct Sweeper {
     private static let budget = 50_000
     /// How long a pass should take.
     private static let passMilliseconds = 2000
-    /// The shortest pause worth it within a pass.
+    /// Within a pass, pauses shorter than this are skipped.
     private static let pauseMilliseconds = 20
     /// How long, in addition to one pass, an expired record may stay in memory unless there is a backlog. A longer lag
     /// is cheaper when a few records expire all the time.
@@ -29,10 +29,10 @@ struct Sweeper {
     /// A slice with this many changes indicates a backlog. Then due records are removed without a lag.
     private static let manyChanges = 64
 
-    /// Does one slice and returns in how many milliseconds the next one is due; 0 = this one was not enough.
+    /// Runs one slice, and returns the milliseconds until the next one is due, or 0 to continue at once.
     /// - Parameters:
-    ///   - pool: whose compaction this thread plans, once a pass; nil = another thread does.
-    ///   - slice: sweeps a shard, as `ShardStore.sweep` does; nil where this thread has nothing to do.
+    ///   - pool: the pool whose compaction to plan at the start of each pass, or nil if another thread does that.
+    ///   - slice: sweeps a shard, as `ShardStore.sweep` does. It returns nil if this thread has no work there.
     mutating func sweep(
         shardCount: Int,
         now: MonotonicTime,
@@ -64,7 +64,7 @@ struct Sweeper {
         return finishPass(elapsed: elapsed)
     }
 
-    /// The pause until the pass should be where it is, if that is worth it.
+    /// Returns how far the pass is ahead of its schedule, or 0 if that is too little for a pause.
     private func pauseWithinPass(elapsed: Int) -> Int {
         let pace = min(Self.passMilliseconds, Self.passMilliseconds * slices / slicesOfLastPass)
         let pause = pace - elapsed

@@ -3,7 +3,7 @@ import KVStorage
 import KVWire
 import Synchronization
 
-/// The node's status, in steps of a few shards or of a part of one shard's digest.
+/// Builds a GetStatus response in small steps. Each step covers a few shards, or a part of one shard's digest.
 final class StatusAnswer: LongAnswer {
     /// The work of looking at a shard, and of reporting one without its digest, in nanoseconds by estimate.
     private static let (lookCost, reportCost) = (100, 2000)
@@ -36,7 +36,7 @@ final class StatusAnswer: LongAnswer {
             loop.frames.endFrame(requestID, from: start, in: output)
             return true
         }
-        // Fields of a message may come in parts: those of a repeated one are put together.
+        // Protobuf merges the repeated fields of concatenated messages, so the shards can be appended in parts.
         var part = GetStatusResponse()
         var budget = LoopContext.stepBudget
         while budget > 0, shard <= node.shardCount, let digest = finishDigest(&budget) {
@@ -53,7 +53,7 @@ final class StatusAnswer: LongAnswer {
         return false
     }
 
-    /// The digest of the current shard; nil = the budget ran out before.
+    /// The digest of the current shard, or nil if the budget ran out first.
     private func finishDigest(_ budget: inout Int) -> UInt64? {
         var root = digest.take() ?? RootDigest()
         return loop.withStores {

@@ -16,7 +16,7 @@ struct ByteFIFO: ~Copyable {
     var end: Int { start + count }
     var isEmpty: Bool { count == 0 }
 
-    /// The pointer holds until the queue changes.
+    /// Returns the address of the byte at a position. It is valid until the queue changes.
     func address(of position: Int) -> UnsafeMutableRawPointer {
         precondition(position >= start && position < end, "a position of the queue")
         return memory.unsafelyUnwrapped + offset + (position - start)
@@ -55,7 +55,7 @@ struct ByteFIFO: ~Copyable {
     private mutating func makeRoom(for added: Int) {
         if let memory, offset > 0 { memmove(memory, memory + offset, count) }
         offset = 0
-        // With half as much room as content, each byte moves twice on average.
+        // Grow unless the free space is at least half the content. That bounds the moves per byte to two on average.
         guard count + count / 2 + added > capacity else { return }
         capacity = max(1024, 2 * count + added)
         guard let larger = realloc(memory, capacity) else { fatalError("out of memory for \(capacity) bytes") }

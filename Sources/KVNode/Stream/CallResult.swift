@@ -3,22 +3,23 @@ import KVStorage
 import KVWire
 import Synchronization
 
-/// The result of a write, as its entry has it.
+/// The result of a write, in the form that is replicated. Stored values in it are replaced by references to their keys.
 struct CallResult {
     /// The encoded WriteResponse, without the values of `references`.
     var response = UnsafeRawBufferPointer(start: nil, count: 0)
-    /// `StreamEntry.Reference`s, one behind the other.
+    /// A sequence of encoded `StreamEntry.Reference` values.
     var references = UnsafeRawBufferPointer(start: nil, count: 0)
 }
 
-/// A call's response in a call table. A short one lies in the table itself. Its table calls `release`.
+/// A write's response, which a `CallTable` keeps to answer retries. Short responses are stored inline. The table must
+/// call `release` to free the others.
 struct KeptResponse: BitwiseCopyable {
     private struct Loan {
         let place: Int
         let value: SharedValues.Pointer
     }
 
-    /// The head of a block of the heap. The loans follow it, and then the response.
+    /// The header of a large response's heap block. The loans (references to stored values) and the response follow it.
     private struct Block {
         let lane: UInt64
         let loanCount: Int
@@ -30,7 +31,8 @@ struct KeptResponse: BitwiseCopyable {
     private static var maxShortBytes: Int { 32 }
     private static var large: Int { -1 }
 
-    /// The response's size, `large`, or less than that if it is forgotten.
+    /// The size of an inline response. It is `large` for a response on the heap, and less than that for a forgotten
+    /// one.
     private var size = Self.large - 1
     /// The response, or the address of its block.
     private var words: (UInt64, UInt64, UInt64, UInt64) = (0, 0, 0, 0)
@@ -40,8 +42,9 @@ struct KeptResponse: BitwiseCopyable {
 
     private init() {}
 
-    /// The result is forgotten at once if the table lacks one of its values, as that of a joining replica may.
-    /// - Parameter mayAllocate: there is memory for a large response.
+    /// Stores a result. It is forgotten at once if the store lacks a value that it refers to, which can happen on a
+    /// replica that is still copying the shard.
+    /// - Parameter mayAllocate: returns whether there is memory for a large response.
     @inline(__always)
     init(
         _ result: CallResult,
@@ -84,7 +87,7 @@ struct KeptResponse: BitwiseCopyable {
 
     var isForgotten: Bool { size < Self.large }
 
-    /// The lane of a response that takes memory of its own; nil = it takes none.
+    /// The lane of the call (see `Lanes`) if the response is on the heap, and nil otherwise.
     var laneIfLarge: UInt64? { block?.pointee.lane }
 
     private var block: UnsafeMutablePointer<Block>? {
@@ -96,7 +99,7 @@ struct KeptResponse: BitwiseCopyable {
         return UnsafeBufferPointer(start: start, count: block?.pointee.loanCount ?? 0)
     }
 
-    /// Frees its memory, and forgets the response if that was there.
+    /// Frees and forgets a response on the heap. An inline response stays.
     @inline(__always)
     mutating func release(_ shared: inout SharedValues, counting bytes: inout Int) {
         guard let block else { return }
@@ -105,7 +108,8 @@ struct KeptResponse: BitwiseCopyable {
         self = .forgotten
     }
 
-    /// `release` for a table that ends, together with its shared values.
+    /// Frees the response without updating the shared values' index. Use it only when the whole call table is
+    /// destroyed.
     func destroy() {
         guard let block else { return }
         var bytes = 0
@@ -113,7 +117,7 @@ struct KeptResponse: BitwiseCopyable {
         deallocate(block, 0, counting: &bytes)
     }
 
-    /// What `portable` takes at most.
+    /// Returns an upper bound on the size of the result of `portable`.
     func portableBytes(in store: ShardStore?) -> Int {
         let isInTable = loans.allSatisfy { $0.value.record(in: store) != nil }
         return loans.reduce(block?.pointee.responseBytes ?? Self.maxShortBytes) {
@@ -121,7 +125,7 @@ struct KeptResponse: BitwiseCopyable {
         }
     }
 
-    /// Without the values of the loans.
+    /// The encoded response without the stored values that it refers to.
     private var stripped: [UInt8] {
         guard let block else { return withUnsafeBytes(of: words) { Array($0.prefix(max(0, size))) } }
         return Array(
@@ -129,7 +133,7 @@ struct KeptResponse: BitwiseCopyable {
         )
     }
 
-    /// The encoded response as its caller got it; nil = it is forgotten.
+    /// The encoded response as its caller got it, or nil if it is forgotten.
     func whole(in store: ShardStore?) -> [UInt8]? {
         if isForgotten { return nil }
         if loans.isEmpty { return stripped }
@@ -145,7 +149,7 @@ struct KeptResponse: BitwiseCopyable {
         return response.encoded()
     }
 
-    /// The parts of a `CallResult`, for a replica that has the same records; nil = it is forgotten.
+    /// The parts of a `CallResult`, for a replica that has the same records, or nil if the response is forgotten.
     func portable(in store: ShardStore?) -> (response: [UInt8], references: [UInt8])? {
         if isForgotten { return nil }
         var references: [UInt8] = []
@@ -159,8 +163,8 @@ struct KeptResponse: BitwiseCopyable {
     }
 }
 
-/// When the newest call of each lane began, as far as a node has seen (S5). It forgets a lane when another one takes
-/// its place, which only keeps a result for longer.
+/// Tracks when the newest call of each lane began. A lane is a client's sequence of calls that never overlap, so a
+/// newer call proves that earlier results can be freed (S5). A hash collision evicts a lane, which only delays that.
 final class Lanes: @unchecked Sendable {
     private static let count = 8192
     /// A word has the time in these bits, and a part of the lane's number above them.

@@ -3,15 +3,15 @@ import Glibc
 import KVCore
 import KVStorage
 
-/// The results of the calls that clients may still repeat (S5; RIFL, SOSP 2015).
+/// Deduplicates a shard's writes by keeping the results of calls that clients may still retry (S5; RIFL, SOSP 2015).
 ///
-/// A call that the table lacks is new, unless its client has closed it or it began at or below the floor. The table
-/// forgets only calls for which one of the two holds, so no call takes effect twice. It may forget a large
-/// response earlier, and keep the call: that call is too old as well.
+/// A call that the table lacks is new, unless its client has closed it (promised not to retry it) or it began at or
+/// before the floor, a cutoff time. The table forgets only such calls and rejects them as too old, so no call takes
+/// effect twice. It may drop a large response earlier; a retry of that call is then too old as well.
 struct CallTable: ~Copyable {
     enum Finding {
         case new
-        /// With the version of its entry. The response holds until the table changes.
+        /// The call has already run, with this version and response. The response is valid until the table changes.
         case known(Version, KeptResponse)
         case tooOld
         /// The table has the id, from a different request.
@@ -30,7 +30,7 @@ struct CallTable: ~Copyable {
 
     /// A slot of the hash table. It owns the memory of its outcomes, which are in the order of their numbers.
     private struct Client {
-        /// 0 = the slot is empty.
+        /// The client's id, or 0 if the slot is empty.
         var id: UInt64 = 0
         var firstOpen: UInt64 = 0
         var newestBegan: UInt64 = 0
@@ -54,14 +54,14 @@ struct CallTable: ~Copyable {
         }
     }
 
-    /// A line of a copy: an outcome with its references and its response behind it, or what the table knows of a client
-    /// if `version` is none.
+    /// One item of a serialised table. It is an outcome, followed by its references and its response, or the state of a
+    /// client if `version` is `.none`.
     private struct Line: BitwiseCopyable {
         var call: CallID
         var digest = RequestDigest.unknown
         var version = Version.none
         var referenceBytes: UInt32 = 0
-        /// `UInt32.max` = the response is forgotten.
+        /// The size of the response, or `UInt32.max` if it is forgotten.
         var responseBytes: UInt32 = 0
     }
 
@@ -69,10 +69,10 @@ struct CallTable: ~Copyable {
     /// housekeeping, a call that would move over a thousand more is refused.
     private static let maxMoves = 1 << 19
 
-    /// The outcomes that such calls have moved since the last round.
+    /// The number of outcomes that out-of-order calls have moved since the last round of housekeeping.
     var moveCount = 0
     private(set) var floor: UInt64 = 0
-    /// The latest time at which one of its calls began; 0 = it is empty.
+    /// The latest start time of any call in the table, or 0 if the table is empty.
     private(set) var newestBegan: UInt64 = 0
     /// The values to which responses refer.
     var shared = SharedValues()
@@ -94,7 +94,7 @@ struct CallTable: ~Copyable {
         slots.deallocate()
     }
 
-    /// The memory that it takes.
+    /// The table's total memory, in bytes.
     var bytes: Int { tableBytes + responseBytes + shared.bytes }
 
     @inline(__always)
@@ -126,8 +126,8 @@ struct CallTable: ~Copyable {
         linux_prefetch(outcomes + client.pointee.end)
     }
 
-    /// What the client's open calls would take with this one; 0 = the table can note it without more memory. Nil =
-    /// the call is too far out of order.
+    /// Returns the memory that the client's open calls would need including this one, or 0 if it fits without growing.
+    /// Returns nil if the call is too far out of order.
     func bytes(with call: CallID) -> Int? {
         guard let client = slot(of: call.client), client.pointee.id != 0 else { return MemoryLayout<Outcome>.stride }
         let open = client.pointee.end - client.pointee.index(of: call.firstOpen)
@@ -139,9 +139,9 @@ struct CallTable: ~Copyable {
 
     /// Notes a call's result, and forgets the calls that its client has closed.
     /// - Parameters:
-    ///   - result: nil = only its version is known.
-    ///   - store: has the values to which the result refers.
-    ///   - mayAllocate: there is memory for a large response.
+    ///   - result: the call's result, or nil if only its version is known.
+    ///   - store: the store with the values to which the result refers.
+    ///   - mayAllocate: returns whether there is memory for a large response.
     mutating func note(
         _ call: CallID,
         digest: RequestDigest = .unknown,
@@ -171,7 +171,8 @@ struct CallTable: ~Copyable {
             )
             client.pointee.end += 1
         }
-        // A joining replica may have had the entry before it had the values.
+        // Fill in a missing response. A joining replica may have seen the call before it had the values that the
+        // response refers to.
         guard let result, outcomes[index].response.isForgotten else { return }
         outcomes[index].response = KeptResponse(
             result,
@@ -183,7 +184,7 @@ struct CallTable: ~Copyable {
         )
     }
 
-    /// Takes back the last `note`, because the call's records found no memory.
+    /// Undoes the last `note`, after the call's records could not be stored for lack of memory.
     mutating func remove(_ call: CallID) {
         guard case .some(let client) = slot(of: call.client), let outcomes = client.pointee.outcomes else { return }
         let (index, end) = (client.pointee.index(of: call.number), client.pointee.end)
@@ -193,7 +194,7 @@ struct CallTable: ~Copyable {
         client.pointee.end -= 1
     }
 
-    /// Forgets some of the responses that take memory of their own.
+    /// Frees the heap-allocated responses for which `isOver` returns true.
     mutating func forgetLargeResponses(where isOver: (_ lane: UInt64, _ began: UInt64, Version) -> Bool) {
         for client in slots where responseBytes > 0 {
             for index in client.open.indices {
@@ -238,7 +239,7 @@ struct CallTable: ~Copyable {
         shared.trim()
     }
 
-    /// `Ablation.floor`.
+    /// Resets the floor, which breaks deduplication. Only the mutation test `Ablation.floor` calls it.
     mutating func forgetFloor() { floor = 0 }
 
     // MARK: Copies
@@ -252,7 +253,8 @@ struct CallTable: ~Copyable {
         return 1 + total / partBytes
     }
 
-    /// One of `count` parts. The parts may be of different moments, if the recipient gets the stream meanwhile.
+    /// Serialises one of `count` parts of the table. The parts may be taken at different times, as long as the
+    /// recipient also receives the shard's new writes.
     func part(_ part: Int, of count: Int, in store: ShardStore? = nil) -> [UInt8] {
         var bytes: [UInt8] = []
         bytes.append(bytesOf: floor)
@@ -279,7 +281,7 @@ struct CallTable: ~Copyable {
         return bytes
     }
 
-    /// Merges a part of another table. False = the bytes are malformed.
+    /// Merges a part of another table. Returns false if the bytes are malformed.
     mutating func merge(_ part: UnsafeRawBufferPointer, in store: ShardStore? = nil, mayAllocate: () -> Bool = { true })
         -> Bool
     {
@@ -339,7 +341,7 @@ struct CallTable: ~Copyable {
         return client
     }
 
-    /// The client's slot, or the empty one where it belongs; nil = the table has no slots.
+    /// The client's slot, or the empty one where it belongs. It is nil if the table has no slots.
     @inline(__always)
     private func slot(of id: UInt64) -> UnsafeMutablePointer<Client>? {
         guard let base = slots.baseAddress else { return nil }

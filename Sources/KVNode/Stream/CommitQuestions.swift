@@ -2,13 +2,14 @@ import KVCore
 import KVMembership
 import KVWire
 
-/// Asks the primaries for the commits that one event loop's reads and watchers wait for (S3).
+/// Asks primaries whether the versions that one event loop's reads and watchers wait for are committed, which means
+/// that all replicas have them (S3).
 ///
 /// One question is under way to each node at a time, so a busy replica asks for many shards at once. The completions
 /// run on the loop.
 final class CommitQuestions: @unchecked Sendable {
     private let loop: LoopContext
-    /// By the primary's node.
+    /// The requests that have yet to be sent, one for each primary's node.
     private var waiting: [(node: String, request: GetCommitsRequest)] = []
     private var asked: Set<String> = []
 
@@ -16,7 +17,7 @@ final class CommitQuestions: @unchecked Sendable {
 
     init(_ loop: LoopContext) { self.loop = loop }
 
-    /// The loop holds an answer until the replica's entries are committed. The shard is locked.
+    /// Queues a request for the commit of the replica's newest entry. The caller holds the shard's lock.
     func ask(for stream: inout ShardStream) {
         guard stream.last > max(stream.commit, stream.awaited) else { return }
         if stream.role.isPrimary { return stream.awaitCommit(of: stream.last) }
@@ -33,7 +34,7 @@ final class CommitQuestions: @unchecked Sendable {
     @inline(__always)
     func send() { if !waiting.isEmpty { sendWaiting() } }
 
-    /// A question that fails is not repeated, because the commit also comes unasked.
+    /// Sends the queued requests. A failed one is not retried, because primaries also send their commits unasked.
     private func sendWaiting() {
         let due = waiting.filter { !asked.contains($0.node) }
         waiting.removeAll { !asked.contains($0.node) }

@@ -2,30 +2,32 @@ import KVCore
 import KVWire
 import Synchronization
 
-/// The answers of one event loop that wait until what they depend on is committed (S4). They are encoded already.
+/// One event loop's encoded responses that are held back until the writes they depend on are committed, which means
+/// that all replicas have them (S4).
 struct HeldAnswers: ~Copyable {
-    /// What an answer waits for. Each shard has a queue for each.
+    /// The condition that a response waits for. Each shard has one queue for each condition.
     enum Need: Int, CaseIterable {
-        /// The commit: reads and pages.
+        /// Reads and pages wait for the commit.
         case commit
-        /// The commit with the minimum of members: writes.
+        /// Writes wait for a commit made while the shard has its minimum number of in-sync replicas.
         case members
-        /// The same, and the disks of all replicas: durable writes.
+        /// Durable writes additionally wait until all replicas have flushed.
         case disks
     }
 
-    /// In a queue, before the RESPONSE frame, the request and the beginning of the key.
+    /// The header of a queued response. The RESPONSE frame, the request and the start of the key follow it.
     struct Held: BitwiseCopyable {
         var version: Version
-        /// The generation of the replica that gave the version.
+        /// Identifies the local replica that produced the response. If that replica is replaced, the response is
+        /// abandoned.
         var generation: UInt64
         var connection: UInt64
         var heldAt: MonotonicTime
         /// When its caller stops waiting.
         var deadline: MonotonicTime
-        /// When its batch began, if its answers are timed; otherwise `.zero`.
+        /// The start time of the request's batch if it is sampled for latency, and `.zero` otherwise.
         var start: StopwatchTime
-        /// The id that this node gave to a write without one. The request is kept then, so that it can be repeated.
+        /// The id that this node gave to a write without one. The request is kept then, so that it can be retried.
         var namedCall = CallID.none
         var requestID: UInt32
         var method: UInt16
@@ -39,7 +41,7 @@ struct HeldAnswers: ~Copyable {
     /// An answer whose wait is over. It points into its queue.
     struct Released {
         fileprivate let start: UnsafeRawPointer
-        /// For how long it has waited for disks alone; nil = it needs none.
+        /// How long the response waited for disks after its commit, or nil if the write is not durable.
         let diskWaitMilliseconds: UInt64?
 
         @inline(__always) var held: Held { start.loadUnaligned(as: Held.self) }
@@ -63,12 +65,13 @@ struct HeldAnswers: ~Copyable {
 
     private struct Queue: ~Copyable {
         var bytes = ByteFIFO()
-        /// Of the writes that this loop names: how many it has named, how many of them are held, and the first of
-        /// those.
+        /// For the writes to which this loop assigns ids: the number of ids assigned, how many of those writes are
+        /// still held, and the number of the first held one.
         var namedCount: UInt64 = 0
         var heldNamedCount = 0
         var firstOpen: UInt64 = 0
-        /// Since when its first answer is committed, and waits only for disks; `.max` = it is not.
+        /// Since when the first response has been committed and waiting only for disks, or `.max` if it is not
+        /// committed.
         var committedAt = MonotonicTime.max
     }
 
@@ -80,7 +83,8 @@ struct HeldAnswers: ~Copyable {
 
     private static var needCount: Int { 3 }
 
-    /// - Parameter client: a random number for the calls that this loop names. It uses the next three.
+    /// - Parameter client: a random number from which the loop derives three client ids, for writes that arrive without
+    ///   an id.
     init(shardCount: Int, client: UInt64, budget: MemoryBudget) {
         self.budget = budget
         self.shardCount = shardCount
@@ -102,7 +106,8 @@ struct HeldAnswers: ~Copyable {
         bytes(of: shard, .commit) + bytes(of: shard, .members) + bytes(of: shard, .disks) > 0
     }
 
-    /// S5: an id for a write that came without one. Each queue counts as a client, because its calls end in order.
+    /// Returns an id for a write that came without one, so that the node can retry it safely (S5). Each queue counts as
+    /// a client, because its calls end in order.
     func nameCall(of shard: Int, _ need: Need, began: UInt64) -> CallID {
         let queue = queue(shard, need)
         queue.pointee.namedCount += 1
@@ -183,7 +188,7 @@ struct HeldAnswers: ~Copyable {
         }
     }
 
-    /// Nil = it has to wait.
+    /// Returns the outcome of a held response, or nil if it must keep waiting.
     @inline(__always)
     private static func outcome(of held: Held, _ need: Need, _ progress: StreamProgress) -> Outcome? {
         guard held.generation == progress.generation else { return .abandoned }

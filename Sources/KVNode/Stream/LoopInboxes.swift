@@ -1,14 +1,15 @@
 import KVWire
 import Synchronization
 
-/// Which event loops have to look at a shard: a bit for each, by its index modulo 64. The first loop sends the streams.
+/// Which event loops have to look at a shard: a bit for each, by its index modulo 64. The first loop replicates the
+/// shard's writes.
 struct LoopSignals {
     static var sender: UInt64 { 1 }
 
-    /// They hold answers, and want to hear of the next progress.
+    /// The loops that hold responses for the shard, and must be notified of its next progress.
     var waiting: UInt64 = 0
     private var due: UInt64 = 0
-    /// They have been told, and have not looked yet.
+    /// The loops that have been notified, but have not looked at the shard yet.
     private var told: UInt64 = 0
 
     static func bit(ofLoop index: Int) -> UInt64 { 1 << UInt64(index % 64) }
@@ -17,7 +18,7 @@ struct LoopSignals {
     mutating func notifyWaiting() { due |= exchange(&waiting, with: 0) }
     mutating func noteLook(by bit: UInt64) { told &= ~bit }
 
-    /// The loops that the caller has to tell, after it has let the shard's lock go.
+    /// Returns the loops that the caller must notify after releasing the shard's lock.
     mutating func takeDue() -> UInt64 {
         let new = exchange(&due, with: 0) & ~told
         told |= new
@@ -42,7 +43,7 @@ final class LoopInboxes: Sendable {
         }
     }
 
-    /// The first one exists before its loop does, because views may come earlier.
+    /// The inboxes. The first one is created before its loop, because membership changes may arrive earlier.
     private let state = Mutex((inboxes: [Inbox()], loopCount: 0))
 
     private let sharesBits = Atomic(false)

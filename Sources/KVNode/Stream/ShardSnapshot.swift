@@ -3,8 +3,8 @@ import KVStorage
 import KVWire
 import Synchronization
 
-/// A shard as it was after one entry of its stream, for a reader that takes it page by page. Use it under the shard's
-/// lock.
+/// A point-in-time snapshot of a shard after one entry (write), which a client reads page by page. Use it under the
+/// shard's lock.
 ///
 /// It is copy-on-write. A scan takes the records that are unchanged since that entry. Before a write replaces a record
 /// that the scan has not reached, the snapshot saves the old one for the next page. So the reader gets each key once,
@@ -14,7 +14,7 @@ final class ShardSnapshot {
         var value: ShardValue
         let deadline: UInt64
 
-        /// About what it takes in memory, and more than it takes in a response.
+        /// An estimate of the record's memory, which is also an upper bound on its size in a response.
         var bytes: Int { 128 + value.key.count + value.value.count }
     }
 
@@ -25,13 +25,13 @@ final class ShardSnapshot {
     /// The work of one page's scan, in nanoseconds by estimate. Writes to the shard wait that long.
     private static let scanBudget = 16_000
 
-    /// Names it in page tokens.
+    /// Identifies the snapshot in page tokens.
     let id: UInt64
-    /// The entry after which it shows the shard.
+    /// The version of the last write that the snapshot includes.
     let version: Version
     private let store: ShardStore
     private let settings: StreamSettings
-    /// Nil = the scan is over.
+    /// The position of the scan, or nil once it has finished.
     private var cursor: ScanCursor? = .start
     /// Records that the reader has not got yet, in no order.
     private var saved: [Saved] = []
@@ -54,7 +54,7 @@ final class ShardSnapshot {
     /// The reader has all records.
     var isComplete: Bool { cursor == nil && saved.isEmpty }
 
-    /// A write is about to replace this record.
+    /// Saves a record that a write is about to replace, if the snapshot still needs it.
     func willReplace(_ record: RecordView, hash: UInt64, now: MonotonicTime) {
         guard isAhead(hash), shows(record, now: now) else { return }
         guard settings.hasRoomForSnapshots else {
@@ -65,7 +65,7 @@ final class ShardSnapshot {
         save(record, now: now)
     }
 
-    /// The write after `willReplace` has found no memory, so the scan will still meet the record.
+    /// Undoes `willReplace` after the write failed for lack of memory, because the scan will still find the record.
     func didNotReplace(_ key: UnsafeRawBufferPointer, hash: UInt64) {
         if isAhead(hash), saved.last?.value.key.elementsEqual(key) == true,
             store.version(of: key, hash: hash) <= version
@@ -74,7 +74,7 @@ final class ShardSnapshot {
         }
     }
 
-    /// The next values; it may be none. They take at most `maxBytes`, unless there is only one.
+    /// Returns the next page, which may be empty. It takes at most `maxBytes`, unless it has only one value.
     func nextPage(maxBytes: Int, now: MonotonicTime) -> [ShardValue] {
         (pageCount, readAt) = (pageCount + 1, now)
         let maxBytes = min(maxBytes, Self.maxPageBytes)
@@ -119,19 +119,20 @@ final class ShardSnapshot {
 }
 
 extension ShardStream {
-    /// Begins a snapshot at the newest entry. It takes the place of the one that has waited longest, if need be.
+    /// Begins a snapshot at the newest entry. At the limit, it evicts the least recently read snapshot.
     mutating func beginSnapshot(now: MonotonicTime) -> ShardSnapshot? {
         guard let store else { return nil }
         if snapshots.count >= ShardSnapshot.maxCount, let idle = snapshots.min(by: { $0.readAt < $1.readAt }) {
             snapshots.removeAll { $0 === idle }
         }
-        // The top bit keeps it apart from the generations, which the tokens of other scans have in its place.
+        // Set the top bit to distinguish the id from a replica's generation, which other page tokens store in the same
+        // field.
         let id = settings.snapshotCount.add(1, ordering: .relaxed).newValue | 1 << 63
         snapshots.append(ShardSnapshot(id: id, of: store, at: last, settings: settings, now: now))
         return snapshots.last
     }
 
-    /// Call it under the stripe's lock, before a write of the key.
+    /// Lets the open snapshots save a key's record. Call it under the stripe's lock, before the key is written.
     @inline(never)
     func saveForSnapshots(_ key: UnsafeRawBufferPointer, hash: UInt64, in stripe: Stripe, now: MonotonicTime) {
         guard let record = stripe.find(key, hash: hash) else { return }

@@ -4,20 +4,21 @@ import KVMembership
 import KVStorage
 import KVWire
 
-/// How a call is to be executed, whatever it does.
+/// The id and the execution options of a write, independent of its operation.
 struct Write {
     var call: CallID
     var digest = RequestDigest.unknown
-    /// Its id is a `request_id`. Such a caller cannot adjust the id's time to the shard's clock.
+    /// Whether the id is a `request_id`. Such a caller cannot adjust the id's time to the shard's clock.
     var hasRequestID = false
     var isDurable = false
-    /// S12: a witness has taken it, so it may be done already, and no limit refuses it.
+    /// Whether a replica got this Set directly from a replicating client. The client may consider it done, so no limit
+    /// may refuse it (S12).
     var isWitnessed = false
-    /// This node has given it its id.
+    /// Whether this node assigned the id, because the caller sent none.
     var isNamedHere = false
-    /// Why the disks cannot give it its level of durability.
+    /// The reason why the disks cannot provide the write's durability level, if any.
     var diskRefusal: Refusal?
-    /// What its loop holds for the shard, with what it will keep of this request.
+    /// The bytes of responses that the event loop holds for this shard, plus those that it will keep of this request.
     var heldBytes = 0
 }
 
@@ -37,17 +38,20 @@ struct Reply {
     }
 }
 
-/// Times for call tables, in milliseconds.
+/// Time limits for the call tables that deduplicate retried writes, in milliseconds.
 enum CallTimes {
     /// How long a call's result is kept at least, unless its client closes it.
     static let retention: UInt64 = 60_000
     /// How far a call's time may be ahead of the primary's wall clock.
     static let ahead: UInt64 = 5000
-    /// After a loss the floor begins so far ahead: above every call that a primary with a similar clock has accepted.
+    /// After a shard has lost its call table, it rejects calls that began up to this far in the future. That covers
+    /// every call that an earlier primary with a similar clock can have accepted.
     static let afterLoss = 2 * ahead
 }
 
-/// The primary orders the writes (S1).
+/// The primary executes each write, and appends its effects to the shard's stream as an entry (S1). The tail holds the
+/// entries that are not yet on all replicas. The call table's floor is the start time up to which unknown calls are
+/// rejected.
 extension ShardStream {
     enum Execution {
         /// The version of the call's entry, and whether the call table had it.
@@ -102,7 +106,8 @@ extension ShardStream {
         let renews = !hasJoiningReplica || !keeps(.wholeRecords)
         let (totals, isSingle) = (draft.totals(response, renews: renews), draft.count == 1)
         if !write.isWitnessed, let refusal = refusal(of: totals, isSingle: isSingle) {
-            // Its renewals fit again when the joining replica is a member.
+            // The entry is too large only because a joining replica needs whole values. A retry succeeds once it has
+            // joined.
             if case .longEntry = refusal, draft.totals(response, renews: true).entryBytes <= settings.maxEntryBytes {
                 throw .notReady(shard: shard)
             }
@@ -112,7 +117,7 @@ extension ShardStream {
             tail.count + totals.entryBytes + write.heldBytes + (draft.hasReferences ? draft.maxBytes(of: response) : 0)
         guard write.isWitnessed || settings.budget.admits(shardBytes: bytes) else { throw .overloaded }
         let hasEntry = response.pointee.condition_failed == 0 || keeps(.entryForEveryWrite)
-        // The records may replace the values of the response.
+        // Encode the response now, because applying the entry may overwrite the stored values that it points to.
         if draft.hasReferences || !hasEntry { reply?.send(response, maxBytes: draft.maxBytes(of: response)) }
         guard hasEntry else { return }
 
@@ -130,17 +135,17 @@ extension ShardStream {
         }
         if !draft.hasReferences { reply?.send(encoded: entry.result.response) }
         replicate()
-        // S10: until they know of its commit, the other replicas witness nothing.
+        // Announce the commit promptly: replicas decline direct Sets while a call on several keys is uncommitted (S10).
         if !isSingle, !write.isDurable { announceCommit(of: last) }
     }
 
-    /// What a write gets instead of being executed: its earlier result, or a refusal.
+    /// Returns the earlier result of a retried write, or a refusal. Returns nil if the write should be executed.
     @inline(__always)
     private func admit(_ write: Write, _ context: StreamContext, _ reply: Reply?) -> Execution? {
         switch keeps(.callTable) ? calls.find(write.call, digest: write.digest) : .new {
         case .known(let version, let kept):
             guard let response = kept.whole(in: store) else { return .refused(tooOld(write)) }
-            // The answer may have to wait, and each copy of the call then holds one.
+            // Check the budget, because each retry holds its own copy of a response that has to wait.
             let isHeld = write.isDurable || version > acknowledged
             if isHeld, response.count > 1024, !settings.budget.admits(shardBytes: write.heldBytes + response.count) {
                 return .refused(.overloaded)
@@ -155,14 +160,15 @@ extension ShardStream {
         return .refused(refusal)
     }
 
-    /// Why this replica takes no new call now.
+    /// Returns why this replica cannot accept the call now, or nil if it can.
     @inline(__always)
     func refusal(of write: Write, _ context: StreamContext) -> Refusal? {
         let wall = settings.wall(at: context.now)
         if write.call.began > wall.milliseconds &+ CallTimes.ahead, write.call.began - 1 > calls.floor {
             return write.hasRequestID ? .clockAhead(idTime: write.call.began) : tooOld(write)
         }
-        // An idle shard's floor stays low. A clock that is far behind must not work there, and fail under load.
+        // Reject an old id even if an idle shard's floor is still below it. Otherwise a client with a slow clock would
+        // work at first, and fail only under load.
         if write.hasRequestID, write.call.began &+ CallTimes.retention < wall.milliseconds { return tooOld(write) }
         if !hasEnoughMembers { return .notReady(shard: shard) }
         guard hasRoom else { return .overloaded }
@@ -176,7 +182,8 @@ extension ShardStream {
         write.hasRequestID ? .forgotten(idTime: write.call.began) : .tooOld(floor: calls.floor)
     }
 
-    /// Why there is no memory for what a call would write. The table itself judges a single record.
+    /// Returns a refusal if the call's writes exceed a size or memory limit. The store checks a single record's memory
+    /// itself.
     @inline(__always)
     private func refusal(of totals: Draft.Totals, isSingle: Bool) -> Refusal? {
         if totals.entryBytes > settings.maxEntryBytes { return .longEntry(bytes: totals.entryBytes) }
@@ -188,7 +195,7 @@ extension ShardStream {
         return settings.pool.allocatedBytes <= room ? nil : .memoryFull
     }
 
-    /// Whether the tail and the view's count have room for another entry. Opening entries always fit.
+    /// Whether there is memory for another uncommitted entry, and a version number for it in the current view.
     @inline(__always)
     var hasRoom: Bool {
         settings.budget.admits(shardBytes: tail.count) && (last.count < .max - 1 << 24 || last.view < view)
@@ -279,12 +286,14 @@ extension ShardStream {
 
     // MARK: Entries without a call
 
-    /// S12, then the opening entry of S1.
+    /// Starts a view (a new replica list) as its primary: executes the pending Sets from replicating clients (S12), and
+    /// then appends the view's empty opening entry (S1).
     mutating func open(_ publication: ReplicaState, _ context: StreamContext) {
         let counted = keeps(.joiningCounts) ? publication.others : publication.redirect.members.map(\.node)
         followers = publication.others.map { Follower(node: $0, counts: counted.contains($0)) }
         housekeeping.calls = nil
-        // Without its table the shard cannot tell which calls have taken effect: it refuses all that may be under way.
+        // Without its call table the shard cannot tell which calls have taken effect: it refuses all that may be under
+        // way.
         let hasLostCalls = publication.isAfterLoss && last.count == 0 && keeps(.lossFloor)
         showCopy(stream: publication.streamStart, now: context.now)
         replayWitnessed(context)
@@ -295,7 +304,7 @@ extension ShardStream {
         announceCommit(of: last)
     }
 
-    /// Ends the values of those keys whose deadlines have passed.
+    /// Appends tombstones for those of the keys whose values have expired.
     mutating func expire(_ keys: [[UInt8]], _ context: StreamContext) {
         guard role.isPrimary else { return }
         var records: [UInt8] = []

@@ -1,54 +1,56 @@
 import KVCore
 import KVMembership
 
-/// What the primary knows of another replica of its view.
+/// The primary's record of another replica's progress. The primary replicates with Store requests, which carry a run (a
+/// batch of entries and the commit) for each shard.
 struct Follower {
     enum State {
-        /// The primary does not know what it has: in a new view, and after a Store has failed.
+        /// The primary does not know which entries the follower has: in a new view, and after a Store has failed.
         case unknown
-        /// A run without entries asks for that.
+        /// An empty run has been sent to ask for the follower's position.
         case asked
-        /// It gets each entry once.
+        /// The follower's position is known, and it is sent each new entry once.
         case streaming
     }
 
     let node: String
-    /// The commit waits for it.
+    /// Whether a commit needs this follower's acknowledgement.
     let counts: Bool
-    /// The index of its link in the `StreamSender`. Nil = the sender has not seen it yet.
+    /// The index of the follower's link in the `StreamSender`, or nil until the sender has assigned one.
     var link: Int?
     var state = State.unknown
     /// Counts the failures, so that the other Stores that were under way then are not taken for new failures.
     var round: UInt64 = 0
-    /// Where the first entry begins that it has not been sent, and the version before that.
+    /// The buffer position of the first entry not yet sent to the follower, and the version of the entry before it.
     var position = 0
     var sent = Version.none
     var sentCommit = Version.none
     var flushAsked = Version.none
-    /// The newest `sent` of a run whose answer does not wait for the disk.
+    /// The newest version sent in a run that the follower acknowledges without waiting for its disk.
     var probed = Version.none
     /// The number of the last flushing Store that has entries of the shard.
     var flushingStore: UInt64 = 0
-    /// The shard is among those for which its link has a run that can wait.
+    /// Whether the sender has queued an empty, non-urgent run for this follower.
     var isQueued = false
-    /// What it has reported in this view.
+    /// The newest version and the disk position that the follower has reported in this view.
     var last = Version.none
     var disk = DiskPosition()
 
-    /// Whether it lacks the commit, or has entries that only a flush would confirm. A run without entries mends both.
+    /// Whether an empty run is needed: to tell the follower the commit, or to have entries acknowledged before their
+    /// flush.
     func needsRun(commit: Version) -> Bool { state == .streaming && (sentCommit < commit || max(last, probed) < sent) }
 }
 
-/// How far the answers that a loop holds for a shard may leave (S4).
+/// The versions up to which a shard's held responses may be sent (S4).
 struct StreamProgress {
     let generation: UInt64
     let commit: Version
     let acknowledged: Version
-    /// The disk position of all replicas together. Nil = this replica is not the primary, and does not know it.
+    /// The combined disk position of all replicas. Only the primary knows it; on other replicas it is nil.
     let disks: DiskPosition?
 }
 
-/// The primary sends its tail to the other replicas, and counts their answers (S2, S3).
+/// The primary sends its uncommitted entries to the other replicas, and commits each once all of them have it (S2, S3).
 extension ShardStream {
     var progress: StreamProgress {
         var disks = disk
@@ -72,20 +74,20 @@ extension ShardStream {
             || followers.contains { !$0.disk.lost.isNone && publication.othersThatMayLeave.contains($0.node) }
     }
 
-    /// There is a new entry.
+    /// Schedules a new entry to be sent, or commits it at once if there are no other replicas.
     @inline(__always)
     mutating func replicate() {
         if followers.isEmpty { raiseCommit(to: last) } else { loops.notifySender() }
     }
 
-    /// An answer waits until all disks have this version.
+    /// Asks all replicas to flush through this version, because a durable write is waiting.
     mutating func wantFlush(through version: Version) {
         flushWanted = max(flushWanted, version)
         loops.notifySender()
         loops.notifyWaiting()
     }
 
-    /// An answer waits for the commit of this version, and not for the disks.
+    /// Asks for this version to be acknowledged from memory, because a response needs its commit but no flush.
     @inline(__always)
     mutating func awaitCommit(of version: Version) {
         guard version > awaited else { return }
@@ -93,7 +95,8 @@ extension ShardStream {
         loops.notifySender()
     }
 
-    /// S3: the other replicas get the commit of this version as soon as there is one.
+    /// Has the commit of this version sent to the other replicas as soon as it happens, instead of with a later entry
+    /// (S3).
     mutating func announceCommit(of version: Version) {
         (awaited, commitWanted) = (max(awaited, version), max(commitWanted, version))
         loops.notifySender()

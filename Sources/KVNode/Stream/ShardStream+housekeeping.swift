@@ -2,7 +2,7 @@ import KVCore
 import KVMembership
 import Synchronization
 
-/// What a replica remembers of earlier moments, to know what it may forget.
+/// The history from which a replica decides when old tombstones and the results kept for retries can be removed.
 struct Housekeeping {
     /// The primary's call table at one moment.
     struct CallSample {
@@ -11,17 +11,18 @@ struct Housekeeping {
         let last: Version
     }
 
-    /// Between two looks at a shard, in milliseconds.
+    /// The interval between two rounds of housekeeping, in milliseconds.
     static let period: UInt64 = 5000
 
     var calls: CallSample?
-    /// The commit at the last look, and at the one before.
+    /// The shard's committed version at the last round, and at the round before.
     var commits = (newer: Version.none, older: Version.none)
-    /// The newest entry at the last look.
+    /// The version of the newest entry at the last round.
     var last = Version.none
-    /// L1: until when a Lock with a call id may wait in a queue. The call table has it only afterwards.
+    /// The latest time until which a Lock with a call id may be queued. Its id must not expire before it has run (L1).
     var lockWaitsUntil = MonotonicTime.zero
-    /// W1: the versions after which watchers' passes need all tombstones, and when each was first and last seen.
+    /// The table scans (passes) that watchers have in progress. Each needs all tombstones after the version in its key;
+    /// the range says when it was first and last seen (W1).
     private(set) var passes: [Version: ClosedRange<MonotonicTime>] = [:]
 
     private static let maxPasses = 64
@@ -45,17 +46,17 @@ struct Housekeeping {
 }
 
 extension ShardStream {
-    /// The tombstones up to this version may go (R11). A joining replica removes none, because
-    /// its pages may be older than they are (S8).
+    /// The version up to which tombstones may be removed (R11). A joining replica removes none, because it may still
+    /// copy older values that they must override (S8).
     var removableTombstones: Version {
         guard role.isMember || !keeps(.joinerTombstones) else { return .none }
         return settings.budget.hasCrowdedTombstones ? commit : housekeeping.unneededTombstones
     }
 
-    /// The view's count of entries is half used up.
+    /// Whether the primary has used half of the version numbers of its view, and should ask for a new view number.
     var needsNewView: Bool { role.isPrimary && last.view == view && last.count > .max / 2 }
 
-    /// Called once a `Housekeeping.period`.
+    /// Frees old call results, snapshots and buffers. It is called once every `Housekeeping.period`.
     mutating func runHousekeeping(_ context: StreamContext) {
         housekeeping.commits = (commit, housekeeping.commits.newer)
         tail.trim()
@@ -65,7 +66,8 @@ extension ShardStream {
         housekeeping.forgetPasses(now: context.now)
         let earlier = exchange(&housekeeping.last, with: last)
         guard role.isPrimary else { return }
-        // Forgetting is safe at any time. It only leaves the callers of older calls in doubt.
+        // Raise the floor, the start time up to which calls are forgotten. That is always safe: a late retry then gets
+        // an unknown outcome, but never runs twice.
         if settings.budget.forgetsCallsEarly, earlier <= acknowledged, hasRoom {
             let hasWaiters = context.now < housekeeping.lockWaitsUntil + Housekeeping.period
             let age = Housekeeping.period + (hasWaiters ? LockWaiter.longestWait : 0)
@@ -74,7 +76,7 @@ extension ShardStream {
         }
         if let sample = housekeeping.calls {
             let retention = CallTimes.retention
-            // While the shard hangs, its clients still wait for these calls.
+            // Keep the calls while their writes are unacknowledged, because their clients may still retry them.
             guard context.now >= sample.at + retention, sample.last <= acknowledged, hasRoom else { return }
             // S5. A client whose clock is ahead must not lift the floor above the calls of the others.
             let wall = settings.wall(at: context.now)

@@ -5,19 +5,20 @@ import KVStorage
 import KVWire
 import Synchronization
 
-/// The Sets that a replica keeps for replicating clients, until the stream brings them (S10; CURP, NSDI 2019).
+/// The Sets that replicating clients have sent directly to this replica. The replica acts as their witness: it keeps
+/// them until the primary's stream of writes delivers them (S10; CURP, NSDI 2019).
 struct WitnessedSets {
     struct Witnessed {
         let request: SetRequest
         let hash: UInt64
         let takenAt: MonotonicTime
-        /// When the replica passes it to the primary itself.
+        /// When the replica forwards the Set to the primary, if the stream has not delivered it by then.
         var passAt: MonotonicTime
 
         var bytes: Int { request.key.count + request.value.count }
     }
 
-    /// A read of a key looks through them all.
+    /// The maximum number of Sets. It is small because reads search them linearly.
     static let maxCount = 128
     /// How long the stream may take to bring a Set, in milliseconds.
     static let waitMilliseconds: UInt64 = 20
@@ -36,7 +37,8 @@ struct WitnessedSets {
 
 extension ShardStream {
     /// S10: a replica other than the primary takes a replicated Set, or declines.
-    /// - Parameter level: as the client named it. Whichever primary executes the Set gives it that level.
+    /// - Parameter level: the durability level that the client asked for. Whichever primary executes the Set gives it
+    ///   that level.
     mutating func witness(
         _ set: UnsafePointer<Kv__SetRequest>,
         hash: UInt64,
@@ -46,7 +48,8 @@ extension ShardStream {
         _ context: StreamContext
     ) -> Bool {
         let (key, value) = (set.pointee.key.view, set.pointee.value.view)
-        // Before the view's opening entry it may lack the floor that follows a loss.
+        // Require an entry of the current view. Until then the replica may not know which calls a recovery has made too
+        // old.
         guard named == view && last.view == view || !keeps(.witnessView), publication?.isFirstMember == false,
             !opening.isNone,
             refusal(of: write, context) == nil,
@@ -82,7 +85,7 @@ extension ShardStream {
         commit < last && store?.version(of: key, hash: hash) ?? .none > commit && keeps(.witnessConflict)
     }
 
-    /// S11: a witness forgets a call only when its own table has it, or finds it too old.
+    /// Drops the witnessed Sets that this replica has applied, or whose call ids have expired (S11).
     mutating func releaseWitnessed() {
         var sets = exchange(&witnessed.sets, with: [])
         sets.removeAll { !calls.find($0.request.call).isNew }
@@ -105,8 +108,9 @@ extension ShardStream {
         return overdue.sorted { $0.call.number < $1.call.number }
     }
 
-    /// S13: the replica begins a stream with its kept copy, so it witnesses again what it witnessed with that copy.
-    /// - Parameter position: the copy's. A mixed copy also has later records, and a Set must not replace those.
+    /// Restores the witnessed Sets of an old copy from which the shard is recovered (S13).
+    /// - Parameter position: the copy's last version. A copy that was catching up also has later records, which the
+    ///   Sets must not overwrite.
     mutating func witnessAgain(_ sets: [KeptSet], after position: Version, _ context: StreamContext) {
         for set in sets {
             let hash = set.request.key.withUnsafeBytes { settings.pool.hash($0) }
@@ -118,7 +122,8 @@ extension ShardStream {
         }
     }
 
-    /// S12: a new primary executes what it has witnessed. A later call of a client may close an earlier one.
+    /// Executes the witnessed Sets on a new primary (S12). They run in call order, because a client's later call may
+    /// mark an earlier one as finished.
     mutating func replayWitnessed(_ context: StreamContext) {
         var requests = witnessed.sets.map(\.request).sorted { $0.call.number < $1.call.number }
         if !keeps(.replayOrder) { requests.reverse() }

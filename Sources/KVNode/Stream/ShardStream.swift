@@ -6,12 +6,12 @@ import KVStorage
 import KVWire
 import Synchronization
 
-/// What a step of a stream needs from the thread that runs it.
+/// The inputs that the calling thread passes to each operation on a stream.
 struct StreamContext {
     let now: MonotonicTime
 }
 
-/// What all streams of a node share.
+/// The configuration and resources that all shards of a node share.
 final class StreamSettings: Sendable {
     let pool: MemoryPool
     let log: NodeLog?
@@ -23,7 +23,7 @@ final class StreamSettings: Sendable {
     let cluster: NodeSettings
     /// How many snapshots there have been.
     let snapshotCount = Atomic<UInt64>(0)
-    /// Follows the wall clock at each tick.
+    /// Converts monotonic time to wall time. It is updated at each timer tick.
     let clockOffset = ClockOffset()
     let interests: Interests
     let lanes = Lanes()
@@ -60,7 +60,7 @@ final class StreamSettings: Sendable {
 
     func shard(of key: UnsafeRawBufferPointer) -> Int { routing.shard(of: key) }
 
-    /// One largest record always fits.
+    /// Whether snapshots may save another record. The limit always leaves room for one record of the maximum size.
     var hasRoomForSnapshots: Bool {
         budget.snapshots.load(ordering: .relaxed) < budget.maxSnapshotBytes + maxEntryBytes
     }
@@ -69,10 +69,14 @@ final class StreamSettings: Sendable {
     func wall(at now: MonotonicTime) -> WallTime { clockOffset.wall(at: now) }
 }
 
-/// One node's replica of one shard, as a state machine without I/O: the rules S1 to S13 of docs/replication.md.
+/// One node's replica of one shard, as a state machine without I/O. It implements the S rules of docs/replication.md.
 ///
-/// `ShardTable` holds it under the shard's lock. This file has what every replica does. The primary's part is in the
-/// files `+execute` and `+followers`.
+/// The primary of the shard's view (its replica list) orders writes into a stream of entries, and starts each view with
+/// an empty opening entry. An entry is committed once all replicas have it; the uncommitted entries form the tail.
+/// Members are in sync, while a joining replica still copies older records in pages.
+///
+/// `ShardTable` holds the stream under the shard's lock. The primary's part is in the files `+execute` and
+/// `+followers`.
 struct ShardStream: ~Copyable {
     /// How the store relates to the stream. The log is told of each change.
     private enum Phase {
@@ -87,25 +91,25 @@ struct ShardStream: ~Copyable {
 
     let shard: Int
     let settings: StreamSettings
-    /// What a read may look at without the shard's lock.
+    /// The state that reads check without taking the shard's lock.
     let gate: UnsafePointer<ReadGate>
     /// Counts the replicas that the node has had of the shard.
     let generation: UInt64
-    /// Nil = the node has no replica.
+    /// The shard's records, or nil if the node has no replica.
     let store: ShardStore?
-    /// Nil = the node has no disk.
+    /// The shard's access to the write-ahead log, or nil if the node has no disk.
     let log: ShardLog?
 
-    /// The number of the view in force; 0 = none.
+    /// The number of the view in force, or 0 if there is none.
     private(set) var view: UInt64 = 0
     private(set) var publication: ReplicaState?
     private(set) var role = ReplicaRole()
     private(set) var hasEnoughMembers = true
-    /// Some replica may lack the table's values.
+    /// Whether a replica is still copying the shard, and so may lack stored values.
     private(set) var hasJoiningReplica = false
     private var durableWrites = ShardView.DurableWrites.onRequest
 
-    /// The newest entry's version; none = the stream has not begun here.
+    /// The newest entry's version, or `.none` if the stream has not begun here.
     var last = Version.none
     /// All replicas have the entries up to this one.
     private(set) var commit = Version.none
@@ -118,13 +122,14 @@ struct ShardStream: ~Copyable {
     /// The entries after `commit`.
     var tail = ByteFIFO()
     var calls: CallTable
-    /// What the node's budget has counted for this replica.
+    /// The bytes that are currently charged to the node's memory budget for this replica.
     private var counted = (calls: 0, stream: 0)
     var witnessed = WitnessedSets()
     var snapshots: [ShardSnapshot] = []
-    /// The mark of the kept copy with which the replica began; nil = it began empty.
+    /// How far the old data with which this replica started can be trusted, or nil if it started empty.
     var mark: CopyMark?
-    /// `CopyMark.callCeiling` of the copy with which this replica has begun a stream.
+    /// If the shard was recovered from this node's copy, an upper bound on the start times of the calls applied to that
+    /// copy.
     private(set) var inheritedCallCeiling: UInt64?
     /// A joining replica has copied all records and calls.
     var hasAllPages = false
@@ -137,8 +142,8 @@ struct ShardStream: ~Copyable {
     var flushAsked = Version.none
     /// The primary needs all disks to have the entries up to this one.
     var flushWanted = Version.none
-    /// At the primary, an answer waits for the commit of this version and not for the disks. Another replica has asked
-    /// the primary for it.
+    /// The newest version whose commit a response needs without a flush. On a replica other than the primary, it is the
+    /// newest version whose commit has been requested.
     var awaited = Version.none
     /// The primary sends each commit up to this one at once.
     var commitWanted = Version.none
@@ -168,7 +173,7 @@ struct ShardStream: ~Copyable {
         gate.pointee.hasWitnessed.store(false, ordering: .releasing)
     }
 
-    /// Tells the node's budget what the replica takes, or that it is about to go.
+    /// Updates the node's memory budget with the replica's usage, or releases all of it if `isEnding` is set.
     @inline(__always)
     mutating func countBytes(isEnding: Bool = false) {
         let now = isEnding ? (calls: 0, stream: 0) : (calls: calls.bytes, stream: tail.capacity + witnessed.bytes)
@@ -182,12 +187,13 @@ struct ShardStream: ~Copyable {
 
     // MARK: Positions
 
-    /// How far this replica reaches. A joining one is mixed until it is complete and flushed.
+    /// How up to date this replica is. A joining replica is mixed (inconsistent) until its copy is complete and
+    /// flushed.
     var position: CopyPosition {
         phase == .exact ? CopyPosition(version: last) : CopyPosition(version: startPosition.version, isMixed: true)
     }
 
-    /// The position that the log's entries so far add up to.
+    /// The position that replaying the write-ahead log would produce.
     var loggedPosition: CopyPosition {
         switch phase {
         case .unchanged: startPosition
@@ -199,8 +205,8 @@ struct ShardStream: ~Copyable {
     @inline(__always)
     private var isExact: Bool { phase == .exact || phase == .flushing }
 
-    /// Call it before a page or a catch-up changes the store.
-    /// - Returns: false = the replica is complete, and only entries may change it.
+    /// Marks the store as inconsistent. Call it before copied records change the store.
+    /// - Returns: false if the replica is already complete, so that only entries may change it.
     mutating func beginMixing() -> Bool {
         guard phase == .unchanged else { return phase == .mixed }
         phase = .mixed
@@ -219,7 +225,7 @@ struct ShardStream: ~Copyable {
 
     // MARK: Views
 
-    /// Takes on a view, or another role in it.
+    /// Adopts a new view, or a new role in the current view.
     mutating func take(_ next: ReplicaState, _ context: StreamContext) {
         precondition(next.view >= view, "views follow each other")
         let opensView = next.role.isPrimary && (next.view != view || !role.isPrimary)
@@ -244,7 +250,7 @@ struct ShardStream: ~Copyable {
         loops.notifyWaiting()
     }
 
-    /// The shard has no earlier stream, or has lost it: this member begins one.
+    /// Starts a new stream on this member, when the shard is created or recovered.
     private mutating func begin(in view: UInt64) {
         calls = CallTable(seed: settings.seed)
         inheritedCallCeiling = phase == .unchanged && !startPosition.isMixed ? mark?.callCeiling : nil
@@ -258,16 +264,16 @@ struct ShardStream: ~Copyable {
         releaseWitnessed()
     }
 
-    /// S9: a joining replica may become a member.
+    /// Whether a joining replica has committed its opening entry, which it needs to become a member (S9).
     var isCaughtUp: Bool { !opening.isNone && commit >= opening || !keeps(.caughtUp) }
 
-    /// S10: a call on several keys is not committed. A Set that was done before it is would show their order to readers
-    /// of its other keys, at replicas that do not have it yet.
+    /// Whether a call on several keys is uncommitted. Direct Sets from replicating clients are declined meanwhile, or a
+    /// reader could see such a Set and then miss the earlier call at another replica (S10).
     var awaitsSeveralKeys: Bool { severalKeys > commit && keeps(.severalKeys) }
 
     // MARK: Entries
 
-    /// S2: applies a run from the primary of this replica's view.
+    /// Applies a run (a batch of entries) in order, if it comes from the primary of this replica's view (S2).
     mutating func receive(
         _ run: Run,
         _ entries: UnsafeRawBufferPointer,
@@ -306,7 +312,8 @@ struct ShardStream: ~Copyable {
             let place = offset + MemoryLayout<StreamEntry.RecordHeader>.offset(of: \.deadline)!
             copy.storeBytes(of: shift.convert(record.deadline), toByteOffset: place, as: UInt64.self)
         }
-        // R13: no limit holds for an entry. If the system itself has no memory, `last` stays, and it comes again.
+        // A replica stores accepted entries regardless of its memory limit (R13). If the system itself is out of
+        // memory, `last` does not advance, and the primary resends the entry.
         _ = applyLast(StreamEntry(start: copy), ignoresLimit: true, context)
     }
 
@@ -314,7 +321,7 @@ struct ShardStream: ~Copyable {
     /// - Parameters:
     ///   - place: the hashes of its key, if it has only one and they are known.
     ///   - ignoresLimit: false only at the primary, for an entry with at most one record.
-    /// - Returns: false = there is no memory for a record, and the tail is without the entry again.
+    /// - Returns: false if there is no memory for a record. The entry is then removed from the tail.
     mutating func applyLast(
         _ entry: StreamEntry,
         at place: KeyPlace? = nil,
@@ -367,8 +374,8 @@ struct ShardStream: ~Copyable {
         return true
     }
 
-    /// An entry without records moves the position too. A recovery waits for former replicas until some disk shows a
-    /// later view, so an opening entry is flushed at once.
+    /// Logs the new position after an entry without records. A recovery waits for former replicas until some disk shows
+    /// a later view, so an opening entry is flushed at once.
     @inline(never)
     private func logWithoutRecords(_ header: StreamEntry.Header) {
         guard isExact, keeps(.positionRecord) else { return }
@@ -398,7 +405,7 @@ struct ShardStream: ~Copyable {
     }
 
     /// The entries from a position on that fit into `maxBytes`, but at least one, and the version of the last of them.
-    /// They hold until the tail changes.
+    /// The bytes are valid until the tail changes.
     func entries(from position: Int, maxBytes: Int) -> (bytes: UnsafeRawBufferPointer, last: Version)? {
         guard position < tail.end else { return nil }
         var (count, newest) = (tail.end - position, last)
@@ -415,8 +422,8 @@ struct ShardStream: ~Copyable {
 
     // MARK: The disk
 
-    /// R18: whether the view makes a write durable that is not so by its own level. The node then proposes a view that
-    /// allows the lower level.
+    /// Whether the view forces a write to be durable although its own level does not. If the write asked for a lower
+    /// level, the node later proposes a view that allows it (R18).
     @inline(__always)
     func raises(_ level: DurabilityLevel) -> Bool {
         if case .onRequest = durableWrites { return false }
@@ -447,7 +454,7 @@ struct ShardFlush: Sendable {
 }
 
 extension ShardStream {
-    /// Merges a record into its table, and logs it if it is new there. False = there is no memory for it.
+    /// Merges a record into its table, and logs it if it is new there. Returns false if there is no memory for it.
     @inline(__always)
     mutating func put(
         _ record: StreamEntry.Record,
@@ -489,7 +496,7 @@ extension ShardStream {
         case .outOfMemory:
             for snapshot in snapshots { snapshot.didNotReplace(record.key, hash: place.hash) }
             return false
-        // S8: a joining replica that lacks the value of a renewal gets both with its pages.
+        // A joining replica may get a new deadline for a value that it lacks. It copies both later (S8).
         case .superseded: return true
         case .stored, .unchanged:
             settings.interests.note(record, version, hash: place.hash, shard: shard)
@@ -498,7 +505,7 @@ extension ShardStream {
         }
     }
 
-    /// S5: the results that refer to the key's value get a copy of it.
+    /// Copies a key's value before it is overwritten, if results that are kept for retries refer to it (S5).
     @inline(never)
     private mutating func copyForResults(before record: StreamEntry.Record, hash: UInt64, in store: ShardStore) {
         let old = store.liveRecord(record.key, hash: hash)?.value
@@ -510,9 +517,9 @@ extension ShardStream {
 
 /// The two hashes of a key.
 struct KeyPlace {
-    /// `MemoryPool.hash`.
+    /// The node's seeded hash (`MemoryPool.hash`), which locates the key in the hash tables.
     let hash: UInt64
-    /// `RoutingHash.fingerprint`.
+    /// The cluster-wide hash (`RoutingHash.fingerprint`), which is used for routing and digests.
     let fingerprint: UInt64
 }
 

@@ -2,12 +2,12 @@ import Glibc
 import KVCore
 import KVStorage
 
-/// The values of a shard's table that the results of open calls have returned (S5).
+/// Tracks the stored values that appear in write results which a shard keeps to answer retries (S5).
 ///
 /// Such a result refers to the value instead of keeping a copy. Only when a write replaces the value, it is copied:
 /// once for all results that refer to it.
 struct SharedValues: ~Copyable {
-    /// The key follows it.
+    /// The header of a shared value. The key's bytes follow it in memory.
     struct Value {
         enum Place {
             case table
@@ -16,7 +16,7 @@ struct SharedValues: ~Copyable {
             case lost
         }
 
-        /// The next one of its bucket, while it is in the table.
+        /// The next value in the same hash bucket. It is used only while `place` is `.table`.
         fileprivate var next: Pointer?
         fileprivate let hash: UInt64
         fileprivate let keyBytes: Int
@@ -26,13 +26,13 @@ struct SharedValues: ~Copyable {
 
     typealias Pointer = UnsafeMutablePointer<Value>
 
-    /// The memory that it takes.
+    /// The memory of the index, the keys and the copied values, in bytes.
     private(set) var bytes = 0
-    /// How many of the values are in the table.
+    /// The number of values that are still in the shard's table, and have not been copied.
     private(set) var count = 0
     private var buckets = UnsafeMutableBufferPointer<Pointer?>(start: nil, count: 0)
 
-    /// Its owner frees the values.
+    /// Frees only the index. The call table that owns this struct frees the values.
     deinit { buckets.deallocate() }
 
     /// Refers to the value that the key has now. `release` must follow.
@@ -58,8 +58,8 @@ struct SharedValues: ~Copyable {
         value.release(counting: &bytes)
     }
 
-    /// A write is about to give the key another value, or none.
-    /// - Parameter old: the key's value; nil = it has none, or there is no memory for a copy.
+    /// Copies a shared value before a write overwrites or deletes it.
+    /// - Parameter old: returns the key's value, or nil if it has none or there is no memory for a copy.
     @inline(__always)
     mutating func willReplace(_ key: UnsafeRawBufferPointer, hash: UInt64, old: () -> UnsafeRawBufferPointer?) {
         guard count > 0, case let link = link(to: key, hash: hash), let value = link.pointee else { return }
@@ -105,7 +105,7 @@ struct SharedValues: ~Copyable {
 extension SharedValues.Pointer {
     var key: UnsafeRawBufferPointer { UnsafeRawBufferPointer(start: self + 1, count: pointee.keyBytes) }
 
-    /// Frees the value with its last user, whatever the index has.
+    /// Drops one reference, and frees the value after the last one. It does not update the index.
     func release(counting bytes: inout Int) {
         pointee.users -= 1
         guard pointee.users == 0 else { return }
@@ -113,13 +113,13 @@ extension SharedValues.Pointer {
         KVNode.deallocate(self, MemoryLayout<SharedValues.Value>.stride + pointee.keyBytes, counting: &bytes)
     }
 
-    /// The key's record, if the value is still the table's. It holds under the shard's lock.
+    /// Returns the key's record, unless the value has been overwritten. It is valid while the shard is locked.
     func record(in store: ShardStore?) -> RecordView? {
         guard case .table = pointee.place else { return nil }
         return store?.liveRecord(key, hash: pointee.hash)
     }
 
-    /// Nil = the value is lost. It holds under the shard's lock.
+    /// Returns the value's bytes, or nil if the value is lost. They are valid while the shard is locked.
     func bytes(in store: ShardStore?) -> UnsafeRawBufferPointer? {
         if case .copy(let copy) = pointee.place { UnsafeRawBufferPointer(copy) } else { record(in: store)?.value }
     }
@@ -140,7 +140,7 @@ extension UnsafeRawBufferPointer {
     }
 }
 
-/// What the system's allocator takes for each block.
+/// The estimated overhead of `malloc` for each block, in bytes.
 private let blockOverhead = 16
 
 /// Takes memory from the heap, and adds it to a count.

@@ -1,17 +1,19 @@
 import KVCore
 
-// The stream has one form in a tail and on the wire: these structs as they lie in the memory of a little-endian
-// machine. None has padding. docs/replication.md describes them.
+// A shard's replication stream has the same format in memory and on the wire: these structs, little-endian and without
+// padding. docs/replication.md describes them.
 
-/// One step of a shard. Its records follow the header, then the references of its result, and then that result.
+/// One atomic change of a shard. Its records follow the header, then the references of its result, and then that
+/// result.
 struct StreamEntry {
     struct Header: BitwiseCopyable {
-        /// With the header, all records and the result.
+        /// The entry's total size, including the header, all records and the result.
         var bytes: UInt32
         var flags: Flags
         var version: Version
         var previous: Version
-        /// The call that made the entry. Without one, `began` is the least floor of the call table from here on.
+        /// The call that made the entry. In an entry without a call, `began` tells replicas to forget and reject the
+        /// calls that began up to that time.
         var call: CallID
         var digest = RequestDigest.unknown
         /// The size of `CallResult.response`.
@@ -23,22 +25,22 @@ struct StreamEntry {
         let rawValue: UInt32
 
         static var opening: Flags { Flags(rawValue: 1) }
-        /// Its call has read or written several keys.
+        /// The entry's call has read or written several keys.
         static var severalKeys: Flags { Flags(rawValue: 2) }
         /// An answer waits until the entry is on all disks.
         static var durable: Flags { Flags(rawValue: 4) }
     }
 
-    /// The key and the value follow it.
+    /// The header of a record. The key and the value follow it.
     struct RecordHeader: BitwiseCopyable {
         var keyBytes: UInt32
         /// The size of the value, `tombstone` or `renewal`.
         var valueBytes: UInt32
-        /// By the monotonic clock of the node that holds or sends the entry; 0 = never.
+        /// The expiry time on the monotonic clock of the node that holds or sends the entry, or 0 for no expiry.
         var deadline: UInt64
 
         static var tombstone: UInt32 { .max }
-        /// In the place of the value it has the version of the value that it renews.
+        /// Marks a record that only changes a value's deadline. It carries that value's version instead of its bytes.
         static var renewal: UInt32 { .max - 1 }
     }
 
@@ -47,7 +49,8 @@ struct StreamEntry {
         var value = UnsafeRawBufferPointer(start: nil, count: 0)
         var deadline: UInt64 = 0
         var kind = RecordKind.deleted
-        /// Not none = the record only gives the value of this version a new deadline, and `value` is empty.
+        /// Unless this is `.none`, the record only gives the value of this version a new deadline, and `value` is
+        /// empty.
         var renewed = Version.none
 
         var bytes: Int { MemoryLayout<RecordHeader>.size + key.count + (renewed.isNone ? value.count : 8) }
@@ -70,9 +73,9 @@ struct StreamEntry {
         }
     }
 
-    /// A value that the result has, and that every replica finds in its table before it applies the entry.
+    /// Stands for a stored value in a write's result. Every replica already has the value, so it need not be sent.
     struct Reference {
-        /// The key follows it.
+        /// The header of a reference. The key follows it.
         private struct Header: BitwiseCopyable {
             var version: Version
             var place: UInt32
@@ -81,7 +84,7 @@ struct StreamEntry {
 
         var key: UnsafeRawBufferPointer
         var version: Version
-        /// 0 = it is the response's own value. Otherwise it is that of one of a transaction's results, counted from 1.
+        /// Where the value belongs: 0 for the response itself, or n for the result of a transaction's nth operation.
         var place: Int
 
         var bytes: Int { MemoryLayout<Header>.size + key.count }
@@ -94,7 +97,7 @@ struct StreamEntry {
             (start + MemoryLayout<Header>.size).copyMemory(from: key.baseAddress!, byteCount: key.count)
         }
 
-        /// Calls `body` with each reference of `bytes`. False = one is cut off.
+        /// Calls `body` with each reference of `bytes`. Returns false if one is truncated.
         @inline(__always) @discardableResult
         static func forEach(in bytes: UnsafeRawBufferPointer, _ body: (Reference) -> Void = { _ in }) -> Bool {
             var offset = 0
@@ -126,7 +129,8 @@ struct StreamEntry {
         )
     }
 
-    /// Calls `body` with each record and its offset in the entry. False = a record does not fit into the entry.
+    /// Calls `body` with each record and its offset in the entry. Returns false if a record does not fit into the
+    /// entry.
     @inline(__always) @discardableResult
     func forEachRecord(_ body: (Record, _ offset: Int) -> Void) -> Bool {
         let end = bytes - Int(header.resultBytes) - Int(header.referenceBytes)
@@ -154,7 +158,7 @@ struct StreamEntry {
         return true
     }
 
-    /// Calls `body` with each entry of `bytes`. False = an entry is cut off.
+    /// Calls `body` with each entry of `bytes`. Returns false if an entry is truncated.
     @inline(__always) @discardableResult
     static func forEach(in bytes: UnsafeRawBufferPointer, _ body: (StreamEntry) -> Void) -> Bool {
         var offset = 0
@@ -179,7 +183,7 @@ struct StreamEntry {
     }
 }
 
-/// The part of a Store for one shard. Its entries follow it.
+/// The header of one shard's part in a replication request (Store). The shard's entries follow it.
 struct Run: BitwiseCopyable {
     var shard: UInt32
     var entryBytes: UInt32
@@ -187,10 +191,10 @@ struct Run: BitwiseCopyable {
     var commit: Version
     /// The newest version that the primary has sent to this replica.
     var sent: Version
-    /// The primary's `Follower.round`.
+    /// The primary's count of failures for this replica (`Follower.round`), which identifies stale responses.
     var round: UInt64
 
-    /// Calls `body` with each run of `bytes` and its entries. False = a run is cut off.
+    /// Calls `body` with each run of `bytes` and its entries. Returns false if a run is truncated.
     @inline(__always) @discardableResult
     static func forEach(in bytes: UnsafeRawBufferPointer, _ body: (Run, UnsafeRawBufferPointer) -> Void) -> Bool {
         var offset = 0
@@ -208,13 +212,13 @@ struct Run: BitwiseCopyable {
 
 /// A replica's answer to a run.
 struct StreamPosition: BitwiseCopyable {
-    /// 0 = the node has no replica that takes this run.
+    /// The number of the view in which the replica accepted the run, or 0 if the node did not accept it.
     var view: UInt64 = 0
     var last = Version.none
     var disk = DiskPosition()
 }
 
-/// How far a replica's disk has the durable entries.
+/// The progress of a replica's disk in flushing entries.
 struct DiskPosition: BitwiseCopyable {
     /// The flushes of all entries up to this one have ended.
     var flushed = Version.none

@@ -28,15 +28,15 @@ package struct ObservedEntry {
 
 package struct ObservedRecord {
     package let key: [UInt8]
-    /// Nil = a tombstone.
+    /// The value, or nil for a tombstone.
     package let value: [UInt8]?
     package let version: Version
-    /// The time that is left; 0 = the value never expires.
+    /// The remaining time to live, or 0 if the value never expires.
     package let ttlMilliseconds: Int64
 }
 
 extension ShardStream {
-    /// Call it for each new entry of the primary once it is applied, if there is an observer.
+    /// Reports an entry to the observer. The primary calls it after applying each new entry.
     @inline(never)
     func show(_ entry: StreamEntry, now: MonotonicTime) {
         let header = entry.header

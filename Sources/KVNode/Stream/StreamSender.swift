@@ -3,7 +3,9 @@ import KVMembership
 import KVWire
 import Synchronization
 
-/// Sends the streams of all shards that a node leads: one Store to each other node in each pass of its event loop.
+/// Replicates all shards of which this node is the primary. In each pass of the event loop, it batches their new
+/// entries into Store requests to the other nodes. A Store has a run (a batch of entries and the commit) for each
+/// shard.
 ///
 /// It belongs to the first loop, and the completions of its Stores run there.
 final class StreamSender: @unchecked Sendable {
@@ -27,22 +29,25 @@ final class StreamSender: @unchecked Sendable {
     private struct Link {
         let node: String
         var entries = Channel()
-        /// Their answers wait for a disk, so they carry only entries for which nothing else waits.
+        /// The Stores that ask for a flush. Their responses wait for a disk, so they carry only entries that nothing
+        /// else waits for.
         var flushes = Channel()
         var views: [HeartbeatResponse.ViewEntry] = []
         var viewBytes = 0
-        /// Shards that have more for this node than it can be sent now.
+        /// The shards that have more to send to the peer than currently fits.
         var blocked: Set<Int> = []
-        /// While shards are blocked: how many runs with entries have left, and which was the last one of each shard.
+        /// For fairness among blocked shards: a count of the runs sent with entries, and its value at each shard's last
+        /// run.
         var runCount: UInt64 = 0
         var lastRuns: [Int: UInt64] = [:]
-        /// Shards that have a run without entries for it, for which nobody waits, and since when.
+        /// The shards that owe the peer a non-urgent run without entries, and when the first of them was queued.
         var queued: [Int] = []
         var queuedAt = MonotonicTime.max
-        /// After a failure the followers at this node are asked again at `retryAt`, after a pause that grows.
+        /// The exponential backoff after a failure, and the time of the next retry.
         var pause: UInt64 = 0
         var retryAt = MonotonicTime.zero
-        /// The pauses in a row. A success counts only if it stores entries, or if nothing fails for a while.
+        /// The number of consecutive failures. It is reset when entries are stored, or when nothing fails for a lease
+        /// period.
         var failureCount = 0
         var failedAt = MonotonicTime.zero
         /// A Store with entries has timed out, and none has succeeded since.
@@ -53,7 +58,7 @@ final class StreamSender: @unchecked Sendable {
     private let node: Node
     @exclusivity(unchecked) private var links: [Link] = []
     private var linkIndex: [String: Int] = [:]
-    /// Shards whose own disk has to flush.
+    /// The shards that need a flush of this node's own disk.
     @exclusivity(unchecked) private var flushes: [ShardFlush] = []
     /// No link has anything to do before this time.
     @exclusivity(unchecked) private var dueAt = MonotonicTime.max
@@ -64,9 +69,10 @@ final class StreamSender: @unchecked Sendable {
     /// then for any Store.
     static let commitDelay: ClosedRange<UInt64> = 20...100
     private static let maxPause: UInt64 = 100
-    /// The pauses of so many failures add up to about a second.
+    /// The number of consecutive failures after which a link is reported as down. Their backoffs add up to about a
+    /// second.
     private static let maxFailures = 16
-    /// With more than this under way, a Store may take as long as a large value does.
+    /// With more bytes than this in flight, a Store gets the longer timeout for bulk transfers.
     private static let bulkBytes = 1 << 20
 
     init(_ loop: LoopContext) {
@@ -74,7 +80,7 @@ final class StreamSender: @unchecked Sendable {
         node = loop.node
     }
 
-    /// Takes from a stream what its followers have to be sent. The shard is locked.
+    /// Adds a shard's pending entries to the next Stores for its followers. The caller holds the shard's lock.
     func collect(from stream: inout ShardStream, now: MonotonicTime) {
         guard stream.role.isPrimary else { return }
         if stream.flushWanted > stream.flushAsked {
@@ -91,7 +97,7 @@ final class StreamSender: @unchecked Sendable {
         }
     }
 
-    /// False = the link cannot take all of it now.
+    /// Adds one follower's pending entries to its link. Returns false if the link cannot take all of them now.
     private func collect(from stream: inout ShardStream, for index: Int, into link: inout Link, now: MonotonicTime)
         -> Bool
     {
@@ -100,7 +106,8 @@ final class StreamSender: @unchecked Sendable {
         let (room, flushRoom) = (
             maxBytes - link.entries.bytes.count - link.viewBytes, maxBytes - link.flushes.bytes.count
         )
-        // The flushing Store leaves last, so nothing may follow its entries in the other one.
+        // The flushing Store is sent last. If it has entries of this shard, later ones must not overtake them in the
+        // ordinary Store.
         let maySend = link.entries.hasWindow && room > 0 && follower.flushingStore != link.flushes.number
         let mayFlush = link.flushes.hasWindow && flushRoom > 0
         switch follower.state {
@@ -172,7 +179,7 @@ final class StreamSender: @unchecked Sendable {
             let wasFull = !links[index].entries.runs.isEmpty || !links[index].flushes.runs.isEmpty
             if !links[index].entries.runs.isEmpty { send(on: index, flushes: false, now: now) }
             if !links[index].flushes.runs.isEmpty { send(on: index, flushes: true, now: now) }
-            // The next completion looks at a link without a window again.
+            // Skip a link that has too much in flight. It is examined again when a Store completes.
             guard links[index].entries.hasWindow else { continue }
             if !links[index].queued.isEmpty { dueAt = min(dueAt, links[index].queuedAt + Self.commitDelay.upperBound) }
             guard !links[index].blocked.isEmpty else {

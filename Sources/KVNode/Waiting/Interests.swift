@@ -2,19 +2,20 @@ import KVCore
 import KVStorage
 import Synchronization
 
-/// A key or a prefix that somebody waits for. All its waiters at a node share it.
+/// A key or a prefix that watchers or lock waiters wait for. All its waiters at a node share it.
 final class Interest: @unchecked Sendable {
     let key: [UInt8]
     let isPrefix: Bool
     /// The shards that can have its keys.
     let shards: ClosedRange<Int>
 
-    // The lock of `Interests` guards the rest.
+    // When the interest was last used. The lock of `Interests` guards this field and the following ones.
     fileprivate var usedAt = MonotonicTime.zero
     fileprivate var isForgotten = false
     /// The loops that want to hear of the next write.
     fileprivate var listeners: [WaitingRoom.Mailbox] = []
-    /// For each shard of a prefix; nil = nobody has read that shard here.
+    /// For a prefix, each shard's journal of recently written keys. An element is nil until a watcher reads that shard
+    /// here.
     fileprivate var journals: [Journal?]
 
     fileprivate init(key: [UInt8], isPrefix: Bool, shards: ClosedRange<Int>) {
@@ -24,7 +25,7 @@ final class Interest: @unchecked Sendable {
         journals = isPrefix ? Array(repeating: nil, count: shards.count) : []
     }
 
-    /// Its memory, without the entries of its journals.
+    /// The interest's estimated memory, excluding the entries of its journals.
     fileprivate var bytes: Int { 256 + key.count + journals.count * MemoryLayout<Journal?>.stride }
 
     func matches(_ other: UnsafeRawBufferPointer) -> Bool {
@@ -32,16 +33,18 @@ final class Interest: @unchecked Sendable {
     }
 }
 
-/// What the watchers and lock waiters of a node wait for.
+/// The keys and prefixes that a node's watchers and lock waiters wait for.
 ///
 /// A write pays one branch while there are no interests, and a look into a Bloom filter while there are some. Only a
 /// write that passes the filter takes the lock, which comes after the shard's in the order of locks.
 final class Interests: @unchecked Sendable {
     /// How long an interest outlives its last use, in milliseconds: longer than any wait.
     static let retention: UInt64 = 30_000
-    /// A write is compared with a prefix of each length, so they must be few.
+    /// The maximum length of a watched prefix. It bounds the cost of a write, which needs one lookup for each length in
+    /// use.
     static let maxPrefixBytes = 1024
-    /// What one write may add to all journals. The watchers of further prefixes pass over the shard instead.
+    /// The bytes that one write may add to all journals together. Watchers of further prefixes must scan the shard
+    /// instead.
     private static let maxBytesOfWrite = 128 << 10
     private static let filterWords = 8192
     /// The filter sees only so many bytes of a prefix.
@@ -49,7 +52,7 @@ final class Interests: @unchecked Sendable {
     private static let keysBit: UInt64 = 1 << 63
 
     private struct State {
-        /// By the hash of their key or prefix.
+        /// The interests, by the hash of their key or prefix.
         var interests: [UInt64: [Interest]] = [:]
         var prefixLengths: [Int] = []
         var journalBytes = 0
@@ -74,7 +77,7 @@ final class Interests: @unchecked Sendable {
 
     // MARK: Writes
 
-    /// A record has been stored. The caller holds the shard's lock, if the replica is a member.
+    /// Notifies the waiters of a record that was just stored. On an in-sync replica, the caller holds the shard's lock.
     @inline(__always)
     func note(_ record: StreamEntry.Record, _ version: Version, hash: UInt64, shard: @autoclosure () -> Int) {
         let lengths = lengths.load(ordering: .relaxed)
@@ -131,7 +134,7 @@ final class Interests: @unchecked Sendable {
 
     // MARK: Waiters
 
-    /// Every write that a shard applies after this returns is noted.
+    /// Finds or registers an interest. Every write that is applied after this call is matched against it.
     func interest(in key: [UInt8], isPrefix: Bool, shards: ClosedRange<Int>, now: MonotonicTime) -> Interest {
         let hash = key.withUnsafeBytes { self.hash($0, length: $0.count) }
         return state.withLock { state in
@@ -151,7 +154,7 @@ final class Interests: @unchecked Sendable {
         }
     }
 
-    /// The loop hears of the next write, once.
+    /// Subscribes an event loop's mailbox to the next matching write only.
     func listen(to interest: Interest, _ mailbox: WaitingRoom.Mailbox, now: MonotonicTime) {
         state.withLock { _ in
             interest.usedAt = now
@@ -159,8 +162,8 @@ final class Interests: @unchecked Sendable {
         }
     }
 
-    /// A prefix's journal of a shard. The first call for a replica begins it. The caller holds the shard's lock, and
-    /// lets the copy go before the lock.
+    /// Returns a shard's journal for a prefix, creating it on first use. The caller holds the shard's lock, and must
+    /// drop the returned copy before unlocking.
     func journal(of interest: Interest, in stream: borrowing ShardStream) -> Journal {
         let (index, start) = (stream.shard - interest.shards.lowerBound, stream.start)
         let empty = Journal(generation: stream.generation, from: stream.last)
@@ -206,7 +209,7 @@ final class Interests: @unchecked Sendable {
 
     // MARK: The filter
 
-    /// Writes go on meanwhile, so no bit that is needed is ever clear.
+    /// Rebuilds the Bloom filter. Writes read it concurrently, so it is built aside, and no needed bit is ever cleared.
     private func rebuildFilter(_ state: inout State) {
         var (words, allLengths) = ([UInt64](repeating: 0, count: Self.filterWords), UInt64(0))
         var prefixLengths: Set<Int> = []
@@ -227,7 +230,7 @@ final class Interests: @unchecked Sendable {
         return (word, bit, interest.isPrefix ? 1 << UInt64(length) : Self.keysBit)
     }
 
-    /// Two bits of one word.
+    /// Maps a hash to a word of the Bloom filter, and to two bits in that word.
     @inline(__always)
     private static func place(of hash: UInt64) -> (word: Int, bit: UInt64) {
         (Int(truncatingIfNeeded: hash >> 40) & (filterWords - 1), 1 &<< (hash >> 32) | 1 &<< (hash >> 24))

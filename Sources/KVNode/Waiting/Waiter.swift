@@ -1,7 +1,8 @@
 import KVCore
 import KVWire
 
-/// A request that waits for something to happen, or what is kept between two such requests. One loop owns it.
+/// The base class for a waiting Watch or Lock request, and for a watch's state between requests. One event loop owns
+/// it.
 class Waiter {
     /// Why a request stops waiting before its time.
     enum Interruption {
@@ -14,17 +15,17 @@ class Waiter {
     unowned let room: WaitingRoom
     /// Waiters run in the order of their numbers, so that a simulation is repeatable.
     let number: Int
-    /// When it runs at the latest.
+    /// The latest time at which the waiter runs next.
     var dueAt = MonotonicTime.max
     var isScheduled = false
-    /// The request that waits; nil = none does.
+    /// The waiting request, or nil between requests.
     var request: (connection: UInt64, id: UInt32)?
     var interruption: Interruption?
-    /// What wakes it with its next write.
+    /// The key or prefix whose next write wakes the waiter.
     var awaited: Interest?
-    /// What it has booked of the node's memory for waiters.
+    /// The bytes that the waiter has charged to the node's memory budget.
     var bytes = 0
-    /// The connection of its last request, for which those bytes count.
+    /// The connection of the waiter's last request, to which `bytes` is attributed.
     var owner: UInt64?
 
     init(in room: WaitingRoom) {
@@ -32,13 +33,13 @@ class Waiter {
         number = room.nextNumber()
     }
 
-    /// Does what it can do now.
-    /// - Parameter budget: the work that is left of this pass, in nanoseconds by estimate.
+    /// Makes as much progress as possible without blocking.
+    /// - Parameter budget: the work still allowed in this iteration of the event loop, in estimated nanoseconds.
     func run(now: MonotonicTime, budget: inout Int) {}
 
-    /// A write that it waits for has been applied, or a shard has another route.
+    /// Wakes the waiter, for example because an awaited write was applied or a shard's replicas changed.
     func notice() { room.schedule(self) }
 
-    /// Whether it has to notice a change of these shards' routes. They are in ascending order.
+    /// Whether the waiter must be woken when the replicas of these shards change. The shards are in ascending order.
     func concerns(_ shards: [Int]) -> Bool { false }
 }

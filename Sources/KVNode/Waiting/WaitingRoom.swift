@@ -4,8 +4,8 @@ import KVSharding
 import KVWire
 import Synchronization
 
-/// The watchers and lock waiters of one event loop. They run at the end of a pass, for a bounded time, so that they
-/// hold up no other request.
+/// The watchers and lock waiters of one event loop. They run at the end of each pass (iteration), for a bounded time,
+/// so that they hold up no other request.
 final class WaitingRoom {
     /// Takes events to the loop, from any thread.
     final class Mailbox: Sendable {
@@ -41,11 +41,11 @@ final class WaitingRoom {
 
     /// Who can answer for a shard.
     struct Route: Equatable {
-        /// The generation of this node's replica, if that is a member with a lease.
+        /// The generation of this node's replica if it is in sync and holds a read lease, and nil otherwise.
         var leased: UInt64?
         var isPrimary = false
         var view: UInt64 = 0
-        /// The primary first.
+        /// The nodes with in-sync replicas, the primary first.
         var members: [String] = []
     }
 
@@ -55,7 +55,7 @@ final class WaitingRoom {
     let loop: LoopContext
     let interests: Interests
     let mailbox: Mailbox
-    /// For the answers of locks.
+    /// A scratch buffer for the responses to Lock requests.
     let output = OutputBuffer()
     var random: SeededRandom
     /// Watchers between two requests, by the names in their cursors.
@@ -64,15 +64,15 @@ final class WaitingRoom {
 
     private var waiters: [Int: Waiter] = [:]
     private var lastNumber = 0
-    /// What the waiters of each connection take.
+    /// The memory used by each connection's waiters.
     private var bytesByConnection: [UInt64: Int] = [:]
-    /// When it may next look for memory to free.
+    /// The earliest time for the next attempt to free memory by evicting idle watchers.
     private var reliefAt = MonotonicTime.zero
     private var scheduled: ArraySlice<Waiter> = []
-    /// By connection and request id.
+    /// The waiting requests, by connection and request id.
     private var requests: [UInt64: [UInt32: Waiter]] = [:]
     private var listeners: [ObjectIdentifier: [Int: Waiter]] = [:]
-    /// For each shard, who waits for a commit (S4).
+    /// For each shard, the waiters that need a version to be committed before they may answer (S4).
     private var holders: [Int: [(waiter: Int, version: Version, generation: UInt64)]] = [:]
     private var routes: [Route]
     private var routesDueAt = MonotonicTime.zero
@@ -110,7 +110,7 @@ final class WaitingRoom {
         schedule(waiter)
     }
 
-    /// The waiter's request has its answer.
+    /// Detaches a waiter from its request, which has been answered.
     func unpark(_ waiter: Waiter) {
         stopListening(waiter)
         guard let (connection, id) = waiter.request.take(), requests[connection]?[id] === waiter else { return }
@@ -159,7 +159,7 @@ final class WaitingRoom {
         nextDueAt = min(nextDueAt, time)
     }
 
-    /// The waiter notices the next write of its interest. It must read after this call.
+    /// Wakes the waiter at the next write to a key or prefix. To miss no write, the waiter must read after this call.
     func listen(_ waiter: Waiter, to interest: Interest, now: MonotonicTime) {
         interests.listen(to: interest, mailbox, now: now)
         if waiter.awaited === interest { return }
@@ -226,7 +226,7 @@ final class WaitingRoom {
 
     func route(of shard: Int) -> Route { routes[shard - 1] }
 
-    /// A waiter has found that the lease is gone. All waiters notice when it is back.
+    /// Records that the local replica has lost its read lease, so that waiters are woken when the lease returns.
     func noteLostLease(of shard: Int) { routes[shard - 1].leased = nil }
 
     private func refreshRoutes(now: MonotonicTime) {
@@ -259,14 +259,15 @@ final class WaitingRoom {
             budget -= 1000
             waiter.run(now: now, budget: &budget)
         }
-        // A slice keeps what it has dropped.
+        // An ArraySlice retains its removed elements. Copy it to free them.
         if scheduled.startIndex > scheduled.count { scheduled = Array(scheduled)[...] }
     }
 
-    /// When it wants the next pass.
+    /// The time at which the event loop should next run the waiters.
     var dueAt: MonotonicTime { !scheduled.isEmpty ? .zero : waiters.isEmpty ? .max : min(routesDueAt, searchAt) }
 
-    /// The more waiters there are, the less often they are looked through: 10,000 once in 100 ms.
+    /// The time of the next search for due waiters. More waiters make it less frequent, down to once in 100 ms for
+    /// 10,000.
     private var searchAt: MonotonicTime { max(nextDueAt, searchedAt + UInt64(min(100, waiters.count / 100))) }
 
     private func findDueWaiters(now: MonotonicTime) {

@@ -3,25 +3,26 @@ import KVCore
 import KVStorage
 import KVWire
 
-/// The keys that one call reads and writes, before they become an entry. It sees its own writes, and changes no table.
+/// The working set of one call: the keys that it reads and writes, before its writes become an entry in the shard's
+/// replication stream. A draft sees its own writes, and does not change the shard's table.
 ///
-/// It copies nothing: keys and values stay in the request or in the table. So it holds only under the shard's lock,
-/// where no record moves.
+/// Keys and values are not copied, but point into the request or the table. A draft is therefore valid only under the
+/// shard's lock.
 struct Draft {
-    /// What the call knows of one key.
+    /// The state of one key, as the call sees it.
     struct Item {
         let key: UnsafeRawBufferPointer
         let place: KeyPlace
         fileprivate(set) var value = UnsafeRawBufferPointer(start: nil, count: 0)
-        /// None = the key has no value.
+        /// The value's version, or `.none` if the key has no value.
         fileprivate(set) var version = Version.none
-        /// By the monotonic clock; 0 = never.
+        /// The expiry time on the monotonic clock, or 0 for no expiry.
         fileprivate(set) var deadline: UInt64 = 0
-        /// The version under which the table has `value`; none = the value is new, or there is none.
+        /// The version under which the table has `value`, or `.none` if the value is new or absent.
         fileprivate var storedVersion = Version.none
-        /// What the table's record takes, also if it is a tombstone.
+        /// The memory of the key's stored record, which may be a tombstone.
         fileprivate var storedBytes = 0
-        /// The entry has a record of it.
+        /// Whether the call changes this key, so that the entry needs a record for it.
         fileprivate(set) var isWritten = false
 
         var hasValue: Bool { !version.isNone }
@@ -37,13 +38,13 @@ struct Draft {
 
     /// All replicas keep a call's result, so the values in it are limited.
     static let maxReturnedBytes = 1 << 20
-    /// A shorter value takes less than a reference to it.
+    /// Shorter values are copied into the result, because a reference would save nothing.
     private static let minReferencedBytes = 32
-    /// The least counter has so many characters.
+    /// The maximum length of a counter in decimal: that of `Int64.min`.
     static let maxDigits = 20
-    /// What a record takes in the table beside its key and its value.
+    /// The memory overhead of a stored record, in addition to its key and value.
     private static let recordOverhead = 32
-    /// The encoding of a response without its value and its results takes no more.
+    /// An upper bound on an encoded response, excluding its value and nested results.
     private static let responseBytes = 72
 
     /// The memory that `init` needs for a call with so many checks and operations.
@@ -52,7 +53,7 @@ struct Draft {
             * (MemoryLayout<Item>.stride + MemoryLayout<Returned>.stride + MemoryLayout<Kv__WriteResponse>.stride + 32)
     }
 
-    /// That of the entry.
+    /// The version that the call's writes will have.
     let version: Version
     unowned(unsafe) let store: ShardStore
     let now: MonotonicTime
@@ -94,7 +95,8 @@ struct Draft {
 
     // MARK: Reading
 
-    /// A key's item. The call's result depends on a value's expiry, so the entry ends such a value.
+    /// Returns a key's item, looking it up on first use. An expired value is marked for deletion, because the call's
+    /// result depends on its being gone.
     mutating func find(_ key: UnsafeRawBufferPointer) -> UnsafeMutablePointer<Item> {
         let place = count == 0 ? firstPlace : KeyPlace(key, store.pool)
         for index in 0..<count where items[index].place.hash == place.hash && items[index].key.hasSameBytes(as: key) {
@@ -181,10 +183,10 @@ struct Draft {
 
     // MARK: The entry
 
-    /// What the call's writes come to.
+    /// The sizes of the call's writes, for checking against the limits.
     struct Totals {
         var recordCount = 0
-        /// The entry takes no more.
+        /// An upper bound on the size of the encoded entry.
         var entryBytes = 0
         /// By how many bytes the records in the table would grow.
         var growth = 0
@@ -210,12 +212,12 @@ struct Draft {
         return totals
     }
 
-    /// The encoding of the response takes no more.
+    /// Returns an upper bound on the size of the encoded response.
     func maxBytes(of response: Response) -> Int {
         Self.responseBytes * (1 + response.pointee.n_results) + returnedBytes
     }
 
-    /// The response has values that the entry will only name.
+    /// Whether the response has stored values that the entry refers to instead of carrying them.
     var hasReferences: Bool { returnedCount > 0 }
 
     /// Writes the header, a record for each key that was written, the references and the result. It takes the values
@@ -250,7 +252,7 @@ struct Draft {
 }
 
 extension Draft.Item {
-    /// A missing condition holds.
+    /// Whether the key satisfies a condition. A nil condition always holds.
     func meets(_ condition: UnsafePointer<Kv__Condition>?) -> Bool {
         guard let condition = condition?.pointee else { return true }
         return switch condition.test_case {
@@ -263,12 +265,12 @@ extension Draft.Item {
 }
 
 extension Kv__WriteResponse {
-    /// Its encoding has no bytes, as that of the usual Set.
+    /// Whether no field is set, so that the encoding is empty. That is the case for a plain Set.
     fileprivate var isEmpty: Bool {
         condition_failed | was_found == 0 && version == 0 && value.len == 0 && fitsSetResponse
     }
 
-    /// Only the fields are set that SetResponse has too.
+    /// Whether all fields that are set also exist in the smaller SetResponse.
     fileprivate var fitsSetResponse: Bool { ticket == 0 && counter | ttl_ms_remaining == 0 && n_results == 0 }
 }
 
@@ -277,7 +279,8 @@ extension Draft.Response {
     func pack(to bytes: UnsafeMutableRawPointer) -> Int {
         let bytes = bytes.assumingMemoryBound(to: UInt8.self)
         guard pointee.fitsSetResponse else { return kv__write_response__pack(self, bytes) }
-        // The encoding is the same, but protobuf-c visits every field of a message, set or not.
+        // Pack the smaller message type. The bytes are the same, and it is faster, as protobuf-c visits even unset
+        // fields.
         var short = Kv__SetResponse()
         kv__set_response__init(&short)
         (short.condition_failed, short.version) = (pointee.condition_failed, pointee.version)

@@ -3,16 +3,16 @@ import KVCore
 import KVSharding
 import KVWire
 
-/// A write as protobuf-c has unpacked it, and what it does at the primary. Only its effect and its result reach the
-/// replicas, so they need not know it.
+/// A decoded write request, and its execution at the primary. The other replicas receive only its effects and its
+/// result.
 enum Mutation {
     /// What a Lock does if it cannot have the lock.
     enum Turn {
         /// Nobody waits for the lock. If another owner has it, the call is refused, and then joins the queue.
         case unqueued
-        /// It is the first of the queue, and fails only if another owner has the lock.
+        /// The call is first in the queue, and fails only if another owner has the lock.
         case first
-        /// It is behind another waiter, and also fails if the lock is free.
+        /// The call is behind another waiter, and also fails if the lock is free.
         case behind
     }
 
@@ -24,7 +24,7 @@ enum Mutation {
     case lock(UnsafePointer<Kv__LockRequest>, Turn)
     /// Redis commands: the Run that this executor has decoded last.
     case run(Unmanaged<RunExecutor>)
-    /// Only as an operation of a transaction.
+    /// A read, which occurs here only as an operation of a transaction.
     case get(UnsafePointer<Kv__GetRequest>)
 
     /// The fields that all writes have.
@@ -32,17 +32,17 @@ enum Mutation {
         var view: UInt64 = 0
         var durability = DurabilityLevel.ofServer
         fileprivate var callField: UnsafeMutablePointer<Kv__CallId>?
-        /// Nil = the field is empty.
+        /// The `request_id` field, or nil if it is empty.
         fileprivate var requestID: UnsafePointer<CChar>?
 
         var hasRequestID: Bool { requestID != nil }
         var hasID: Bool { callField != nil || requestID != nil }
 
-        /// The id that its caller has given it, in either form.
+        /// The id that the caller set in `request_id` or `call`, or `.none` if there is no valid one.
         @inline(__always)
         var call: CallID { if let requestID { CallID(requestID: requestID) ?? .none } else { CallID(callField) } }
 
-        /// An id that is set must count, or a retry would silently run again.
+        /// Rejects a malformed or ambiguous id. Ignoring it would let a retry run twice without notice.
         @inline(__always)
         func checkID() throws(Refusal) {
             if callField != nil, hasRequestID { throw .invalid(.twoIDs) }
@@ -50,7 +50,7 @@ enum Mutation {
         }
     }
 
-    /// The first key that it names, by which it is routed.
+    /// The request's first key, by which it is routed.
     @inline(__always)
     var key: UnsafeRawBufferPointer {
         switch self {
@@ -92,7 +92,7 @@ enum Mutation {
         }
     }
 
-    /// How many checks and operations it may run.
+    /// The maximum number of checks and operations that the request runs.
     var steps: Int { if case .transact(let request) = self { request.pointee.steps } else { 1 } }
 
     /// Whether each key that it names passes a test, also those of operations that will not run.
@@ -100,7 +100,7 @@ enum Mutation {
         if case .transact(let request) = self { request.pointee.allKeys(satisfy: test) } else { test(key) }
     }
 
-    /// Refuses what is wrong whatever the keys hold.
+    /// Validates the request, without looking at stored data.
     func check(_ rules: RequestRules) throws(Refusal) {
         switch self {
         case .set(let it):
@@ -137,7 +137,7 @@ enum Mutation {
 }
 
 extension Method {
-    /// The request of a method that writes; nil = it is another method.
+    /// The request type of a write method, or nil for any other method.
     var writeRequest: (any MutationRequest.Type)? {
         switch self {
         case .set, .passOn: SetRequest.self
@@ -152,7 +152,7 @@ extension Method {
     }
 }
 
-/// What a server demands of the parts of a request.
+/// The limits against which a server validates requests.
 struct RequestRules {
     /// The limits of new values and their keys.
     let limits: Limits
@@ -160,7 +160,8 @@ struct RequestRules {
     let storedKeyBytes: Int
     let routing: KeyRouting
 
-    /// - Parameter value: the size of what the request stores under the key; nil = it stores no new value.
+    /// Validates one operation.
+    /// - Parameter value: the size of the value to store, or nil if the operation stores no new value.
     @inline(__always)
     func check(
         _ key: UnsafeRawBufferPointer,
@@ -188,7 +189,8 @@ extension Kv__Condition {
 }
 
 extension Kv__SetRequest {
-    /// It has a call id, reads nothing and has an empty result, so a witness can take it (S10).
+    /// Whether a client may send this Set directly to all replicas: it has a call id, reads nothing and returns nothing
+    /// (S10).
     var isReplicable: Bool { condition == nil && with_version | with_old_value | keep_ttl == 0 && call != nil }
 }
 
@@ -260,7 +262,7 @@ extension Draft {
         response.pointee.ttl_ms_remaining = ttlMillisecondsRemaining(of: item)
     }
 
-    /// Notes in the response what the key has.
+    /// Records in the response whether the key has a value, and the value itself if requested.
     /// - Returns: whether the condition holds.
     @inline(__always)
     private mutating func begin(
@@ -278,7 +280,7 @@ extension Draft {
 }
 
 extension Int64 {
-    /// Nil = the bytes are not a sign and decimal digits, or the number does not fit.
+    /// Parses decimal digits with an optional sign. Returns nil if they are malformed or overflow.
     fileprivate init?(digits: UnsafeRawBufferPointer) {
         let isNegative = digits.first == UInt8(ascii: "-")
         let first = isNegative || digits.first == UInt8(ascii: "+") ? 1 : 0

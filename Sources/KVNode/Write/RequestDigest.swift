@@ -10,7 +10,8 @@ import KVCore
 struct RequestDigest: BitwiseCopyable {
     private var state: UInt64 = 0
 
-    /// Matches every request. A witness may have shortened a Set's time to live, so such a Set has this digest.
+    /// A digest that matches every request. It is used for a Set that a replica replays for a replicating client,
+    /// because the replica may have shortened its time to live.
     static var unknown: RequestDigest { RequestDigest() }
 
     private init() {}
@@ -71,7 +72,7 @@ struct RequestDigest: BitwiseCopyable {
         state = product.high ^ product.low
     }
 
-    /// The last three arguments are Boolean fields.
+    /// Hashes an operation's kind, its key, and up to three Boolean fields.
     @inline(__always)
     private mutating func add(
         kind: Int32,

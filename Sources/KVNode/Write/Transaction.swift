@@ -4,7 +4,7 @@ import KVSharding
 import KVWire
 
 extension Kv__TransactRequest {
-    /// Of each list, as in etcd.
+    /// The maximum length of each list of checks or operations, the same as in etcd.
     private static let maxCount = 128
 
     private typealias Operations = UnsafeBufferPointer<UnsafeMutablePointer<Kv__TransactRequest__Operation>?>
@@ -19,7 +19,7 @@ extension Kv__TransactRequest {
 
     var steps: Int { n_checks + max(n_then, n_otherwise) }
 
-    /// Empty = it has none.
+    /// The transaction's first key, which routes it. It is empty if the transaction has no keys.
     var firstKey: UnsafeRawBufferPointer {
         if n_checks > 0 { return allChecks[0]!.pointee.key.view }
         return operations(isThen: n_then > 0).first??.pointee.mutation?.key ?? .init(start: nil, count: 0)
@@ -86,7 +86,7 @@ extension Kv__TransactRequest {
 }
 
 extension Kv__TransactRequest__Operation {
-    /// Nil = it has no request that this version knows.
+    /// The operation's request, or nil if this release does not know its kind.
     fileprivate var mutation: Mutation? {
         switch request_case {
         case KV__TRANSACT_REQUEST__OPERATION__REQUEST_GET: .get(get)

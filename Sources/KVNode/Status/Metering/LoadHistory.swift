@@ -3,14 +3,14 @@ import KVStorage
 import KVWire
 import Synchronization
 
-/// A node's load in the last minutes, so that a page has it from the moment at which it opens.
+/// A node's load in the last few minutes, so that the dashboard can show a history as soon as it opens.
 struct LoadHistory {
     private static let samplesMax = 60
     /// The methods that clients call for their keys, and that do not wait on purpose.
     private static let methods: Set = [
         "Get", "Set", "Delete", "ReplicateSet", "Increment", "Touch", "Transact", "Scan",
     ]
-    /// These count as requests, but their time is no latency.
+    /// These methods count as requests, but are left out of the latencies because they wait on purpose.
     private static let waitingMethods: Set = ["Lock", "Watch"]
 
     private var last: (at: MonotonicTime, total: RequestMeter.Total)
@@ -18,7 +18,7 @@ struct LoadHistory {
 
     init(now: MonotonicTime) { last = (now, RequestMeter.Total(method: "")) }
 
-    /// - Parameter totals: since the node's start.
+    /// Adds a sample, given the cumulative `totals` since the node's start.
     mutating func add(_ totals: [RequestMeter.Total], memoryBytes: Int, now: MonotonicTime) {
         let elapsed = now.milliseconds(since: last.at)
         guard elapsed > 0 else { return }
@@ -40,7 +40,7 @@ struct LoadHistory {
         last = (now, sum)
     }
 
-    /// The oldest first.
+    /// Returns the samples with their current ages, oldest first.
     func samples(now: MonotonicTime) -> [LoadSample] {
         samples.map { at, sample in
             var sample = sample
@@ -49,7 +49,7 @@ struct LoadHistory {
         }
     }
 
-    /// A quantile, interpolated within its bucket as Prometheus does; 0 = no request was timed.
+    /// A quantile, interpolated within its bucket as Prometheus does, or 0 if no request was timed.
     private static func microseconds(at quantile: Double, of buckets: [Int]) -> Int {
         let bounds = RequestMeter.bounds.map { Double($0) / 1000 }
         var rank = quantile * Double(buckets.reduce(0, +))

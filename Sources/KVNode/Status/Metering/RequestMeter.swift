@@ -3,9 +3,11 @@ import KVMembership
 package import KVWire
 import Synchronization
 
-/// What one thread answers: how many requests of each method, how many errors, and how long a sample of them took.
+/// The request metrics of one thread: how many requests of each method, how many errors, and how long a sample of them
+/// took.
 ///
-/// Only that thread calls `count`, which costs a plain addition. Any thread reads, and ends late answers.
+/// Only that thread calls `count`, which costs a plain addition. Any thread may read the counters, and record deferred
+/// responses.
 package final class RequestMeter: Sendable {
     /// The upper bounds of the histogram's buckets, in nanoseconds; a last bucket has no bound.
     package static let bounds: [UInt64] =
@@ -17,7 +19,7 @@ package final class RequestMeter: Sendable {
     /// 32 methods of clients and operators, 32 of servers, and one place for all others.
     private static let methodCount = 65
     private static let codeCount = StatusCode.allCases.count
-    /// The sum of the times, then the buckets.
+    /// The number of latency counters per method: one for the sum, followed by the histogram's buckets.
     private static let timeCount = bounds.count + 2
     /// One batch in this many is timed, because reading the clock has a measurable cost.
     private static let sample = 64
@@ -33,8 +35,7 @@ package final class RequestMeter: Sendable {
 
     deinit { for counters in [requests, errors, times, batches] { counters.deallocate() } }
 
-    /// A batch begins.
-    /// - Returns: when, if it is one of the sample; otherwise `.zero`.
+    /// Counts a batch of requests. Returns its start time if it is sampled for latency, and `.zero` otherwise.
     @inline(__always)
     func beginBatch() -> StopwatchTime {
         batches.addAlone(0) % Self.sample == 0 ? clock() : .zero
@@ -62,8 +63,7 @@ package final class RequestMeter: Sendable {
         errors.add(Self.index(method) * Self.codeCount + Int(code.rawValue))
     }
 
-    /// An answer is ready.
-    /// - Parameter start: as `beginBatch` returned it, not `.zero`.
+    /// Records the latency of a response. `start` must be a nonzero result of `beginBatch`.
     func time(_ method: Method, since start: StopwatchTime) {
         let elapsed = clock().nanoseconds(since: start)
         let first = Self.index(method) * Self.timeCount
@@ -85,9 +85,9 @@ extension RequestMeter: ReplyObserver {
 }
 
 extension RequestMeter {
-    /// What all threads of a node have answered of one method.
+    /// The metrics of one method, summed over all threads of a node.
     package struct Total: Sendable, Hashable {
-        /// `Get`, or `other` for unknown methods.
+        /// The method's short name, such as `Get`, or `other` for unknown methods.
         package var method: String
         package var requests = 0
         package var errors: [StatusCode: Int] = [:]
@@ -99,7 +99,7 @@ extension RequestMeter {
         package init(method: String) { self.method = method }
     }
 
-    /// In the order of their numbers, then those of unknown methods.
+    /// Returns the totals of all methods, followed by one total for unknown methods.
     static func totals(_ meters: [RequestMeter]) -> [Total] {
         let known = Method.all.map { (index($0.method), String($0.name.split(separator: ".").last ?? "")) }
         return (known + [(methodCount - 1, "other")]).map { index, name in
@@ -135,8 +135,7 @@ private struct Counters: @unchecked Sendable {
 
     func add(_ index: Int, _ amount: Int = 1) { cells[index].add(amount, ordering: .relaxed) }
 
-    /// For a counter that only one thread changes.
-    /// - Returns: what it was before.
+    /// Increments a counter that only one thread changes, and returns its previous value.
     @inline(__always)
     func addAlone(_ index: Int) -> Int {
         let old = cells[index].load(ordering: .relaxed)

@@ -2,7 +2,7 @@ import KVCore
 import KVMembership
 import KVWire
 
-/// Notes for `shardkv top` what one loop does: a sample of its clients' requests, and the slow ones.
+/// Samples one event loop's client requests, and records the slow ones, for `shardkv top`.
 struct LoadObserver {
     private let node: Node
     private let access: AccessControl
@@ -10,9 +10,9 @@ struct LoadObserver {
     private let samples: RequestSamples
     private let slowLog: SlowLog
     private var schedule: SamplingSchedule
-    /// How long the requests of this pass have waited for the loop; 0 = not long.
+    /// How long the requests of this iteration have waited for the event loop, or 0 if the wait was negligible.
     var loopWaitMilliseconds: UInt64 = 0 { didSet { isLoopWaitNew = loopWaitMilliseconds > 0 } }
-    /// The next request of a client stands for all of this pass in the slow log.
+    /// Whether that wait has yet to be logged. The next client request represents the whole iteration in the slow log.
     private var isLoopWaitNew = false
 
     init(_ node: Node, access: AccessControl, runs: RunExecutor, seed: UInt64) {
@@ -21,7 +21,7 @@ struct LoadObserver {
         schedule = SamplingSchedule(seed: seed)
     }
 
-    /// To be called for each request.
+    /// Samples a request if one is due. Call it for every request.
     @inline(__always)
     mutating func note(
         _ request: UnsafePointer<RequestFrame>,
@@ -32,7 +32,7 @@ struct LoadObserver {
         if isLoopWaitNew { noteLoopWait(of: request.pointee, command(), now: now) }
     }
 
-    /// To be called for each answer that was held.
+    /// Logs a response that had to wait for replication, if the wait was long. Call it for every such response.
     @inline(__always)
     func note(_ answer: HeldAnswers.Released, of shard: Int, now: MonotonicTime) {
         let milliseconds = now.milliseconds(since: answer.held.heldAt)
@@ -44,7 +44,7 @@ struct LoadObserver {
     @inline(never)
     private mutating func sample(_ request: RequestFrame, _ command: Command, now: MonotonicTime) {
         schedule.planNext()
-        // The node that has forwarded a request counts it.
+        // Skip requests from other nodes, because the forwarding node has already counted them.
         if access.isMember(request.connection) { return }
         let (client, weight) = (access.name(of: request.connection), schedule.interval)
         if case .run = command {
@@ -84,7 +84,8 @@ struct LoadObserver {
     @inline(never)
     private func noteSlow(_ answer: HeldAnswers.Released, of shard: Int, _ milliseconds: UInt64, now: MonotonicTime) {
         guard slowLog.wants(milliseconds: milliseconds, now: now) else { return }
-        // A replica confirms a durable write only after its flush, so its heartbeats have to tell the disk's share.
+        // A replica confirms a durable write only after its flush, so use the flush times in its heartbeats to
+        // attribute the wait.
         let diskWait = answer.diskWaitMilliseconds.map { max($0, slowestFlushMilliseconds(of: shard)) } ?? 0
         slowLog.add(
             Method(rawValue: answer.held.method),

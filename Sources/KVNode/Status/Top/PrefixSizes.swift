@@ -5,7 +5,7 @@ import KVWire
 /// It keeps a key each time the records add up to another `stride` of bytes, so a record's chance follows its size.
 /// When it has too many keys, it drops every second stride's and doubles the stride. So its memory is bounded.
 struct PrefixSizes {
-    /// About how many keys it looks at in all.
+    /// The approximate number of keys sampled across all shards.
     private static let sampleCount = 4096
     /// The most prefixes of one key, and of one answer.
     private static let (maxDepth, maxRows) = (6, 200)
@@ -13,18 +13,19 @@ struct PrefixSizes {
     private let totalBytes: Int
     private var sizes: [ArraySlice<UInt8>: Double] = [:]
 
-    /// The records of the current shard that it was shown.
+    /// The number of records seen so far in the current shard.
     private(set) var shardRecordCount = 0
     private var shardBytes = 0
-    /// Each has the range that its record takes among the shard's bytes so far.
+    /// The sampled keys, each with its record's range within the bytes seen so far in the shard.
     private var samples: [(key: [UInt8], bytes: Range<Int>)] = []
     /// The stride is 2 to this power.
     private var strideBits = 0
 
-    /// - Parameter totalBytes: of the records of all shards.
+    /// - Parameter totalBytes: the size of the records of all shards.
     init(totalBytes: Int) { self.totalBytes = totalBytes }
 
-    /// - Parameter wholeShardBytes: of all records of the current shard, shown or not.
+    /// Counts a record. `wholeShardBytes` is the size of the entire current shard, including records that are not
+    /// visited.
     mutating func add(_ key: UnsafeRawBufferPointer, bytes: Int, wholeShardBytes: Int) {
         let range = shardBytes..<shardBytes + bytes
         (shardBytes, shardRecordCount) = (range.upperBound, shardRecordCount + 1)
@@ -36,7 +37,7 @@ struct PrefixSizes {
         }
     }
 
-    /// - Parameter recordCount: of the whole shard, for which the records that were shown stand.
+    /// Finishes the current shard, and extrapolates from the records seen to its total `recordCount`.
     mutating func endShard(recordCount: Int) {
         for (key, range) in samples {
             let share = Double(Self.strides(in: range, strideBits)) / Double(shardBytes >> strideBits)
@@ -51,7 +52,7 @@ struct PrefixSizes {
         range.upperBound >> bits - range.lowerBound >> bits
     }
 
-    /// A prefix ends behind punctuation, as `user:` does, or where a word meets a number, as in `user17`. The whole key
+    /// A prefix ends after punctuation, as `user:` does, or where a word meets a number, as in `user17`. The whole key
     /// counts too, because one value may be large.
     static func prefixLengths(of key: [UInt8]) -> [Int] {
         var (lengths, letterCount) = ([Int](), 0)
@@ -64,7 +65,7 @@ struct PrefixSizes {
         return lengths
     }
 
-    /// The largest first, down to a quarter of a percent.
+    /// The prefixes that take at least 0.25 % of the memory, largest first.
     var largest: [GetTopResponse.Prefix] {
         sizes.filter { $0.value >= Double(totalBytes) / 400 }.sorted { $0.value > $1.value }.prefix(Self.maxRows).map {
             GetTopResponse.Prefix(prefix: Array($0.key), bytes: UInt64($0.value))

@@ -12,7 +12,7 @@ struct SamplingSchedule {
     private(set) var interval = SamplingSchedule.leastInterval
     private var countdown = SamplingSchedule.leastInterval
     private var random: SeededRandom
-    /// Since `adaptedAt`.
+    /// The number of samples taken since `adaptedAt`.
     private var sampleCount = 0
     private var adaptedAt = MonotonicTime.zero
 
@@ -30,7 +30,7 @@ struct SamplingSchedule {
         countdown = 1 + Int(random.next() >> 33) % (2 * interval - 1)
     }
 
-    /// Follows the rate of requests, once a second, or sooner in a burst.
+    /// Adjusts the sampling interval to the request rate, once a second or sooner in a burst.
     mutating func adapt(now: MonotonicTime) {
         let elapsed = Int(clamping: now.milliseconds(since: adaptedAt))
         guard elapsed >= 1000 || elapsed > 0 && sampleCount >= Self.samplesPerSecond else { return }
@@ -53,14 +53,14 @@ final class RequestSamples: Sendable {
         var weight = 0
         var client = ClientName()
         var isWrite = false
-        /// Empty = the request names no single key.
+        /// The request's key. It is empty if the request does not name exactly one key.
         var key: [UInt8] = []
         var hash: UInt64 = 0
     }
 
     private let ring = Mutex<(samples: [Sample], count: Int)>(([], 0))
 
-    /// - Parameter weight: for how many requests it stands.
+    /// Records a sample that represents `weight` requests.
     func add(
         key: UnsafeRawBufferPointer,
         hash: UInt64,
@@ -99,7 +99,7 @@ final class RequestSamples: Sendable {
             count += 1
             keys[sample.hash] = (row, count)
         }
-        // Any key is sampled once now and then, which says nothing of its rate.
+        // Omit keys that were sampled only once, because a single sample says nothing about a key's rate.
         let repeated = keys.values.filter { $0.samples > 1 }.map(\.row)
         top.keys += repeated.sorted { $0.requestsPerSecond > $1.requestsPerSecond }.prefix(Self.maxRows)
         top.clients += clients.sorted { $0.value > $1.value }.prefix(Self.maxRows).map {
@@ -110,7 +110,7 @@ final class RequestSamples: Sendable {
 
 /// Who has sent a request.
 struct ClientName: Hashable {
-    /// `Caller.name`.
+    /// The name of the caller's token in the access list (`Caller.name`), never the secret.
     var token = ""
     var host = ""
 }

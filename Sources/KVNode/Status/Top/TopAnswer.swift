@@ -21,7 +21,7 @@ final class TopAnswer: LongAnswer {
     private let loop: LoopContext
     private let requestID: UInt32
     private let beganAt: MonotonicTime
-    /// Those that are not finished; the last one is being read.
+    /// The shards that remain to be sampled. The last one is being read.
     private var shards: [Shard]
     private let total: (records: Int, bytes: Int)
     /// The records of the finished shards, read or not.
@@ -62,7 +62,7 @@ final class TopAnswer: LongAnswer {
         return false
     }
 
-    /// - Returns: where to go on; nil = at the next shard.
+    /// Samples the next records of a shard. Returns the position to continue from, or nil at the shard's end.
     private func read(_ shard: Shard) -> ScanCursor? {
         let store = loop.table.store(shard.number)?.takeUnretainedValue()
         return store?.scan(from: cursor, maxBytes: .max, budget: 10 * LoopContext.stepBudget) { record in

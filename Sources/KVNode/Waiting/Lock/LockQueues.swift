@@ -1,8 +1,8 @@
 import KVCore
 import Synchronization
 
-/// Who waits for which lock at a primary, in the order of their tickets (L1). No entry records it: after a failover the
-/// callers ask again, with their tickets.
+/// The queues of callers that wait for locks at a primary, ordered by ticket (L1). The queues are not replicated: after
+/// a failover, the callers retry with their tickets.
 final class LockQueues: Sendable {
     struct Place: Sendable {
         let ticket: UInt64
@@ -11,7 +11,7 @@ final class LockQueues: Sendable {
         let mailbox: WaitingRoom.Mailbox
         /// The waiter's number in its loop.
         var waiter: Int
-        /// Orders the places of one ticket. A repeated call has that of its earlier copy.
+        /// A sequence number that orders places with equal tickets. A retry inherits it from the earlier attempt.
         fileprivate(set) var arrival: UInt64 = 0
 
         fileprivate var rank: Rank { Rank(ticket: ticket, arrival: arrival) }
@@ -28,17 +28,17 @@ final class LockQueues: Sendable {
         static func < (one: Rank, other: Rank) -> Bool { (one.ticket, one.arrival) < (other.ticket, other.arrival) }
     }
 
-    /// No step looks at all waiters, because there may be a hundred thousand.
+    /// The waiters of one lock. No operation scans them all, because there may be a hundred thousand.
     private struct Queue {
-        /// In ascending order.
+        /// The waiters' ranks, in ascending order.
         var ranks: ArraySlice<Rank> = []
-        /// By their arrivals.
+        /// The waiters, by arrival number.
         var places: [UInt64: Place] = [:]
-        /// The arrival of each call.
+        /// The arrival number for each call id, used to recognise retries.
         var calls: [[UInt64]: UInt64] = [:]
         var lastArrival: UInt64 = 0
 
-        /// Where the rank is, or belongs.
+        /// Finds the index of a rank, or its insertion point, by binary search.
         func index(of rank: Rank) -> Int {
             var (low, high) = (ranks.startIndex, ranks.endIndex)
             while low < high {
@@ -71,14 +71,14 @@ final class LockQueues: Sendable {
             return next
         }
 
-        /// Only the first waiter looks at the lock, so it wakes its successor.
+        /// Removes a waiter. Only the first waiter watches the lock, so it must wake its successor when it leaves.
         mutating func leave(_ place: Place) {
             guard places[place.arrival]?.isSame(as: place) == true else { return }
             places[place.arrival] = nil
             if let name = place.name { calls[name] = nil }
             guard ranks.first == place.rank else { return _ = ranks.remove(at: index(of: place.rank)) }
             ranks.removeFirst()
-            // A slice keeps what it has dropped.
+            // An ArraySlice retains its removed elements. Copy it to free them.
             if ranks.startIndex > ranks.count { ranks = Array(ranks)[...] }
             if let first = ranks.first { places[first.arrival]?.wake() }
         }
@@ -90,7 +90,7 @@ final class LockQueues: Sendable {
     private let isEmpty = Atomic(true)
     private let lastTicket = Mutex<UInt64>(0)
 
-    /// The wall clock in microseconds, and above all earlier tickets of this node.
+    /// Returns a new ticket: the wall clock in microseconds, raised above all earlier tickets of this node.
     func nextTicket(wall: WallTime) -> UInt64 {
         lastTicket.withLock { last in
             last = max(last + 1, wall.milliseconds &* 1000)
@@ -102,7 +102,8 @@ final class LockQueues: Sendable {
         !isEmpty.load(ordering: .relaxed) && queues.withLock { [key = Array(key)] in $0[key] != nil }
     }
 
-    /// A repeated call takes the place of its earlier copy, with that copy's ticket and time.
+    /// Queues a waiter. A retry replaces its earlier attempt, keeps that attempt's ticket, and does not extend its
+    /// wait.
     func enter(_ place: Place, for key: [UInt8]) -> Place {
         queues.withLock { queues in
             isEmpty.store(false, ordering: .relaxed)

@@ -4,21 +4,23 @@ import KVStorage
 import KVWire
 import Synchronization
 
-/// A Lock that waits for its turn at the primary (L1, L2). It makes no entry until it is executed, once.
+/// A Lock request that waits for its turn at the primary (L1). Nothing is written until its wait ends and it is
+/// executed.
 final class LockWaiter: Waiter {
-    /// In milliseconds.
+    /// The longest time that one request may wait, in milliseconds.
     static let longestWait: UInt64 = 10_000
 
     private let lock: LockRequest
-    /// Without its payload.
+    /// The request's frame, without its payload.
     private let frame: RequestFrame
     private let shard: Int
     private let address: ReplyAddress
     private unowned let service: LockService
     private var place: LockQueues.Place
-    /// When its caller stops waiting for an answer; nil = never.
+    /// When the caller's timeout expires, or nil if it has none.
     private let deadline: MonotonicTime?
-    /// When another node, which waits for its own caller, has to ask again.
+    /// For a forwarded request, the time at which the forwarding node is told to retry, just before its request times
+    /// out.
     private let repeatAt: MonotonicTime
 
     private var loop: LoopContext { room.loop }
@@ -79,7 +81,7 @@ final class LockWaiter: Waiter {
         room.schedule(self, at: min(expiresAt, place.waitEnd, repeatAt))
     }
 
-    /// When to look again at the latest. Nil = there is nothing to wait for.
+    /// Returns the latest time at which to check the lock again, or nil if the request should be executed now.
     private func obstacle(isFirst: Bool, now: MonotonicTime) -> MonotonicTime? {
         loop.withStream(shard) { stream in
             guard stream.role.isPrimary, let store = stream.store,
@@ -97,7 +99,7 @@ final class LockWaiter: Waiter {
         }
     }
 
-    /// The waiter leaves the queue only afterwards, so that its successor finds the lock taken.
+    /// Executes the request. The waiter leaves the queue only afterwards, so that its successor finds the lock taken.
     private func execute(_ isFirst: Bool, now: MonotonicTime) {
         var request = lock
         request.ticket = place.ticket
@@ -122,19 +124,19 @@ final class ForwardedLock: Waiter {
 
     override func run(now: MonotonicTime, budget: inout Int) {
         if interruption != nil { liveness.hasEnded.store(true, ordering: .relaxed) }
-        // The forwarder lets it go when it has answered.
+        // The forwarder drops its reference to `liveness` once it has answered.
         guard interruption == nil, !isKnownUniquelyReferenced(&liveness) else { return room.remove(self) }
         room.schedule(self, at: now + room.loop.node.times.lease)
     }
 }
 
 extension RPCError {
-    /// L3: the primary's answer to another node, before that node's request times out. The node asks again at once.
+    /// Tells a node that forwarded a Lock to retry at once. The primary sends it before that request times out (L3).
     static let lockIsHeld = RPCError(.unavailable, "the lock has another owner: retry", reason: .lockIsHeld)
 }
 
 extension RequestFrame {
-    /// The same request with other bytes.
+    /// Returns a copy of the frame with a different payload.
     func with(payload: UnsafeRawBufferPointer) -> RequestFrame {
         var frame = RequestFrame(
             method: method,

@@ -13,7 +13,8 @@ struct Journal {
 
     private static let maxCount = 2048
 
-    /// The generation of the replica.
+    /// Identifies the local replica whose writes the journal records. It changes when the shard is dropped and
+    /// rejoined.
     let generation: UInt64
     /// The journal has the newest write of each key that was written after this version.
     private(set) var from: Version
@@ -25,9 +26,9 @@ struct Journal {
         self.from = from
     }
 
-    /// - Returns: by how many bytes it has grown.
+    /// Records a write, and returns the change in the journal's size in bytes.
     mutating func append(_ record: StreamEntry.Record, _ version: Version) -> Int {
-        // A later replica of the shard copies its records in no order.
+        // Ignore out-of-order records, which occur when the node rejoins the shard and copies it.
         guard version > from, version >= entries.last?.version ?? .none else { return 0 }
         let entry = Entry(key: Array(record.key), version: version, isTombstone: record.kind != .live)
         entries.append(entry)
@@ -38,16 +39,15 @@ struct Journal {
         return entry.bytes + change + (entries.count > Self.maxCount / 2 ? halve() : 0)
     }
 
-    /// Leaves a write out, so it begins anew after it.
-    /// - Returns: by how many bytes it has grown, which is not positive.
+    /// Omits a write, which empties the journal and restarts it after that version. Returns the change in size, in
+    /// bytes.
     mutating func skip(_ version: Version) -> Int {
         guard version >= from, version >= entries.last?.version ?? .none else { return 0 }
         from = version
         return keep([])
     }
 
-    /// Forgets the older half.
-    /// - Returns: by how many bytes it has grown, which is not positive.
+    /// Drops the older half of the entries. Returns the change in size, in bytes.
     mutating func halve() -> Int {
         if entries.isEmpty { return 0 }
         from = entries[(entries.count - 1) / 2].version

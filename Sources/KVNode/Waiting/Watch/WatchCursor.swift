@@ -6,19 +6,20 @@ struct WatchPosition: Equatable, Sendable {
     /// A pass over the shard's table, which reports the records above `since` and up to `through`.
     struct Pass: Equatable, Sendable {
         var through: Version
-        /// A position in a table holds only there, so the pass stays at this node while that is a member.
+        /// A hash of the scanning node's name. A table position is valid only there, so the pass stays at that node
+        /// while it serves the shard.
         var node: UInt64
         var store: UInt64
         var cursor: ScanCursor
     }
 
-    /// The watcher knows all changes up to this committed version. None = it wants the values that are there.
+    /// The watcher knows all changes up to this committed version. With `.none`, it wants the existing values first.
     var since = Version.none
-    /// It begins at the shard's newest version, which is not known yet.
+    /// Whether the watch begins at the shard's newest version, which is not known yet.
     var isFromNow = false
     var pass: Pass?
 
-    /// The values that are there have yet to be reported.
+    /// Whether the existing values have yet to be reported.
     var isCopying: Bool { since.isNone && !isFromNow }
 }
 
@@ -31,14 +32,14 @@ struct WatchCursor: Equatable {
 
     /// Names the watcher, so that a node can find what it has read ahead.
     var id: UInt64
-    /// Another node asks, for some of its watcher's shards. The recipient asks nobody else.
+    /// Whether the request comes from another node, for some of its watcher's shards. It is not relayed any further.
     var isRelayed = false
-    /// In ascending order.
+    /// The position in each shard, in ascending order of shards.
     var shards: [Shard]
 
     private static let format: UInt8 = 1
 
-    /// - Parameter check: a hash of what is watched.
+    /// Encodes the cursor. `check` is a hash of the watched key or prefix, which ties the cursor to its watch.
     func bytes(check: UInt32) -> [UInt8] {
         var bytes = [Self.format, isRelayed ? 1 : 0]
         bytes.reserveCapacity(16 + 13 * shards.count)
@@ -60,7 +61,8 @@ struct WatchCursor: Equatable {
 }
 
 extension WatchCursor {
-    /// Nil = the bytes are no cursor of a watch with this check and these shards.
+    /// Decodes a cursor. Returns nil if it is malformed, or belongs to a watch with a different `check` or other
+    /// shards.
     init?(_ bytes: [UInt8], check: UInt32, shards range: ClosedRange<Int>) {
         var (offset, isCutOff) = (0, false)
         func read<Number: FixedWidthInteger & BitwiseCopyable>(_: Number.Type) -> Number {

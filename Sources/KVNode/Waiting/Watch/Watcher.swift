@@ -4,26 +4,26 @@ import KVWire
 
 /// Collects the changes of a watch from all its shards, and answers its requests (W1 to W4).
 ///
-/// It reads the shards of which this node is a member with a lease, and asks the primaries of the others, with one
-/// request for each node. Between two requests it rests for a moment, with what it has read ahead. That only saves
-/// work: a cursor has all that another watcher needs to take over.
+/// It reads the shards for which this node has an in-sync replica with a read lease, and asks the primaries of the
+/// others, with one request for each node. Between two requests it is cached for a moment, with the changes that it has
+/// read ahead. That only saves work: a cursor has all that another watcher needs to take over.
 final class Watcher: Waiter {
     private struct Part {
         enum State: Equatable {
             case idle
             /// A request to another node is under way.
             case asked(request: Int, node: String)
-            /// One of `batches` has its changes.
+            /// The shard's changes have been read into one of `batches`.
             case read
         }
 
         let shard: Int
-        /// What the next answer may say without any further change.
+        /// The position that the next cursor may report for the shard, not counting undelivered batches.
         var position: WatchPosition
         var state = State.idle
-        /// Somebody has answered for it, or has failed to.
+        /// Whether an attempt to read the shard has completed, successfully or not.
         var isHeard = false
-        /// Since when nobody could answer for it.
+        /// Since when no node has been able to answer for the shard.
         var failingSince: MonotonicTime?
     }
 
@@ -32,33 +32,35 @@ final class Watcher: Waiter {
         let changes: [WatchResponse.Change]
         let positions: [(part: Int, position: WatchPosition)]
         let bytes: Int
-        /// S4: what this node's replica has yet to commit.
+        /// The version that the local replica must commit before the batch may be delivered (S4).
         var hold: (version: Version, generation: UInt64)?
         var hasMore = false
     }
 
     private struct Poll {
         let address: ReplyAddress
-        /// When it is answered without a change.
+        /// The time at which the request is answered even if nothing has changed.
         let waitEnd: MonotonicTime
-        /// Until when a new watcher waits for the first word of each shard, so that busy shards starve no others.
+        /// Until when a new watcher waits for the first response from each shard, so that busy shards starve no others.
         let graceEnd: MonotonicTime
         let latestEnd: MonotonicTime
-        /// Some existing values had not been reported when it came.
+        /// Some existing values had not been reported when the request arrived.
         let wasCopying: Bool
     }
 
     private enum Source: Equatable { case here, node(String), nowhere }
 
-    // Times in milliseconds.
+    // The longest time that one request may wait, in milliseconds.
     static let longestWait: UInt64 = 20_000
-    /// With the longest wait, a cursor is never older than a tombstone can get.
+    /// The longest wait of a request to another node. Added to `longestWait`, it stays below the retention time of
+    /// tombstones.
     private static let longestRelayedWait: UInt64 = 20_000
     private static let longestRest: UInt64 = 5000
-    /// What an answer may hold, and what a watcher may have read ahead, unless one value is larger.
+    /// The size limit of a response and of the changes read ahead. A single larger value may exceed it.
     private static let maxBytes = 4 << 20
 
-    /// How many shards of this node it copies at a time. So each request continues all of their passes.
+    /// The maximum number of local shards whose existing values are scanned at once, so that each request advances all
+    /// scans.
     private static let maxCopies = 4
 
     private let id: UInt64
@@ -69,14 +71,15 @@ final class Watcher: Waiter {
     private var parts: [Part]
     private var batches: [Batch] = []
     private var poll: Poll?
-    /// The cursor of its last answer.
+    /// The cursor that was sent in the last response.
     private var issued: [UInt8] = []
-    /// A round looks at each part once. It goes on where the one before has stopped.
+    /// The index of the next shard to visit. A round visits each shard once, and starts where the previous round
+    /// stopped.
     private var nextPart: Int
     private var partsLeft = 0
     private var needsRound = false
     private var lastRequest = 0
-    /// When it asks again for the parts that have failed.
+    /// When to retry the shards whose requests failed.
     private var retryAt = MonotonicTime.zero
     private var expiresAt = MonotonicTime.max
     private var isLost = false
@@ -93,7 +96,7 @@ final class Watcher: Waiter {
 
     private var node: Node { room.loop.node }
     private var name: UInt64 { WatchCursor(id: id, isRelayed: isRelayed, shards: []).name }
-    /// Each part knows where it begins.
+    /// Whether the starting version is known for every shard.
     private var hasBegun: Bool { !parts.contains { $0.position.isFromNow } }
 
     /// Some existing values have yet to be reported.
@@ -132,7 +135,7 @@ final class Watcher: Waiter {
     override func run(now: MonotonicTime, budget: inout Int) {
         guard let poll else { return now >= dueAt ? end() : () }
         if let interruption {
-            // It gets no change, because its token may be revoked.
+            // Send no changes, because the caller's token may have been revoked.
             if interruption == .callerLeft { poll.address.send(RPCError(.cancelled, "the watch is cancelled")) }
             if interruption == .askAgain {
                 let unchanged = WatchResponse(cursor: cursor, isExistingComplete: !poll.wasCopying)
@@ -147,7 +150,8 @@ final class Watcher: Waiter {
         }
         let wasBegun = hasBegun
         var isFull = isFull
-        // During a first copy each round is finished, or the shards that are done would fall behind their horizons.
+        // While existing values are reported, finish every round. Otherwise the shards that are done would fall behind
+        // until tombstones that they need are removed.
         let here = poll.wasCopying ? node.name.hash64 : 0
         var copies = poll.wasCopying ? parts.count { $0.position.isCopying && $0.position.pass?.node == here } : 0
         while partsLeft > 0, !isLost, !isFull || poll.wasCopying && hasRoom {
@@ -173,12 +177,12 @@ final class Watcher: Waiter {
         room.schedule(self, at: nextTime(poll, isFull: isFull, now: now))
     }
 
-    /// It may read more ahead.
+    /// Whether the watcher may buffer more changes.
     private var hasRoom: Bool {
         node.budget.admitsChanges && (!hasBegun || batches.reduce(0) { $0 + $1.bytes } < Self.maxBytes)
     }
 
-    /// It has enough for an answer, or no room for more.
+    /// Whether the watcher has enough changes for a response, or no room for more.
     private var isFull: Bool {
         !hasRoom || hasBegun && batches.reduce(0) { $0 + ($1.hold == nil ? $1.bytes : 0) } >= ChangeReader.changeBytes
     }
@@ -190,10 +194,11 @@ final class Watcher: Waiter {
         return times.filter { $0 > now }.min() ?? now
     }
 
-    /// Returns whether the request has its answer.
+    /// Answers the waiting request if a response is due, and returns whether it did.
     private func answer(_ poll: Poll, now: MonotonicTime, budget: inout Int) -> Bool {
         let (hasBegun, hasChanges) = (hasBegun, batches.contains { $0.hold == nil })
-        // W4: this node may be cut off, so its caller had better ask another one.
+        // Fail if a shard has long been unreachable: this node may be partitioned, so the caller should try another
+        // (W4).
         let failing = parts.first { $0.failingSince.map { now >= $0 + node.times.isolation } ?? false }
         let unbegun = now >= poll.latestEnd ? parts.first { $0.position.isFromNow } : nil
         if !(hasBegun && hasChanges), let part = failing ?? unbegun {
@@ -264,11 +269,12 @@ final class Watcher: Waiter {
         return .node(primary)
     }
 
-    /// Returns its cost.
+    /// Reads one shard's changes if this node can serve it. Returns the work done, in estimated nanoseconds.
     private func visit(_ index: Int, now: MonotonicTime) -> Int {
         let source = source(of: parts[index])
         if case .asked(let request, let node) = parts[index].state, source != .node(node) {
-            // The node may hang. Its answer would not say which shard a change is of, so nothing of it counts.
+            // The shard's source has changed, and the old one may hang. Abandon that whole request, because its
+            // response would not say which shard each change belongs to.
             for other in parts(askedBy: request) { parts[other].state = .idle }
             needsRound = true
         }
@@ -299,7 +305,7 @@ final class Watcher: Waiter {
         }
         add(batch)
         guard found.expiresAt <= now else { return expiresAt = found.expiresAt }
-        // A read makes the primary end a value that is past its deadline.
+        // Read the key at the primary, which makes it write the tombstone for the expired value.
         guard let primary = room.route(of: shard).members.first else { return }
         let get = GetRequest(key: interest.key, metadataOnly: true, view: View.Number.unknown)
         node.environment.send(get, to: primary, timeoutMilliseconds: UInt32(node.times.silence)) { _ in }
@@ -321,7 +327,8 @@ final class Watcher: Waiter {
         if batch.hasMore { needsRound = true }
     }
 
-    /// S4. A replica that has ended, or has lost its lease, may never learn of the commit.
+    /// Releases the held batches that are now committed (S4). It discards those of a replica that was dropped or lost
+    /// its lease, because that replica may never learn of the commit.
     private func releaseCommitted() {
         guard batches.contains(where: { $0.hold != nil }) else { return }
         for var batch in exchange(&batches, with: []) {
@@ -334,7 +341,7 @@ final class Watcher: Waiter {
             let commit = room.loop.withStream(shard) { $0.generation == hold.generation ? $0.commit : nil }
             room.book(-batch.bytes, for: self)
             if let commit, commit >= hold.version {
-                // The rounds have left the part out meanwhile.
+                // The shard was skipped while its batch was held, so it may have more changes.
                 (batch.hold, batch.hasMore) = (nil, true)
                 add(batch)
             } else if commit != nil, room.route(of: shard).leased != nil {
