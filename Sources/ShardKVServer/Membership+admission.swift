@@ -12,7 +12,7 @@ extension Membership {
 
     /// Asks the running servers before this process writes anything, and throws if one of them objects.
     /// - Parameter map: that of this server's file; a lost registry names no nodes.
-    func seekAdmission(map: ShardMap?, tls: TLSOptions?) async throws(RegistryError) -> Admission {
+    func seekAdmission(map: ShardMap?, tls: TLSOptions?) async throws -> Admission {
         var addresses = map?.nodes ?? [:]
         let record = try await ClusterRecord(reading: registry)
         let inUse = record.nodesInUse.union([node])
@@ -23,7 +23,7 @@ extension Membership {
         let hellos = await Self.hellos(at: addresses, tls: tls)
         let admission = Admission(node: node, registry: registry.location, entries: try await registry.read().entries)
         if let objection = hellos.compactMap(admission.objection(of:)).first {
-            throw RegistryError(.unusable, objection)
+            throw StartFailure(objection)
         }
         return admission
     }

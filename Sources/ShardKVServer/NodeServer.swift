@@ -1,21 +1,19 @@
+import Glibc
 import KVCore
-import KVGRPC
 import KVDiskLog
 import KVMembership
 package import KVRegistry
 package import KVNode
 package import KVSharding
-import KVStorage
 package import KVEventLoop
-import KVConnections
 import KVWire
 package import Logging
-import NIOCore
-import NIOPosix
 import Synchronization
 
-/// One node as a process runs it: the service, its sockets, the shard map's file, the registry, and the clock that
-/// drives them.
+/// ShardKVServer connects a `Node`, which does no I/O itself, to sockets, disks, clocks and the registry.
+///
+/// This type is the running server. `Startup` assembles it. `run` drives the node's timers, and passes on changes of
+/// the registry, the map file (`MapFollower`) and the certificates (`SecurityFollower`). `Drain` shuts it down.
 package final class NodeServer: Sendable {
     package struct Configuration: Sendable {
         /// Nil = the server follows the registry alone.
@@ -48,7 +46,14 @@ package final class NodeServer: Sendable {
         package var dataDirectory: String?
         package var ablations: Ablations = []
 
-        /// - Parameter version: of the program.
+        /// This machine's name.
+        package static var hostName: String {
+            var name = [UInt8](repeating: 0, count: 256)
+            _ = name.withUnsafeMutableBytes { gethostname($0.baseAddress!.assumingMemoryBound(to: CChar.self), 255) }
+            return String(decoding: name.prefix { $0 != 0 }, as: UTF8.self)
+        }
+
+        /// - Parameter version: the release number of the program.
         package init(shardMapPath: String?, node: String, version: String, security: ServerSecurity) {
             self.shardMapPath = shardMapPath
             self.node = node
@@ -57,15 +62,12 @@ package final class NodeServer: Sendable {
         }
     }
 
-    private static let eventLoopGroup = MultiThreadedEventLoopGroup.singleton
     /// How often replication looks at the time.
     private static let tickMilliseconds = 50
     /// How often the node asks whether the registry takes writes.
     private static let registryMilliseconds = 1000
     /// How often a ready node checks that it still is.
     private static let readinessMilliseconds = 500
-    /// How long clients have to read their answers, after GOAWAY and the last late answer.
-    private static let farewellMilliseconds = 500
 
     private let configuration: Configuration
     private let logger: Logger
@@ -77,50 +79,37 @@ package final class NodeServer: Sendable {
     private let data: DataDirectory?
     private let security: SecurityFollower
     private let settings: SettingsFollower
-    private let file: Mutex<ShardMapFile?>
+    private let mapFollower: MapFollower
     /// The revision up to which the registry was read at the start.
     private let revision: UInt64
 
-    /// Joins the cluster, binds the address and starts to answer.
+    /// Joins the cluster, opens the ports, and starts to answer requests.
     package static func start(_ configuration: Configuration, logger: Logger) async throws(StartFailure) -> NodeServer {
-        var file = configuration.shardMapPath.map(ShardMapFile.init(path:))
-        let (map, fault) = firstLook(&file)
-        do throws(RegistryError) {
-            let membership = try await Membership.join(
-                openRegistry: configuration.openRegistry,
-                mapPath: configuration.shardMapPath ?? "",
-                map: map,
-                node: configuration.node
-            )
-            // After a power cut, or on a busy host, etcd may need longer to start than this server.
-            let etcd = membership.registry as? EtcdRegistry
-            etcd?.waitWhileUnavailable { logger.warning("the start waits for the registry: \($0.message)") }
-            defer { etcd?.waitWhileUnavailable(nil) }
-            return try await NodeServer(configuration, logger, membership, file, map, fault)
-        } catch { throw StartFailure(error.message) }
+        do { return try await Startup(configuration, logger).run() } catch { throw StartFailure("\(error)") }
     }
 
-    private static func firstLook(_ file: inout ShardMapFile?) -> (ShardMap?, String?) {
-        switch file?.poll(now: SteadyClock.wall.milliseconds) {
-        case nil: (nil, nil)
-        case .changed(let map, _): (map, nil)
-        case .refused(let error): (nil, error.summary)
-        case .unchanged, .restored: preconditionFailure("the first look at a shard map finds one or an error")
-        }
-    }
-
-    private init(
+    /// - Parameter snapshot: the registry's content after this process has registered.
+    init(
         _ configuration: Configuration,
         _ logger: Logger,
-        _ membership: Membership,
-        _ file: ShardMapFile?,
-        _ map: ShardMap?,
-        _ fault: String?
-    ) async throws(RegistryError) {
+        membership: Membership,
+        mapFollower: MapFollower,
+        settings: SettingsFollower,
+        environment: ServerEnvironment,
+        node: Node,
+        server: EpollServer,
+        data: DataDirectory?,
+        snapshot: RegistrySnapshot
+    ) {
         self.configuration = configuration
         self.logger = logger
         self.membership = membership
-        self.file = Mutex(file)
+        self.mapFollower = mapFollower
+        self.settings = settings
+        self.environment = environment
+        self.node = node
+        self.server = server
+        self.data = data
         publisher = MapPublisher(membership)
         security = SecurityFollower(
             node: configuration.node,
@@ -128,181 +117,11 @@ package final class NodeServer: Sendable {
             etcd: configuration.etcdSecurity,
             logger
         )
-        let path = configuration.shardMapPath ?? ""
-        let found = try await configuration.awaitCluster(in: membership.registry, logger)
-        if map == nil, found.map == nil, !found.isPlanned {
-            throw RegistryError(.unusable, "shard map \(path): \(fault ?? "")")
-        }
-        let settings = try SettingsFollower(configuration, in: found, of: membership.registry, logger)
-        self.settings = settings
-        let peerCredentials = configuration.security.isMapSecure ? configuration.security.peerCredentials : nil
-        let peerTLS = peerCredentials.map { TLSOptions(credentials: $0, serverName: .node) }
-        let admission = try await membership.seekAdmission(map: map, tls: peerTLS)
-        let planned = found.isPlanned ? found.policy.map { KeyRouting(shardCount: $0.shardCount, hashTags: true) } : nil
-        let identity = try await membership.identity(
-            routing: planned ?? map?.routing,
-            fileSecret: configuration.fileSecret
-        )
-        .unlocked(by: configuration.fileSecret)
-        if let objection = configuration.redis?.objection(to: identity.routing) {
-            throw RegistryError(.unusable, objection)
-        }
-        var mapError = found.isPlanned ? "" : fault ?? ""
-        if let map {
-            switch try await publisher.publish(map, isChange: false, routing: identity.routing) {
-            case .inForce: break
-            case .isOld(let why): logger.notice("\(path) has no effect: \(why)")
-            case .refused(let why): mapError = why
-            }
-        }
-        let record = try await ClusterRecord(reading: membership.registry)
-        let isOneMachine = membership.registry is DirectoryRegistry
-        let (address, listen) = try configuration.place(in: record, file: map, isOneMachine: isOneMachine)
-        if record.isPlanned, record.policy?.removed.contains(configuration.node) == true {
-            logger.warning("this node was removed, and gets no shards: shardkv node add \(configuration.node)")
-        }
-        if !mapError.isEmpty {
-            self.file.withLock { $0?.follower.forgetMap() }
-            logger.error("\(path) is refused, the map in force stays: \(mapError)")
-        }
-
-        let times = ReplicationTimes()
-        var peerOptions = ConnectionOptions(memberOf: identity, node: configuration.node, process: membership.process)
-        peerOptions.tls = peerTLS
-        environment = ServerEnvironment(
-            registry: membership.registry,
-            times: times,
-            options: peerOptions,
-            eventLoopGroup: Self.eventLoopGroup
-        )
-        let recordBytes = configuration.memory.recordBytes(under: settings.atStart)
-        let pool = MemoryPool(limitBytes: recordBytes, hashSeed: .random(in: .min ... .max))
-        let data = try Self.openData(configuration, identity, pool, logger)
-        if let objection = admission.objection(ofDisk: data?.found.incarnation ?? 0) {
-            throw RegistryError(.unusable, objection)
-        }
-        self.data = data
-        let node = Node(
-            name: configuration.node,
-            process: membership.process,
-            cluster: identity,
-            settings: settings.atStart,
-            pool: pool,
-            serverVersion: configuration.version,
-            registry: membership.registry.location,
-            times: times,
-            copyOptions: configuration.copyOptions,
-            ablations: configuration.ablations,
-            log: data?.log,
-            found: data?.found,
-            asideFolder: data?.asideFolder,
-            environment: environment,
-            report: { logger.report($0) }
-        )
-        self.node = node
-        node.setMapError(mapError)
-        node.budget.divide(
-            recordBytes: recordBytes,
-            reserveBytes: configuration.memory.reserveBytes(under: settings.atStart)
-        )
-        server = Self.makeServer(configuration, at: listen, logger, node, environment.dialer)
-        server.setServing(false)
-        let redisAddress = try Self.listen(server, configuration, membership, logger).flatMap {
-            configuration.redis?.address(boundTo: $0, nodeHost: address.host)
-        }
-        try await settings.join()
-        // The disk has its id before the registry does.
-        node.flushLog()
-        let incarnation = try await membership.register(
-            at: address,
-            redis: redisAddress,
-            zone: configuration.zone,
-            disk: node.diskID
-        )
-        guard node.claimDisk(incarnation: incarnation) else {
-            let reason = data?.log.state.reason ?? "the disk fails"
-            throw RegistryError(.unusable, "\(configuration.node) can't write to its data directory: \(reason)")
-        }
-        let snapshot = try await membership.registry.read()
         revision = snapshot.revision
         take(snapshot)
     }
 
-    private static func openData(
-        _ configuration: Configuration,
-        _ cluster: ClusterIdentity,
-        _ pool: MemoryPool,
-        _ logger: Logger
-    ) throws(RegistryError) -> DataDirectory? {
-        guard let path = configuration.dataDirectory else { return nil }
-        do throws(StartFailure) {
-            return try DataDirectory.open(
-                path,
-                cluster: cluster.name,
-                node: configuration.node,
-                pool: pool,
-                routing: cluster.routing,
-                logger
-            )
-        } catch { throw RegistryError(.unusable, error.message) }
-    }
-
-    private static func makeServer(
-        _ configuration: Configuration,
-        at address: NodeAddress,
-        _ logger: Logger,
-        _ node: Node,
-        _ dialer: Dialer
-    ) -> EpollServer {
-        let address = ListenAddress(host: address.host, port: UInt16(address.port))
-        var serverConfiguration = configuration.loops
-        serverConfiguration.requestLimit = node.settings.requestLimit
-        serverConfiguration.memoryBudgetBytes = configuration.memory.connectionBytes(
-            workingBytes: node.budget.workingBytes
-        )
-        serverConfiguration.listeners = configuration.security.listeners(at: address)
-        if let address = configuration.grpcListen {
-            var listener = configuration.security.bestListener(at: address)
-            listener.translator = GRPCPort()
-            serverConfiguration.listeners.append(listener)
-        }
-        if let redis = configuration.redis {
-            serverConfiguration.listeners.append(redis.configuration(for: node, configuration.security))
-        }
-        let rules = configuration.security.rules?.rules
-        return EpollServer(configuration: serverConfiguration, logger: logger, dialer: dialer) { _, answers in
-            node.makeHandler(answers: answers, rules: rules)
-        }
-    }
-
-    /// - Returns: the Redis port, if there is one.
-    private static func listen(
-        _ server: EpollServer,
-        _ configuration: Configuration,
-        _ membership: Membership,
-        _ logger: Logger
-    ) throws(RegistryError) -> BoundAddress? {
-        do throws(ServerError) {
-            var bound = try server.start()
-            let redis = configuration.redis.map { _ in bound.removeLast() }
-            let grpc = configuration.grpcListen.map { _ in bound.removeLast() }
-            logger.info(
-                "listening on \(bound.map(\.description).joined(separator: " and "))",
-                metadata: [
-                    "shardmap": "\(configuration.shardMapPath ?? "none")",
-                    "registry": "\(membership.registry.location)",
-                ]
-            )
-            if let grpc { logger.info("serving gRPC on \(grpc)") }
-            if let redis { logger.info("serving Redis on \(redis)") }
-            return redis
-        } catch {
-            let advice = error.cause == .notPermitted ? ": \(configuration.security.advice)" : ""
-            throw RegistryError(.unusable, "\(configuration.node) cannot listen: \(error)\(advice)")
-        }
-    }
-
-    /// What the node counts, for monitoring.
+    /// The node's current status and counters, for the admin port.
     var reading: NodeReading {
         let now = environment.now
         return NodeReading(
@@ -449,79 +268,16 @@ package final class NodeServer: Sendable {
         }
     }
 
-    /// The node leaves its shards while others have them; only then clients are sent away.
     /// - Returns: the shards with records that no other node has taken over.
     private func drain() async -> [Int] {
         logger.info("draining")
         // A map that was changed just now may give the node's shards to others.
         await followFile()
         if let snapshot = try? await membership.registry.read() { take(snapshot) }
-        node.beginDraining(milliseconds: UInt64(configuration.drainTimeout / .milliseconds(1)))
-        server.setServing(false)
-        let deadline = ContinuousClock.now + configuration.drainTimeout
-        while node.isHandoverPending, ContinuousClock.now < deadline { await Self.pause(10) }
-        if node.isHandoverPending {
-            logger.warning("the drain time-out ended before other nodes had all shards: --drain-timeout")
-        }
-        logger.reportLastHolder(of: node.lastHeldShards, node: node.name, hasDisk: data != nil)
-        server.beginDraining()
-        let last = ContinuousClock.now + configuration.drainTimeout
-        var farewell = ContinuousClock.now + .milliseconds(Self.farewellMilliseconds)
-        while server.connectionCount > 0, ContinuousClock.now < farewell {
-            await Self.pause(10)
-            if server.owesAnswers && ContinuousClock.now < last {
-                farewell = ContinuousClock.now + .milliseconds(Self.farewellMilliseconds)
-            }
-        }
-        return node.lastCopies
+        return await Drain(node, server, timeout: configuration.drainTimeout, logger).run(hasDisk: data != nil)
     }
 
-    // MARK: The shard map's file
-
-    private func followFile() async {
-        let isPlanned = node.policy != nil
-        if isPlanned {
-            // The file says nothing about the map in force now, so a later one need not follow from it.
-            file.withLock { $0?.follower.forgetMap() }
-            node.setMapError("")
-        }
-        switch file.withLock({ $0?.poll(now: SteadyClock.wall.milliseconds) }) {
-        case nil, .unchanged: break
-        case .refused where isPlanned: break
-        case .restored:
-            node.setMapError("")
-            logger.info("the shard map's file is good again")
-        case .changed(let map, _): await publish(map)
-        case .refused(let error): refuse(error.summary)
-        }
-    }
-
-    private func publish(_ map: ShardMap) async {
-        while !Task.isCancelled {
-            do throws(RegistryError) {
-                switch try await publisher.publish(map, isChange: true, routing: node.cluster.routing) {
-                case .inForce:
-                    node.setMapError("")
-                    logger.info("the new shard map is in force")
-                case .isOld(let why):
-                    node.setMapError("")
-                    logger.notice("the changed shard map has no effect: \(why)")
-                case .refused(let why):
-                    file.withLock { $0?.follower.forgetMap() }
-                    refuse(why)
-                }
-                return
-            } catch {
-                logger.error("the new shard map waits for the registry: \(error.message)")
-                await Self.pause(1000)
-            }
-        }
-    }
-
-    private func refuse(_ why: String) {
-        node.setMapError(why)
-        logger.error("the new shard map is refused, the one in force stays: \(why)")
-    }
+    private func followFile() async { await mapFollower.poll(for: node, with: publisher) }
 
     private func repeatEvery(_ milliseconds: Int, _ body: () async -> Void) async {
         while !Task.isCancelled {

@@ -26,12 +26,12 @@ final class SettingsFollower: Sendable {
         in record: ClusterRecord,
         of registry: any Registry,
         _ logger: Logger
-    ) throws(RegistryError) {
+    ) throws(StartFailure) {
         let (memory, hasDisk) = (configuration.memory, configuration.dataDirectory != nil)
         let existing = configuration.beginsAnew ? nil : record.settings?.value
         let choices = [configuration.settings, record.initialSettings?.value ?? SettingsChange()]
         let settings = existing ?? Self.settingsOfNewCluster(choices, hasDisk: hasDisk, memory)
-        if let fault = settings.fault { throw RegistryError(.unusable, fault) }
+        if let fault = settings.fault { throw StartFailure(fault) }
         atStart = settings
         options = configuration.settings
         beginsAnew = configuration.beginsAnew
@@ -65,7 +65,7 @@ final class SettingsFollower: Sendable {
 
     /// Records what the node can do, and the settings of a new cluster. Call it just before the node registers.
     /// - Throws: if the node cannot meet the settings, which may have changed since `init`.
-    func join() async throws(RegistryError) {
+    func join() async throws {
         while true {
             let stored = try await ClusterRecord(reading: registry).settings
             let existing = beginsAnew ? nil : stored?.value
@@ -98,10 +98,10 @@ final class SettingsFollower: Sendable {
     /// they changed.
     func objection(to settings: NodeSettings) -> String? { settings.value.objection(to: capacity) }
 
-    private func requireMet(_ settings: ClusterSettings, exist: Bool) throws(RegistryError) {
+    private func requireMet(_ settings: ClusterSettings, exist: Bool) throws(StartFailure) {
         guard let objection = settings.objection(to: capacity) else { return }
         let change = exist ? ", or change the settings with shardkv settings --registry \(registry.location)" : ""
-        throw RegistryError(.unusable, "\(capacity.node) cannot meet the cluster's settings: \(objection)\(change)")
+        throw StartFailure("\(capacity.node) cannot meet the cluster's settings: \(objection)\(change)")
     }
 
     private func reportOptions(under settings: ClusterSettings) {

@@ -1,0 +1,54 @@
+import KVEventLoop
+import KVNode
+import Logging
+
+/// The graceful shutdown of a node. It first hands its shards over to other nodes, and only then sends its clients
+/// away, so that they find every shard served elsewhere.
+struct Drain {
+    /// How long clients have to read their responses, after GOAWAY and after the last pending response.
+    private static let gracePeriod = Duration.milliseconds(500)
+    private static let pollInterval = Duration.milliseconds(10)
+
+    private let node: Node
+    private let server: EpollServer
+    private let timeout: Duration
+    private let logger: Logger
+
+    /// - Parameter timeout: applies to each of the two phases.
+    init(_ node: Node, _ server: EpollServer, timeout: Duration, _ logger: Logger) {
+        self.node = node
+        self.server = server
+        self.timeout = timeout
+        self.logger = logger
+    }
+
+    /// - Returns: the shards with records that no other node has taken over.
+    func run(hasDisk: Bool) async -> [Int] {
+        await handOverShards()
+        logger.reportLastHolder(of: node.lastHeldShards, node: node.name, hasDisk: hasDisk)
+        await dismissClients()
+        return node.lastCopies
+    }
+
+    private func handOverShards() async {
+        node.beginDraining(milliseconds: UInt64(timeout / .milliseconds(1)))
+        server.setServing(false)
+        let deadline = ContinuousClock.now + timeout
+        while node.isHandoverPending, ContinuousClock.now < deadline { try? await Task.sleep(for: Self.pollInterval) }
+        if node.isHandoverPending {
+            logger.warning("the drain time-out ended before other nodes had all shards: --drain-timeout")
+        }
+    }
+
+    private func dismissClients() async {
+        server.beginDraining()
+        let deadline = ContinuousClock.now + timeout
+        var graceEnd = ContinuousClock.now + Self.gracePeriod
+        while server.connectionCount > 0, ContinuousClock.now < graceEnd {
+            try? await Task.sleep(for: Self.pollInterval)
+            if server.owesAnswers && ContinuousClock.now < deadline {
+                graceEnd = ContinuousClock.now + Self.gracePeriod
+            }
+        }
+    }
+}

@@ -1,0 +1,274 @@
+import KVConnections
+import KVDiskLog
+import KVEventLoop
+import KVGRPC
+import KVMembership
+import KVNode
+import KVRegistry
+import KVSharding
+import KVStorage
+import Logging
+import NIOPosix
+
+/// Starts a node: joins the cluster, recovers the data directory, opens the ports, and registers the process.
+///
+/// Registration comes last, because it replaces any earlier process of the same node. A start that fails before that
+/// point leaves a running node alone.
+struct Startup {
+    private static let defaultPort = 9000
+    private static let wildcards = ["0.0.0.0", "::"]
+
+    private let configuration: NodeServer.Configuration
+    private let logger: Logger
+    private let mapFollower: MapFollower
+    private let membership: Membership
+
+    /// Reads the shard map file, and opens the registry.
+    init(_ configuration: NodeServer.Configuration, _ logger: Logger) async throws(RegistryError) {
+        self.configuration = configuration
+        self.logger = logger
+        mapFollower = MapFollower(path: configuration.shardMapPath, logger)
+        membership = try await Membership.join(
+            openRegistry: configuration.openRegistry,
+            mapPath: configuration.shardMapPath ?? "",
+            map: mapFollower.initialMap,
+            node: configuration.node
+        )
+    }
+
+    /// - Throws: `StartFailure` or `RegistryError`.
+    func run() async throws -> NodeServer {
+        // After a power cut, or on a busy host, etcd may need longer to start than this server.
+        let etcd = registry as? EtcdRegistry
+        etcd?.waitWhileUnavailable { [logger] in logger.warning("the start waits for the registry: \($0.message)") }
+        defer { etcd?.waitWhileUnavailable(nil) }
+
+        let record = try await awaitCluster()
+        try mapFollower.requireMap(in: record)
+        let settings = try SettingsFollower(configuration, in: record, of: registry, logger)
+        let admission = try await membership.seekAdmission(map: mapFollower.initialMap, tls: peerTLS)
+        let identity = try await identity(of: record)
+        if let objection = configuration.redis?.objection(to: identity.routing) { throw StartFailure(objection) }
+        let mapError = try await mapFollower.publishInitialMap(
+            with: MapPublisher(membership),
+            routing: identity.routing,
+            isPlanned: record.isPlanned
+        )
+        let addresses = try addresses(in: await ClusterRecord(reading: registry))
+
+        let environment = makeEnvironment(identity)
+        let (node, data) = try makeNode(identity, settings.atStart, admission, environment)
+        node.setMapError(mapError)
+        let server = makeServer(at: addresses.listen, node, environment.dialer)
+        server.setServing(false)
+        let redisAddress = try listen(server).flatMap {
+            configuration.redis?.address(boundTo: $0, nodeHost: addresses.advertised.host)
+        }
+        try await settings.join()
+        try await register(node, at: addresses.advertised, redisAddress: redisAddress, data)
+        return NodeServer(
+            configuration,
+            logger,
+            membership: membership,
+            mapFollower: mapFollower,
+            settings: settings,
+            environment: environment,
+            node: node,
+            server: server,
+            data: data,
+            snapshot: try await registry.read()
+        )
+    }
+
+    // MARK: Joining the cluster
+
+    private var registry: any Registry { membership.registry }
+
+    private var peerTLS: TLSOptions? {
+        guard configuration.security.isMapSecure else { return nil }
+        return configuration.security.peerCredentials.map { TLSOptions(credentials: $0, serverName: .node) }
+    }
+
+    /// A server without a map file cannot bootstrap a cluster. It waits for `shardkv init`, or for a server with one.
+    private func awaitCluster() async throws(RegistryError) -> ClusterRecord {
+        var hasLogged = false
+        while true {
+            let record = try await ClusterRecord(reading: registry)
+            if configuration.shardMapPath != nil || record.map != nil || record.isPlanned { return record }
+            if !hasLogged {
+                logger.notice(
+                    "the registry has no cluster yet: waiting for shardkv init --registry \(registry.location) --nodes 3"
+                )
+            }
+            hasLogged = true
+            try? await Task.sleep(for: .milliseconds(500))
+        }
+    }
+
+    private func identity(of record: ClusterRecord) async throws(RegistryError) -> ClusterIdentity {
+        let policy = record.isPlanned ? record.policy : nil
+        let planned = policy.map { KeyRouting(shardCount: $0.shardCount, hashTags: true) }
+        let (routing, secret) = (planned ?? mapFollower.initialMap?.routing, configuration.fileSecret)
+        return try await membership.identity(routing: routing, fileSecret: secret).unlocked(by: secret)
+    }
+
+    /// Returns the address at which others reach the node, and the one that it listens on by default. The server's own
+    /// map file takes precedence over the cluster's map, since each node may have a copy with other addresses.
+    private func addresses(
+        in record: ClusterRecord
+    ) throws(StartFailure) -> (advertised: NodeAddress, listen: NodeAddress) {
+        let (node, zone, file) = (configuration.node, configuration.zone, mapFollower.initialMap)
+        let isOneMachine = registry is DirectoryRegistry
+        let (filed, inForce) = (file?.nodes[node], record.map?.nodes[node])
+        guard record.isPlanned else {
+            if let address = filed ?? inForce { return (address, address) }
+            throw StartFailure(
+                "the shard map has no node \(node), only \((record.map?.nodeNames ?? []).listed): give it a place first, "
+                    + "with shardkv shardmap add \(node) --address HOST:PORT"
+            )
+        }
+        let ownHost = isOneMachine ? "127.0.0.1" : NodeServer.Configuration.hostName
+        let listened = configuration.security.listenerOfAddress.map {
+            NodeAddress(host: Self.wildcards.contains($0.host) ? ownHost : $0.host, port: Int($0.port))
+        }
+        let named = configuration.address.map { NodeAddress(host: $0.host, port: Int($0.port)) } ?? filed
+        let address =
+            named ?? listened ?? inForce.flatMap { $0.isLocal ? $0 : nil }
+            ?? NodeAddress(host: ownHost, port: Self.defaultPort)
+        if Self.wildcards.contains(address.host) {
+            throw StartFailure("other nodes cannot reach \(address): name this host with --address")
+        }
+        // The planner copies the name, zone and address into its map, so they must be valid there.
+        do throws(ShardMapError) {
+            _ = try ShardMap(numShards: 1, nodes: [node: address], zones: zone.map { [node: $0] } ?? [:], members: [:])
+        } catch { throw StartFailure("correct --node, --zone or --address: \(error.summary)") }
+        if record.policy?.removed.contains(node) == true {
+            logger.warning("this node was removed, and gets no shards: shardkv node add \(node)")
+        }
+        // A host often resolves its own name to a loopback address.
+        let isOwnName = named == nil && !isOneMachine && address.host == ownHost
+        return (address, isOwnName ? NodeAddress(host: "0.0.0.0", port: address.port) : address)
+    }
+
+    private func register(_ node: Node, at address: NodeAddress, redisAddress: NodeAddress?, _ data: DataDirectory?)
+        async throws
+    {
+        // The disk's id must be durable before the registry refers to it.
+        node.flushLog()
+        let incarnation = try await membership.register(
+            at: address,
+            redis: redisAddress,
+            zone: configuration.zone,
+            disk: node.diskID
+        )
+        guard node.claimDisk(incarnation: incarnation) else {
+            let reason = data?.log.state.reason ?? "the disk fails"
+            throw StartFailure("\(configuration.node) can't write to its data directory: \(reason)")
+        }
+    }
+
+    // MARK: Assembling the node
+
+    private func makeEnvironment(_ identity: ClusterIdentity) -> ServerEnvironment {
+        var peerOptions = ConnectionOptions(memberOf: identity, node: configuration.node, process: membership.process)
+        peerOptions.tls = peerTLS
+        return ServerEnvironment(
+            registry: membership.registry,
+            times: ReplicationTimes(),
+            options: peerOptions,
+            eventLoopGroup: MultiThreadedEventLoopGroup.singleton
+        )
+    }
+
+    /// Creates the node, with the records that it recovers from its data directory.
+    private func makeNode(
+        _ identity: ClusterIdentity,
+        _ settings: ClusterSettings,
+        _ admission: Admission,
+        _ environment: ServerEnvironment
+    ) throws(StartFailure) -> (Node, DataDirectory?) {
+        let recordBytes = configuration.memory.recordBytes(under: settings)
+        let pool = MemoryPool(limitBytes: recordBytes, hashSeed: .random(in: .min ... .max))
+        let data = try configuration.dataDirectory.map { path throws(StartFailure) in
+            try DataDirectory.open(
+                path,
+                cluster: identity.name,
+                node: configuration.node,
+                pool: pool,
+                routing: identity.routing,
+                logger
+            )
+        }
+        if let objection = admission.objection(ofDisk: data?.found.incarnation ?? 0) {
+            throw StartFailure(objection)
+        }
+        let node = Node(
+            name: configuration.node,
+            process: membership.process,
+            cluster: identity,
+            settings: settings,
+            pool: pool,
+            serverVersion: configuration.version,
+            registry: membership.registry.location,
+            times: ReplicationTimes(),
+            copyOptions: configuration.copyOptions,
+            ablations: configuration.ablations,
+            log: data?.log,
+            found: data?.found,
+            asideFolder: data?.asideFolder,
+            environment: environment,
+            report: { [logger] in logger.report($0) }
+        )
+        node.budget.divide(
+            recordBytes: recordBytes,
+            reserveBytes: configuration.memory.reserveBytes(under: settings)
+        )
+        return (node, data)
+    }
+
+    // MARK: Opening the ports
+
+    private func makeServer(at address: NodeAddress, _ node: Node, _ dialer: Dialer) -> EpollServer {
+        let address = ListenAddress(host: address.host, port: UInt16(address.port))
+        var serverConfiguration = configuration.loops
+        serverConfiguration.requestLimit = node.settings.requestLimit
+        serverConfiguration.memoryBudgetBytes = configuration.memory.connectionBytes(
+            workingBytes: node.budget.workingBytes
+        )
+        serverConfiguration.listeners = configuration.security.listeners(at: address)
+        if let address = configuration.grpcListen {
+            var listener = configuration.security.bestListener(at: address)
+            listener.translator = GRPCPort()
+            serverConfiguration.listeners.append(listener)
+        }
+        if let redis = configuration.redis {
+            serverConfiguration.listeners.append(redis.configuration(for: node, configuration.security))
+        }
+        let rules = configuration.security.rules?.rules
+        return EpollServer(configuration: serverConfiguration, logger: logger, dialer: dialer) { _, answers in
+            node.makeHandler(answers: answers, rules: rules)
+        }
+    }
+
+    /// - Returns: the Redis port, if there is one.
+    private func listen(_ server: EpollServer) throws(StartFailure) -> BoundAddress? {
+        do throws(ServerError) {
+            var bound = try server.start()
+            let redis = configuration.redis.map { _ in bound.removeLast() }
+            let grpc = configuration.grpcListen.map { _ in bound.removeLast() }
+            logger.info(
+                "listening on \(bound.map(\.description).joined(separator: " and "))",
+                metadata: [
+                    "shardmap": "\(configuration.shardMapPath ?? "none")",
+                    "registry": "\(membership.registry.location)",
+                ]
+            )
+            if let grpc { logger.info("serving gRPC on \(grpc)") }
+            if let redis { logger.info("serving Redis on \(redis)") }
+            return redis
+        } catch {
+            let advice = error.cause == .notPermitted ? ": \(configuration.security.advice)" : ""
+            throw StartFailure("\(configuration.node) cannot listen: \(error)\(advice)")
+        }
+    }
+}
