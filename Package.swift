@@ -60,15 +60,18 @@ let package = Package(
         .module("KVSecurity", ["KVCore", "COpenSSL"]),
         .module("KVDiskLog", ["KVCore", "CLinux"]),
         .module("KVStorage", ["KVCore", "CLinux"]),
-        .module("KVRegistry", ["KVCore", "CLinux", .nioCore, .nioPosix, .nioHTTP1]),
+        .module("KVRegistry"),
+        .module("KVRegistries", ["KVCore", "KVRegistry", "CLinux", .nioCore, .nioPosix, .nioHTTP1]),
 
         // Layer 3
         .module("KVRedis", ["CFloatText", "COpenSSL", "KVCore", "KVSharding", "KVWire"]),
         .module("KVMembership", ["KVCore", "KVWire", "KVSharding", "KVRegistry"]),
+        .module("KVStatus", ["KVCore", "KVWire", "KVSharding", "KVMembership"]),
         .module(
             "KVNode",
             [
-                "KVCore", "KVWire", "KVSharding", "KVStorage", "KVSecurity", "KVRegistry", "KVDiskLog", "KVMembership",
+                "KVStatus", "KVCore", "KVWire", "KVSharding", "KVStorage", "KVSecurity", "KVRegistry", "KVDiskLog",
+                "KVMembership",
                 "KVRedis", "CKeyValueProto", "CLinux", "CProtobufC",
             ]
         ),
@@ -104,8 +107,9 @@ let package = Package(
         .module(
             "ShardKVServer",
             [
+                "KVRegistries",
                 "CLinux", "KVCore", "KVWire", "KVSharding", "KVStorage", "KVSecurity", "KVRegistry", "KVDiskLog",
-                "KVMembership", "KVNode", "KVEventLoop", "KVConnections", "KVGRPC", "KVRedisPort", "KVScripting",
+                "KVMembership", "KVNode", "KVEventLoop", "KVConnections", "KVGRPC", "KVRedisPort", "KVScripting", "KVStatus",
                 .logging, .nioCore,
                 .nioHTTP1,
                 .nioPosix,
@@ -115,7 +119,8 @@ let package = Package(
         .program(
             "ShardKVCommand",
             [
-                "CEdit", "CLinux", "COpenSSL", "KVCore", "KVWire", "KVSharding", "KVStorage", "KVSecurity",
+                "KVRegistries", "KVStatus", "CEdit", "CLinux", "COpenSSL", "KVCore", "KVWire", "KVSharding",
+                "KVStorage", "KVSecurity",
                 "KVRegistry", "KVRedis",
                 "KVDiskLog", "KVNode", "KVEventLoop", "KVClient", "KVConnections", "ShardKV", "ShardKVServer",
                 "CSubreaper", "KVScripting", .argumentParser, .histogram, .logging, .nioCore, .nioPosix,
@@ -143,6 +148,7 @@ let package = Package(
         .tool(
             "Fuzz",
             [
+                "KVRegistries",
                 "COpenSSL", "Fuzzing", "KVRedis", "KVRegistry", "KVSecurity", "KVSharding", "KVWire",
                 "TestCluster", .argumentParser,
             ]
@@ -157,8 +163,8 @@ let package = Package(
         .unitTests("KVRedisTests", ["KVRedis", "KVSharding", "KVWire", "TestCluster"]),
         .unitTests("KVStorageTests", ["KVCore", "KVStorage"]),
         // A process that writes to a registry until it is killed.
-        .program("RegistryWorker", ["KVRegistry"], path: "Tests/Support/RegistryWorker"),
-        .processTests("KVRegistryTests", ["KVCore", "KVRegistry", "TestCluster", .nioCore]),
+        .program("RegistryWorker", ["KVRegistries", "KVRegistry"], path: "Tests/Support/RegistryWorker"),
+        .processTests("KVRegistryTests", ["KVRegistries", "KVCore", "KVRegistry", "TestCluster", .nioCore]),
         // A disk in memory that loses, tears and refuses writes.
         .support("SimulatedDisk", ["KVDiskLog", "KVSharding"]),
         .unitTests(
@@ -168,7 +174,8 @@ let package = Package(
         .unitTests(
             "KVNodeTests",
             [
-                "Fuzzing", "KVCore", "KVHistory", "KVWire", "KVSecurity", "KVSharding", "KVStorage", "KVRegistry",
+                "KVStatus", "Fuzzing", "KVCore", "KVHistory", "KVWire", "KVSecurity", "KVSharding", "KVStorage",
+                "KVRegistry",
                 "KVMembership", "KVNode", "KVDiskLog", "SimulatedDisk",
             ]
         ),
@@ -176,7 +183,8 @@ let package = Package(
         .support(
             "Simulation",
             [
-                "KVCore", "KVHistory", "KVRegistry", "KVSecurity", "KVWire", "KVSharding", "KVStorage", "KVDiskLog",
+                "KVStatus", "KVCore", "KVHistory", "KVRegistry", "KVSecurity", "KVWire", "KVSharding", "KVStorage",
+                "KVDiskLog",
                 "KVMembership", "KVNode", "KVClient", "SimulatedDisk",
             ]
         ),
@@ -186,6 +194,7 @@ let package = Package(
         .tool(
             "Chaos",
             [
+                "KVRegistries",
                 "KVHistory", "KVRedis", "KVRegistry", "KVSharding", "KVWire", "ShardKV", "TestCluster",
                 .argumentParser, .nioCore, .nioPosix,
             ]
@@ -193,7 +202,8 @@ let package = Package(
         .unitTests(
             "SimulationTests",
             [
-                "KVClient", "KVCore", "KVHistory", "KVWire", "KVSharding", "KVMembership", "KVRegistry", "KVNode",
+                "KVStatus", "KVClient", "KVCore", "KVHistory", "KVWire", "KVSharding", "KVMembership", "KVRegistry",
+                "KVNode",
                 "Simulation",
             ]
         ),
@@ -216,7 +226,8 @@ let package = Package(
         .unitTests(
             "ShardKVCommandTests",
             [
-                "KVCore", "KVDiskLog", "KVNode", "KVSharding", "KVWire", "ShardKV", "ShardKVCommand", "ShardKVServer",
+                "KVStatus", "KVCore", "KVDiskLog", "KVNode", "KVSharding", "KVWire", "ShardKV", "ShardKVCommand",
+                "ShardKVServer",
                 "TestCluster", .argumentParser,
             ]
         ),

@@ -4,6 +4,7 @@ package import KVMembership
 package import KVRegistry
 package import KVSecurity
 package import KVSharding
+package import KVStatus
 package import KVStorage
 package import KVWire
 import Synchronization

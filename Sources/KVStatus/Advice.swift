@@ -1,4 +1,3 @@
-import KVNode
 import KVSharding
 
 /// Makes the remedies of a cluster's problems agree with each other.

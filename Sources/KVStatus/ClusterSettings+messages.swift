@@ -40,7 +40,7 @@ extension ChangeSettingsRequest {
         )
     }
 
-    var change: SettingsChange {
+    package var change: SettingsChange {
         SettingsChange(
             durability: durability.setting,
             maxKeyBytes: maxKeyBytes == 0 ? nil : maxKeyBytes,

@@ -1,4 +1,3 @@
-import KVNode
 import KVSharding
 package import KVWire
 

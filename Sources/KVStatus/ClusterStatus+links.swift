@@ -1,4 +1,3 @@
-import KVNode
 import KVSharding
 import KVWire
 

@@ -1,4 +1,3 @@
-package import KVNode
 import KVSharding
 import KVWire
 

@@ -1,4 +1,3 @@
-import KVNode
 package import KVSharding
 package import KVWire
 

@@ -1,4 +1,3 @@
-package import KVNode
 package import KVSharding
 
 /// Judges which single failures a cluster can still survive.

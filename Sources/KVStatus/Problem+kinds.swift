@@ -1,4 +1,4 @@
-import KVMembership
+package import KVMembership
 import KVSharding
 
 extension Problem {
@@ -57,7 +57,7 @@ extension Problem {
     /// - Parameters:
     ///   - isFresh: it happened in the last minutes.
     ///   - isAvoidable: none of the nodes had a disk.
-    static func recordsLost(_ loss: RecordLoss, shards: [Int], isFresh: Bool, isAvoidable: Bool) -> Problem {
+    package static func recordsLost(_ loss: RecordLoss, shards: [Int], isFresh: Bool, isAvoidable: Bool) -> Problem {
         let isMild = loss.kind == .recentWrites
         let repair =
             isMild
@@ -85,7 +85,7 @@ extension Problem {
         )
     }
 
-    static func disksMissing(of nodes: [String], shards: [Int]) -> Problem {
+    package static func disksMissing(of nodes: [String], shards: [Int]) -> Problem {
         Problem(
             .disksMissing,
             .critical,
@@ -97,7 +97,7 @@ extension Problem {
         )
     }
 
-    static func copiesSetAside(_ shards: [Int], at node: String, in path: String) -> Problem {
+    package static func copiesSetAside(_ shards: [Int], at node: String, in path: String) -> Problem {
         Problem(
             .copySetAside,
             .notice,
@@ -110,7 +110,7 @@ extension Problem {
         )
     }
 
-    static func cannotSetAside(_ shards: [Int], at node: String, _ reason: String) -> Problem {
+    package static func cannotSetAside(_ shards: [Int], at node: String, _ reason: String) -> Problem {
         Problem(
             .copySetAside,
             .warning,
@@ -144,7 +144,7 @@ extension Problem {
         )
     }
 
-    static func registryValueUnreadable(at node: String, key: String, _ reason: String) -> Problem {
+    package static func registryValueUnreadable(at node: String, key: String, _ reason: String) -> Problem {
         Problem(
             .registryFails,
             .critical,
@@ -156,7 +156,7 @@ extension Problem {
     }
 
     /// - Parameter missing: the nodes that the map wants, and that are no members.
-    static func tooFewMembers(_ reason: String, shards: [Int], missing: [String], isPlanned: Bool) -> Problem {
+    package static func tooFewMembers(_ reason: String, shards: [Int], missing: [String], isPlanned: Bool) -> Problem {
         Problem(
             .tooFewMembers,
             .critical,
@@ -183,7 +183,7 @@ extension Problem {
     }
 
     /// The shards need no operator, so this names no nodes to give up.
-    static func shardsWaitBriefly(_ shards: [Int], for others: [String], seconds: UInt64) -> Problem {
+    package static func shardsWaitBriefly(_ shards: [Int], for others: [String], seconds: UInt64) -> Problem {
         Problem(
             .shardsWait,
             .warning,
@@ -194,7 +194,7 @@ extension Problem {
         )
     }
 
-    static func nodeReplaced(_ node: String) -> Problem {
+    package static func nodeReplaced(_ node: String) -> Problem {
         Problem(
             .nodeReplaced,
             .critical,
@@ -208,7 +208,7 @@ extension Problem {
 // MARK: Disks
 
 extension Problem {
-    static func diskFull(at node: String) -> Problem {
+    package static func diskFull(at node: String) -> Problem {
         Problem(
             .diskFails,
             .critical,
@@ -218,7 +218,7 @@ extension Problem {
         )
     }
 
-    static func diskFails(at node: String, _ reason: String) -> Problem {
+    package static func diskFails(at node: String, _ reason: String) -> Problem {
         Problem(
             .diskFails,
             .critical,
@@ -228,7 +228,7 @@ extension Problem {
         )
     }
 
-    static func diskLacksRoom(at node: String, checkpointBytes: Int) -> Problem {
+    package static func diskLacksRoom(at node: String, checkpointBytes: Int) -> Problem {
         Problem(
             .diskBehind,
             .warning,
@@ -238,7 +238,7 @@ extension Problem {
         )
     }
 
-    static func diskLacksRecords(at node: String, _ reason: String) -> Problem {
+    package static func diskLacksRecords(at node: String, _ reason: String) -> Problem {
         Problem(
             .diskBehind,
             .warning,
@@ -248,7 +248,7 @@ extension Problem {
         )
     }
 
-    static func diskStalls(at node: String, seconds: UInt64) -> Problem {
+    package static func diskStalls(at node: String, seconds: UInt64) -> Problem {
         Problem(
             .diskBehind,
             .warning,
@@ -263,7 +263,7 @@ extension Problem {
 
 extension Problem {
     /// - Parameter nodes: one whose clock is wrong, or two of which one has a wrong clock.
-    static func clockDiffers(_ nodes: [String], limitSeconds: Int64) -> Problem {
+    package static func clockDiffers(_ nodes: [String], limitSeconds: Int64) -> Problem {
         let what =
             nodes.count == 1
             ? "the clock of \(nodes[0]) differs from the other nodes'" : "the clocks of \(nodes.listed) differ"
@@ -382,7 +382,7 @@ extension Problem {
         )
     }
 
-    static func nodeSlow(_ node: String) -> Problem {
+    package static func nodeSlow(_ node: String) -> Problem {
         Problem(
             .nodeSlow,
             .warning,
@@ -478,7 +478,7 @@ extension Problem {
 
 extension Problem {
     /// - Parameter cause: a shard that is much larger than the others, and its share of the node's records.
-    static func memoryFull(
+    package static func memoryFull(
         at node: String,
         percent: Int,
         isFull: Bool,
@@ -500,7 +500,7 @@ extension Problem {
     }
 
     /// - Parameter largestPart: of its working memory.
-    static func overloaded(at node: String, largestPart: String) -> Problem {
+    package static func overloaded(at node: String, largestPart: String) -> Problem {
         Problem(
             .overloaded,
             .critical,

@@ -37,7 +37,7 @@ extension Problem {
         }
     }
 
-    static func plannerFails(_ error: ShardMapError) -> Problem {
+    package static func plannerFails(_ error: ShardMapError) -> Problem {
         Problem(
             .plannerWaits,
             .warning,

@@ -1,6 +1,6 @@
 import ArgumentParser
-import KVNode
 import KVSharding
+import KVStatus
 
 extension ShardMapCommand {
     struct Check: ParsableCommand {

@@ -1,5 +1,4 @@
 import ArgumentParser
-@preconcurrency import Glibc
 import KVSharding
 
 /// `shardkv shardmap` creates, inspects and changes shard maps. The logic is in KVSharding.
@@ -36,7 +35,7 @@ struct ShardMapCommand: ParsableCommand {
         do {
             return try map()
         } catch {
-            fputs("\(error)\n", stderr)
+            StandardStream.note("\(error)")
             throw ExitCode(2)
         }
     }

@@ -2,6 +2,7 @@ import Glibc
 import KVCore
 import KVDiskLog
 import KVMembership
+import KVRegistries
 package import KVRegistry
 package import KVNode
 package import KVSharding

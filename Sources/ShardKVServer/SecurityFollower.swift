@@ -2,6 +2,7 @@ import KVCore
 import KVNode
 import KVSecurity
 import KVEventLoop
+import KVStatus
 import Logging
 import Synchronization
 

@@ -4,6 +4,7 @@ import KVEventLoop
 import KVGRPC
 import KVMembership
 import KVNode
+import KVRegistries
 import KVRegistry
 import KVSharding
 import KVStorage

@@ -1,5 +1,6 @@
 internal import Foundation
 internal import KVHistory
+internal import KVRegistries
 internal import KVRegistry
 internal import KVSharding
 internal import NIOCore

@@ -1,5 +1,6 @@
 internal import Foundation
 internal import Fuzzing
+internal import KVRegistries
 internal import KVRegistry
 internal import KVSecurity
 internal import KVSharding

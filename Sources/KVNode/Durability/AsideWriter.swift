@@ -2,6 +2,7 @@ import KVCore
 package import KVDiskLog
 import KVMembership
 import KVSharding
+import KVStatus
 import KVStorage
 import Synchronization
 

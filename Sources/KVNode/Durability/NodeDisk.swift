@@ -2,6 +2,7 @@ import KVCore
 import KVDiskLog
 import KVMembership
 import KVSharding
+import KVStatus
 import KVWire
 import Synchronization
 

@@ -1,6 +1,7 @@
 import KVMembership
 import KVRegistry
 package import KVSharding
+import KVStatus
 package import KVWire
 import Synchronization
 

@@ -1,5 +1,6 @@
 import KVCore
 import KVMembership
+import KVStatus
 import KVWire
 
 /// A method off the hot path: decodes its request, answers it, and allocates as it likes.

@@ -1,5 +1,6 @@
 import KVCore
 import KVMembership
+import KVStatus
 import KVStorage
 import KVSharding
 import KVWire

@@ -1,6 +1,7 @@
 import KVCore
 import KVRegistry
 package import KVSharding
+import KVStatus
 package import KVWire
 import Synchronization
 

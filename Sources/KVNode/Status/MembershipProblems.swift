@@ -1,6 +1,7 @@
 import KVCore
 import KVMembership
 import KVSharding
+import KVStatus
 
 /// Turns the coordinator's knowledge of this node's shards into problems for `shardkv status`. Problems that only show
 /// when the reports of several nodes are compared, such as network faults, are found by the cluster's status.

@@ -1,6 +1,7 @@
 import KVCore
 import KVMembership
 import KVSharding
+import KVStatus
 import Synchronization
 
 /// Whether a node should receive requests: the answer of `/readyz` and of gRPC's health service.

@@ -1,6 +1,7 @@
 import KVCore
 import KVMembership
 import KVSharding
+import KVStatus
 import KVStorage
 import KVWire
 import Synchronization

@@ -1,3 +1,4 @@
+package import KVRegistry
 internal import NIOPosix
 internal import Synchronization
 

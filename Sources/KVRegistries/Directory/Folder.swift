@@ -1,4 +1,5 @@
 internal import Glibc
+internal import KVRegistry
 
 /// An open folder. It stays the same one, whatever becomes of its path.
 final class Folder: Sendable {

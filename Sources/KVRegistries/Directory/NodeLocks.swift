@@ -1,4 +1,5 @@
 internal import Glibc
+internal import KVRegistry
 
 /// Which processes live: a file for each node name, locked by the process that serves under it. The kernel releases
 /// the lock when the process ends, however it ends.

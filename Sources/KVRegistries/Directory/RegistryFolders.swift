@@ -1,5 +1,6 @@
 internal import CLinux
 internal import Glibc
+internal import KVRegistry
 
 /// The folders of a registry's directory.
 struct RegistryFolders {

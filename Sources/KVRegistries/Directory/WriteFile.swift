@@ -1,4 +1,5 @@
 internal import KVCore
+internal import KVRegistry
 
 /// Names a write: its revision, and a mark that tells it from others that tried to be the same revision.
 struct WriteName: Hashable, Comparable, CustomStringConvertible {

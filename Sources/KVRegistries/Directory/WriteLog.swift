@@ -1,3 +1,5 @@
+internal import KVRegistry
+
 /// The registry's writes in a directory, without locks, because a process that is stopped while it holds one would
 /// stop all others.
 ///

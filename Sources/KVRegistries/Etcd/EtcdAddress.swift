@@ -1,3 +1,5 @@
+package import KVRegistry
+
 /// `etcd://HOST:PORT,HOST:PORT/PREFIX`: the members of an etcd cluster, and what the keys of one ShardKV cluster
 /// begin with.
 package struct EtcdAddress: Sendable, Hashable, CustomStringConvertible {

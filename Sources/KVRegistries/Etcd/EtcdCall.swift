@@ -1,3 +1,5 @@
+internal import KVRegistry
+
 /// Decides which members of etcd get a request, and when. It has no I/O and no clock.
 ///
 /// The request goes to one member, and at each tick to one more. So a dead member costs one tick. A request that a

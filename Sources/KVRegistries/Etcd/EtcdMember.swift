@@ -1,3 +1,5 @@
+package import KVRegistry
+
 /// A member of an etcd cluster, as etcd lists it.
 package struct EtcdPeer: Sendable {
     fileprivate let id: String

@@ -1,3 +1,5 @@
+internal import KVRegistry
+
 #if canImport(FoundationEssentials)
     internal import FoundationEssentials
 #else

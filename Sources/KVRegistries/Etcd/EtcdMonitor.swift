@@ -1,3 +1,5 @@
+import KVRegistry
+
 /// Finds the voting members of etcd, and probes each of them.
 ///
 /// The list comes from etcd, so it has members that were added later, and lacks those that were removed.

@@ -1,3 +1,4 @@
+internal import KVRegistry
 internal import NIOCore
 internal import Synchronization
 

@@ -1,3 +1,4 @@
+package import KVRegistry
 package import NIOCore
 internal import Synchronization
 

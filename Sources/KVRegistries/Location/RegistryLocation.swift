@@ -1,4 +1,5 @@
 internal import Glibc
+package import KVRegistry
 
 /// Finds the registry of a cluster on one machine by the shard map file that its servers were given.
 ///

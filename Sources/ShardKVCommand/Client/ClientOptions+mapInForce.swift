@@ -2,9 +2,9 @@ import KVClient
 import KVCore
 import KVEventLoop
 import KVSharding
+import KVStatus
 import KVWire
 import ShardKV
-import ShardKVServer
 
 /// Finds the shard map that the servers currently use (the map "in force"). A local map file may be stale.
 extension ClientOptions {

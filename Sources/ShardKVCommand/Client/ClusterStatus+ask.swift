@@ -1,7 +1,7 @@
 import KVSharding
+import KVStatus
 import KVWire
 import ShardKV
-import ShardKVServer
 
 extension ClusterStatus {
     /// Asks nodes for their status, all at once.

@@ -1,9 +1,9 @@
 import ArgumentParser
 import Glibc
-import KVNode
 import KVRegistry
 import KVSharding
 import KVConnections
+import KVStatus
 import KVWire
 import NIOPosix
 import ShardKV

@@ -1,6 +1,6 @@
 import KVSharding
+import KVStatus
 import KVWire
-import ShardKVServer
 
 /// What `shardkv recover` will do to each shard, and to which shards it has done that.
 struct RecoverOutput {

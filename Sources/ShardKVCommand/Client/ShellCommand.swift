@@ -1,6 +1,6 @@
 import ArgumentParser
+import KVStatus
 import ShardKV
-import ShardKVServer
 
 struct ShellCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(

@@ -1,7 +1,7 @@
 import ArgumentParser
 import KVSharding
+import KVStatus
 import ShardKV
-import ShardKVServer
 
 struct StatusCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(

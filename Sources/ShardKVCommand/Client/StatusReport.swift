@@ -1,7 +1,6 @@
-import KVNode
 import KVSharding
+import KVStatus
 import KVWire
-import ShardKVServer
 
 /// What `shardkv status` prints, and how it exits.
 struct StatusReport {

@@ -1,9 +1,8 @@
 import ArgumentParser
-import KVNode
 import KVSharding
+import KVStatus
 import KVWire
 import ShardKV
-import ShardKVServer
 
 /// The shared options and procedure of the commands that activate a new shard map.
 struct MapChange: ParsableArguments {

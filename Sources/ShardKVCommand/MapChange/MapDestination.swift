@@ -1,5 +1,6 @@
 import KVRegistry
 import KVSharding
+import KVStatus
 import ShardKVServer
 
 /// Where a new shard map must be written to activate it: a file that servers watch, their registry (the store of

@@ -1,6 +1,6 @@
 import KVSharding
+import KVStatus
 import KVWire
-import ShardKVServer
 
 /// The shard copies that a change of the shard map requires.
 struct MapTransfer {

@@ -1,6 +1,7 @@
 import Glibc
 import KVRegistry
 import KVSharding
+import KVStatus
 import KVWire
 import ShardKVServer
 

@@ -1,5 +1,5 @@
+import KVStatus
 import KVWire
-import ShardKVServer
 
 /// A timeout that restarts whenever there is progress, so that it suits shard copies of any size.
 struct ProgressTimeout {

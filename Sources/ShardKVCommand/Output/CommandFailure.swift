@@ -1,4 +1,4 @@
-import ShardKVServer
+import KVStatus
 
 /// An error that makes the command print one line on standard error and exit.
 struct CommandFailure: Error, CustomStringConvertible {

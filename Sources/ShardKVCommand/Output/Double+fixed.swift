@@ -1,4 +1,4 @@
-import ShardKVServer
+import KVStatus
 
 extension Double {
     /// Formats the number with a fixed number of decimals, rounded half away from zero: `99.5.fixed(decimals: 2)` is

@@ -1,4 +1,4 @@
-import ShardKVServer
+import KVStatus
 
 /// Shortens a command's output so that it fits a terminal of 120 columns and 50 rows.
 struct Screen {

@@ -1,8 +1,7 @@
 import ArgumentParser
-import KVNode
 import KVSharding
+import KVStatus
 import KVWire
-import ShardKVServer
 
 struct NodeCommand: ParsableCommand {
     static let configuration = CommandConfiguration(

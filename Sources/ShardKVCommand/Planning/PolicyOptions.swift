@@ -1,5 +1,6 @@
 import ArgumentParser
 import KVSharding
+import KVStatus
 import KVWire
 import ShardKV
 import ShardKVServer

@@ -1,4 +1,5 @@
 import KVDiskLog
+import KVRegistries
 import KVRegistry
 import KVSharding
 import KVWire

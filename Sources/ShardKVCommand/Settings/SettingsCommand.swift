@@ -1,6 +1,6 @@
 import ArgumentParser
-import KVNode
 import KVSharding
+import KVStatus
 import KVWire
 import ShardKV
 import ShardKVServer

@@ -1,4 +1,5 @@
 import ArgumentParser
+import KVRegistries
 import KVRegistry
 import KVSharding
 import KVWire

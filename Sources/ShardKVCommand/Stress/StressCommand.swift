@@ -1,6 +1,7 @@
 import ArgumentParser
 import Glibc
 import KVSharding
+import KVStatus
 import ShardKV
 import ShardKVServer
 

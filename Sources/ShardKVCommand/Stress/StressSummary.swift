@@ -1,4 +1,5 @@
 import Histogram
+import KVStatus
 import ShardKVServer
 
 /// The latencies and successes of one kind of request.

@@ -1,6 +1,7 @@
 import Dispatch
 import Glibc
 import KVNode
+import KVStatus
 import KVWire
 package import Logging
 import NIOCore

@@ -3,6 +3,7 @@ import Glibc
 import KVCore
 import KVNode
 import KVSharding
+import KVStatus
 import KVWire
 import Synchronization
 

@@ -2,6 +2,7 @@ import KVDiskLog
 import KVNode
 import KVSecurity
 import KVSharding
+import KVStatus
 import KVWire
 
 extension NodeReading {

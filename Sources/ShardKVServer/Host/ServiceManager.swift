@@ -1,4 +1,5 @@
 import Glibc
+import KVStatus
 
 /// The socket at which systemd hears of a service's state: see sd_notify(3).
 struct ServiceManager: Sendable {

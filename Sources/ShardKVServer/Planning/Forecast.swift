@@ -2,6 +2,7 @@ import KVCore
 import KVEventLoop
 import KVNode
 package import KVSharding
+import KVStatus
 package import KVWire
 
 /// Answers GetPlan: runs the planner on the registry's content and the nodes' statuses, and writes nothing.

@@ -1,6 +1,7 @@
 import KVNode
 package import KVRegistry
 package import KVSharding
+import KVStatus
 package import KVWire
 
 /// Reads and writes the cluster's settings in the registry.

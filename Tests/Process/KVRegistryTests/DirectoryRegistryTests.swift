@@ -1,7 +1,8 @@
 import Foundation
+import KVRegistry
 import Testing
 
-@testable import KVRegistry
+@testable import KVRegistries
 
 struct DirectoryRegistryTests {
     private let folder = TemporaryFolder()

@@ -1,8 +1,9 @@
 import Foundation
+import KVRegistry
 import TestCluster
 import Testing
 
-@testable import KVRegistry
+@testable import KVRegistries
 
 extension Etcd {
     /// A member that does not flush its disk, and restarts quickly.

@@ -1,6 +1,7 @@
+import KVRegistry
 import Testing
 
-@testable import KVRegistry
+@testable import KVRegistries
 
 /// Which members get a request, and when.
 struct EtcdCallTests {

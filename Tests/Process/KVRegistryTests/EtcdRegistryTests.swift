@@ -1,10 +1,11 @@
 import Foundation
+import KVRegistry
 import NIOCore
 import Synchronization
 import TestCluster
 import Testing
 
-@testable import KVRegistry
+@testable import KVRegistries
 
 /// A real etcd, and what may become of it.
 @Suite(.serialized) struct EtcdRegistryTests {

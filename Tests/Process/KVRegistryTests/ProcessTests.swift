@@ -1,4 +1,5 @@
 import Foundation
+import KVRegistries
 import KVRegistry
 import TestCluster
 import Testing

@@ -1,3 +1,4 @@
+import KVRegistries
 import KVRegistry
 import TestCluster
 import Testing

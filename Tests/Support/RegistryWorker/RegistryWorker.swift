@@ -1,4 +1,5 @@
 internal import Glibc
+internal import KVRegistries
 internal import KVRegistry
 
 /// Counts up the values of a few keys beside other processes, each step a compare-and-set:

@@ -1,4 +1,5 @@
 import KVCore
+import KVStatus
 import KVWire
 import Testing
 

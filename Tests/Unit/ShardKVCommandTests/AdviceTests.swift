@@ -1,5 +1,6 @@
 import KVNode
 import KVSharding
+import KVStatus
 import KVWire
 import ShardKVServer
 import Testing

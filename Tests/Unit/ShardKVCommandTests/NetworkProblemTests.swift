@@ -1,5 +1,6 @@
 import Foundation
 import KVNode
+import KVStatus
 import KVWire
 import ShardKVServer
 import TestCluster

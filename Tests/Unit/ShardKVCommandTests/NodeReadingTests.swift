@@ -1,5 +1,6 @@
 import Dispatch
 import KVNode
+import KVStatus
 import KVWire
 import Synchronization
 import Testing

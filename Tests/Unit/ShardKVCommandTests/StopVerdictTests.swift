@@ -1,4 +1,5 @@
 import KVNode
+import KVStatus
 import KVWire
 import ShardKVServer
 import Testing

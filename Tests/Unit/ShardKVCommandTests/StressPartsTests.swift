@@ -1,4 +1,5 @@
 import KVSharding
+import KVStatus
 import ShardKVServer
 import Testing
 

@@ -2,6 +2,7 @@ import KVCore
 import KVMembership
 import KVNode
 import KVSharding
+import KVStatus
 import KVWire
 import Simulation
 import Testing

@@ -3,6 +3,7 @@ import KVMembership
 import KVNode
 import KVRegistry
 import KVSharding
+import KVStatus
 import KVWire
 import Simulation
 import Testing

@@ -1,4 +1,5 @@
 internal import Foundation
+internal import KVRegistries
 internal import KVRegistry
 internal import ShardKV
 internal import TestCluster
