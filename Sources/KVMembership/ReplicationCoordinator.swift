@@ -63,7 +63,7 @@ package struct ReplicationCoordinator: Sendable {
     /// A cache of the nodes that appear in any view, with the `changeCount` at which it was computed.
     private var nodesInViews: (change: UInt64, names: Set<String>) = (0, [])
     /// For each shard, the state and the lease that were last published to the rest of the node.
-    private var published: [(publication: ReplicaState?, leaseEnd: MonotonicTime)]
+    private var published: [(replicaState: ReplicaState?, leaseEnd: MonotonicTime)]
     /// For each partitioned shard, the nodes outside this member's best-connected group. They get no grants (R8).
     private var leftOut: [Int: Set<String>] = [:]
     private var copying: Set<Int> = []
@@ -331,7 +331,7 @@ package struct ReplicationCoordinator: Sendable {
         if new.source == nil { copying.remove(shard) }
         if old.joined > 0, new.joined != old.joined {
             emit(.drop(shard))
-            published[shard - 1].publication = nil
+            published[shard - 1].replicaState = nil
             if !known.keeps(.keepCopy) { eraseCopy(shard) }
         }
         if new.joined > 0, new.joined != old.joined { emit(.host(shard)) }
@@ -473,12 +473,12 @@ package struct ReplicationCoordinator: Sendable {
 
     private mutating func publish(_ shard: Int) {
         output.staleLeases.insert(shard)
-        let publication = ReplicaState(self[shard], known, isBeingDropped: proposals.drops(known.node, from: shard))
-        guard publication != published[shard - 1].publication else { return }
+        let replicaState = ReplicaState(self[shard], known, isBeingDropped: proposals.drops(known.node, from: shard))
+        guard replicaState != published[shard - 1].replicaState else { return }
         // Revoke the lease first, because the new view may need grants from different replicas.
-        if publication.joined > 0 { emit(.lease(shard, until: .zero)) }
-        published[shard - 1] = (publication, .zero)
-        emit(.publish(shard, publication))
+        if replicaState.joined > 0 { emit(.lease(shard, until: .zero)) }
+        published[shard - 1] = (replicaState, .zero)
+        emit(.publish(shard, replicaState))
     }
 
     // MARK: Proposals (R2)

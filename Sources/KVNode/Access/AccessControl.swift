@@ -27,7 +27,7 @@ final class AccessControl: Authenticator {
     private let node: String
     private let meter: RequestMeter
     /// Lets any connection call server-only methods. It is set only by the mutation test `Ablation.membership`.
-    private let trustsStrangers: Bool
+    private let trustsNonMembers: Bool
     private var list = AccessList()
     @exclusivity(unchecked) private(set) var revision: UInt64 = 0
     @exclusivity(unchecked) private var entries: [UInt64: Entry] = [:]
@@ -35,11 +35,11 @@ final class AccessControl: Authenticator {
     /// The anonymous entry that is used for a closed connection.
     private let nobody = Entry()
 
-    init(rules: AccessRules?, node: String, meter: RequestMeter, trustsStrangers: Bool) {
+    init(rules: AccessRules?, node: String, meter: RequestMeter, trustsNonMembers: Bool) {
         self.rules = rules
         self.node = node
         self.meter = meter
-        self.trustsStrangers = trustsStrangers
+        self.trustsNonMembers = trustsNonMembers
         if let rules { (revision, list) = (rules.revision, rules.current) }
     }
 
@@ -98,7 +98,7 @@ final class AccessControl: Authenticator {
     func verdict(on method: Method, of connection: UInt64) -> Verdict {
         let entry = entry(connection)
         if entry.caller.isMember { return .allowed }
-        guard rules != nil else { return method.isForMembers && !trustsStrangers ? .denied : .allowed }
+        guard rules != nil else { return method.isForMembers && !trustsNonMembers ? .denied : .allowed }
         switch method.need {
         case .nothing: return .allowed
         case .membership: return .denied
@@ -156,12 +156,12 @@ final class AccessControl: Authenticator {
 
     /// The error for a request that is not allowed. It also goes to the audit log.
     func denial(of method: Method, on connection: UInt64) -> RPCError {
-        guard rules != nil, method.need != .membership else { return denial(ofStranger: connection, method.name) }
+        guard rules != nil, method.need != .membership else { return denial(ofNonMember: connection, method.name) }
         return audited(caller(connection).refusal(of: method, at: node), on: connection)
     }
 
     /// Returns and audits the error for a call that only members of the cluster may make.
-    func denial(ofStranger connection: UInt64, _ call: String) -> RPCError {
+    func denial(ofNonMember connection: UInt64, _ call: String) -> RPCError {
         let message = "only servers of the cluster may call \(call), after Introduce"
         return audited(RPCError(.unauthenticated, message), on: connection)
     }

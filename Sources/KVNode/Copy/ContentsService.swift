@@ -24,7 +24,7 @@ struct ContentsService {
             throw RPCError(.invalidArgument, "there is no shard \(shard); the map has 1…\(node.shardCount)")
         }
         if request.copy != nil, loop.access.verdict(on: .store, of: frame.connection) != .allowed {
-            throw loop.access.denial(ofStranger: frame.connection, "\(frame.method.name) with the field copy")
+            throw loop.access.denial(ofNonMember: frame.connection, "\(frame.method.name) with the field copy")
         }
         let (store, generation, view, isMember) = loop.withStream(shard) {
             ($0.store, $0.generation, $0.view, $0.role.isMember)

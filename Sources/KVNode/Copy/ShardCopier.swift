@@ -73,7 +73,7 @@ struct ShardCopier: Sendable {
     /// Copies all records, or only the missing ones if the replica started from a kept copy.
     private func copyRecords(_ completion: @escaping Completion) {
         let (kept, opening, streamStart) = replica.replicas.withStream(shard) {
-            ($0.mark, $0.opening, $0.publication?.streamStart ?? 0)
+            ($0.mark, $0.opening, $0.replicaState?.streamStart ?? 0)
         }
         let view = max(view, opening.view)
         guard var mark = kept else { return copyAll(view: view, completion) }

@@ -25,7 +25,7 @@ struct TailGatherer: Sendable {
     /// has already started to order writes.
     /// - Parameter isLarge: allows the time of a bulk transfer, after a first attempt got no response.
     func fetch(isLarge: Bool = false) {
-        let (after, entry) = replica.replicas.withStream(replica.shard) { ($0.last, $0.publication?.viewEntry) }
+        let (after, entry) = replica.replicas.withStream(replica.shard) { ($0.last, $0.replicaState?.viewEntry) }
         let request = GatherRequest(
             shard: replica.shard,
             view: view,

@@ -142,7 +142,7 @@ final class MembershipDriver: Sendable {
         case .host(let shard): replicas.host(shard)
         case .eraseCopy(let shard): replicas.eraseCopy(shard)
         case .drop(let shard): replicas.drop(shard)
-        case .publish(let shard, let publication): replicas.publish(shard, publication)
+        case .publish(let shard, let replicaState): replicas.publish(shard, replicaState)
         case .lease(let shard, let until):
             replicas.table.gate(shard).pointee.readsUntil.store(until, ordering: .relaxed)
         case .answerHeartbeat(var response):

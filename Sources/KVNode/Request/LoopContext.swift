@@ -41,8 +41,13 @@ final class LoopContext {
         (index, inbox) = node.replicas.inboxes.add(answers)
         loopBit = LoopSignals.bit(ofLoop: index)
         responder = Responder(node, answers: answers, client: node.context.randomNumber(UInt64(index) + 2))
-        let trustsStrangers = node.ablations.contains(.membership)
-        access = AccessControl(rules: rules, node: node.name, meter: responder.meter, trustsStrangers: trustsStrangers)
+        let trustsNonMembers = node.ablations.contains(.membership)
+        access = AccessControl(
+            rules: rules,
+            node: node.name,
+            meter: responder.meter,
+            trustsNonMembers: trustsNonMembers
+        )
         needsTokens = rules != nil
         readSection = node.replicas.reclamation.makeReadSection()
     }

@@ -227,7 +227,7 @@ enum Refusal: Error {
     }
 
     private static func noDisk(_ shard: Int, _ node: Node) -> String {
-        let others = node.directory.publication(of: shard)
+        let others = node.directory.replicaState(of: shard)
         let missing = (node.log == nil ? [node.name] : []) + (others?.withoutDisk ?? [])
         let need = "this write needs the disks of all replicas of shard \(shard)"
         guard missing.isEmpty else {

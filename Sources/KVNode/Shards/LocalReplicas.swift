@@ -80,11 +80,11 @@ final class LocalReplicas: Sendable {
     }
 
     /// Applies a new view and role to the shard. After this returns, no request uses the old ones.
-    func publish(_ shard: Int, _ publication: ReplicaState) {
-        directory.set(publication, of: shard)
+    func publish(_ shard: Int, _ replicaState: ReplicaState) {
+        directory.set(replicaState, of: shard)
         let context = node.streamContext
         let store = withStream(shard) { stream in
-            if stream.store != nil { stream.take(publication, context) }
+            if stream.store != nil { stream.take(replicaState, context) }
             return stream.store
         }
         store?.fence()

@@ -21,7 +21,8 @@ final class CommitQuestions: @unchecked Sendable {
     func ask(for stream: inout ShardStream) {
         guard stream.last > max(stream.commit, stream.awaited) else { return }
         if stream.role.isPrimary { return stream.awaitCommit(of: stream.last) }
-        guard stream.publication?.isFirstMember == false, let primary = stream.publication?.redirect.members.first?.node
+        guard stream.replicaState?.isFirstMember == false,
+            let primary = stream.replicaState?.redirect.members.first?.node
         else { return }
         stream.awaited = stream.last
         if !waiting.contains(where: { $0.node == primary }) { waiting.append((primary, GetCommitsRequest())) }

@@ -288,18 +288,18 @@ extension ShardStream {
 
     /// Starts a view (a new replica list) as its primary: executes the pending Sets from replicating clients (S12), and
     /// then appends the view's empty opening entry (S1).
-    mutating func open(_ publication: ReplicaState, _ context: StreamContext) {
-        let counted = keeps(.joiningCounts) ? publication.others : publication.redirect.members.map(\.node)
-        followers = publication.others.map { Follower(node: $0, counts: counted.contains($0)) }
+    mutating func open(_ replicaState: ReplicaState, _ context: StreamContext) {
+        let counted = keeps(.joiningCounts) ? replicaState.others : replicaState.redirect.members.map(\.node)
+        followers = replicaState.others.map { Follower(node: $0, counts: counted.contains($0)) }
         housekeeping.calls = nil
         // Without its call table the shard cannot tell which calls have taken effect: it refuses all that may be under
         // way.
-        let hasLostCalls = publication.isAfterLoss && last.count == 0 && keeps(.lossFloor)
-        showCopy(stream: publication.streamStart, now: context.now)
+        let hasLostCalls = replicaState.isAfterLoss && last.count == 0 && keeps(.lossFloor)
+        showCopy(stream: replicaState.streamStart, now: context.now)
         replayWitnessed(context)
         var floor = hasLostCalls ? (settings.wall(at: context.now) + CallTimes.afterLoss).milliseconds : 0
         // A copy that has all of the earlier stream may know exactly when the last of those calls began.
-        if let ceiling = inheritedCallCeiling, !publication.isAfterGap { floor = min(floor, ceiling) }
+        if let ceiling = inheritedCallCeiling, !replicaState.isAfterGap { floor = min(floor, ceiling) }
         append(flags: .opening, floor: floor, context)
         announceCommit(of: last)
     }

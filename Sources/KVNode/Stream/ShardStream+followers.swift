@@ -69,9 +69,9 @@ extension ShardStream {
 
     /// R17: a replica whose disk has failed is about to leave. The durable writes then succeed without it.
     private var awaitsLeaving: Bool {
-        guard let publication else { return false }
-        return publication.mayLeave && !disk.lost.isNone
-            || followers.contains { !$0.disk.lost.isNone && publication.othersThatMayLeave.contains($0.node) }
+        guard let replicaState else { return false }
+        return replicaState.mayLeave && !disk.lost.isNone
+            || followers.contains { !$0.disk.lost.isNone && replicaState.othersThatMayLeave.contains($0.node) }
     }
 
     /// Schedules a new entry to be sent, or commits it at once if there are no other replicas.

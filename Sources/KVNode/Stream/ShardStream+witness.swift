@@ -50,7 +50,7 @@ extension ShardStream {
         let (key, value) = (set.pointee.key.view, set.pointee.value.view)
         // Require an entry of the current view. Until then the replica may not know which calls a recovery has made too
         // old.
-        guard named == view && last.view == view || !keeps(.witnessView), publication?.isFirstMember == false,
+        guard named == view && last.view == view || !keeps(.witnessView), replicaState?.isFirstMember == false,
             !opening.isNone,
             refusal(of: write, context) == nil,
             !role.isFull || store?.liveRecord(key, hash: hash)?.value.count ?? -1 >= value.count

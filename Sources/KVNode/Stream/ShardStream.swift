@@ -102,7 +102,7 @@ struct ShardStream: ~Copyable {
 
     /// The number of the view in force, or 0 if there is none.
     private(set) var view: UInt64 = 0
-    private(set) var publication: ReplicaState?
+    private(set) var replicaState: ReplicaState?
     private(set) var role = ReplicaRole()
     private(set) var hasEnoughMembers = true
     /// Whether a replica is still copying the shard, and so may lack stored values.
@@ -229,7 +229,7 @@ struct ShardStream: ~Copyable {
     mutating func take(_ next: ReplicaState, _ context: StreamContext) {
         precondition(next.view >= view, "views follow each other")
         let opensView = next.role.isPrimary && (next.view != view || !role.isPrimary)
-        (view, role, publication) = (next.view, next.role, next)
+        (view, role, replicaState) = (next.view, next.role, next)
         durableWrites = next.durableWrites
         hasJoiningReplica = !next.redirect.joining.isEmpty
         hasEnoughMembers = next.tooFewMembers == nil || !keeps(.minMembers)
@@ -370,7 +370,7 @@ struct ShardStream: ~Copyable {
         guard header.call.isNone else { return true }
         calls.raiseFloor(to: header.call.began)
         if !keeps(.floor), header.flags.isEmpty { calls.forgetFloor() }
-        if header.flags.contains(.opening), opening.isNone, last.view >= publication?.joined ?? 0 { opening = last }
+        if header.flags.contains(.opening), opening.isNone, last.view >= replicaState?.joined ?? 0 { opening = last }
         return true
     }
 

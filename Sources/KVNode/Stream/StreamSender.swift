@@ -114,7 +114,7 @@ final class StreamSender: @unchecked Sendable {
         case .asked: return true
         case .unknown:
             guard maySend, now >= link.retryAt else { return false }
-            if let view = stream.publication?.viewEntry {
+            if let view = stream.replicaState?.viewEntry {
                 link.views.append(view)
                 link.viewBytes += view.key.utf8.count + view.value.count + 32
             }

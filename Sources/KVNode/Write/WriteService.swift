@@ -110,13 +110,13 @@ final class WriteService {
     @inline(__always)
     private func diskRefusal(_ level: DurabilityLevel, isDurable: Bool, in stream: borrowing ShardStream) -> Refusal? {
         if case .logged = level {} else if !isDurable { return nil }
-        guard let log = loop.node.log, stream.publication?.withoutDisk.isEmpty ?? true else {
+        guard let log = loop.node.log, stream.replicaState?.withoutDisk.isEmpty ?? true else {
             return .noDisk(shard: stream.shard)
         }
         guard isDurable else { return nil }
         if log.records.state != .healthy || loop.node.disk.isStalled(log) {
             // R17: the write fails on this disk, the replica leaves, and the next primary answers.
-            if stream.publication?.mayLeave != true { return .diskFails }
+            if stream.replicaState?.mayLeave != true { return .diskFails }
         }
         // Apply backpressure when the disk falls behind. Otherwise the log's buffer would overflow.
         if case let unflushed = log.records.bufferedBytes, unflushed > 1 << 20,
@@ -124,6 +124,6 @@ final class WriteService {
         {
             return .overloaded
         }
-        return stream.publication?.withFailingDisk.isEmpty ?? true ? nil : .noDisk(shard: stream.shard)
+        return stream.replicaState?.withFailingDisk.isEmpty ?? true ? nil : .noDisk(shard: stream.shard)
     }
 }

@@ -70,18 +70,18 @@ final class Replicas {
         for server in members + joining {
             let (isMember, isFirst) = (members.contains { $0 === server }, members[0] === server)
             for shard in 1...server.node.shardCount {
-                var publication = ReplicaState(
+                var replicaState = ReplicaState(
                     redirect: View(shard: shard, number: view, members: names(members), joining: names(joining))
                 )
-                publication.role = ReplicaRole(isMember: isMember, isPrimary: isFirst && isReady)
-                publication.view = view
-                publication.joined = server.node.directory.publication(of: shard)?.joined ?? view
-                publication.streamStart = 2
-                publication.isFirstMember = isFirst
-                publication.others = (members + joining).filter { $0 !== server }.map(\.node.name)
-                change(&publication)
+                replicaState.role = ReplicaRole(isMember: isMember, isPrimary: isFirst && isReady)
+                replicaState.view = view
+                replicaState.joined = server.node.directory.replicaState(of: shard)?.joined ?? view
+                replicaState.streamStart = 2
+                replicaState.isFirstMember = isFirst
+                replicaState.others = (members + joining).filter { $0 !== server }.map(\.node.name)
+                change(&replicaState)
                 if server.node.table.store(shard) == nil { server.node.replicas.host(shard) }
-                server.node.replicas.publish(shard, publication)
+                server.node.replicas.publish(shard, replicaState)
                 server.setLease(isMember, of: shard)
             }
         }

@@ -98,7 +98,7 @@ struct LoadObserver {
     }
 
     private func slowestFlushMilliseconds(of shard: Int) -> UInt64 {
-        let others = node.directory.publication(of: shard)?.others ?? []
+        let others = node.directory.replicaState(of: shard)?.others ?? []
         return UInt64(clamping: node.membership.read { others.map($0.flushMilliseconds(of:)).max() } ?? 0)
     }
 }

@@ -232,7 +232,7 @@ struct ChangeReader {
 
 extension ShardStream {
     /// The first version of the shard's stream. Earlier writes may have been lost with the shard's memory.
-    var start: Version { Version(view: publication?.streamStart ?? 0, count: 0) }
+    var start: Version { Version(view: replicaState?.streamStart ?? 0, count: 0) }
 }
 
 extension ShardStore {
