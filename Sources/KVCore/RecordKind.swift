@@ -1,4 +1,4 @@
-/// What a stored record says about its key.
+/// Whether a stored record holds a value or marks a deletion.
 public enum RecordKind: UInt8, Sendable {
     /// The key has a value. Its deadline may have passed: only the shard's primary expires a value.
     case live = 0

@@ -1,6 +1,6 @@
 import CLinux
 
-/// Records on their way to the disk, in the form in which they will be there: a header, then the records.
+/// A batch of log records in its on-disk format: a header, then the records.
 ///
 /// One thread at a time uses a frame: the one that appends, then the one that writes.
 final class Frame: @unchecked Sendable {

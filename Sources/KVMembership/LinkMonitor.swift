@@ -38,7 +38,7 @@ struct LinkMonitor: Sendable {
         var slow: [String] = []
     }
 
-    /// What an answer to a heartbeat has changed.
+    /// The changes that a heartbeat response has revealed about a peer.
     struct News {
         /// The node has never answered before.
         var isFirstContact = false
@@ -253,7 +253,7 @@ struct LinkMonitor: Sendable {
         -> News
     {
         let index = add(node)
-        // TCP turns lost packets into late answers.
+        // A late response is a sign of packet loss, which TCP hides by retransmitting.
         let isLate = sentAt > awakeAt && now >= sentAt + times.heartbeat
         var news = News(isNewProcess: note(answer.process, at: index))
         var link = links[index]

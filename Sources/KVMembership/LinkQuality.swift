@@ -3,15 +3,15 @@ import KVCore
 /// Statistics on another node's recent heartbeat responses. They identify unstable and slow links, but never cause a
 /// replica to be dropped.
 struct LinkQuality: Sendable {
-    /// A link is unstable for so long after its last fault.
+    /// How long a link counts as unstable after its last fault.
     private static let memoryMilliseconds: UInt64 = 10_000
     /// Two outages within this time make a link unstable. A single outage is over when it ends.
     private static let outagesMilliseconds: UInt64 = 25_000
     /// Failures that begin within this time are one outage.
     private static let oneOutageMilliseconds: UInt64 = 1500
-    /// So many late answers make a link unstable.
+    /// The number of late responses within `memoryMilliseconds` that makes a link unstable.
     private static let lateAnswersLimit = 6
-    /// The delay of a link is the median of so many answers, which take about five leases.
+    /// The number of responses whose median gives a link's delay. Collecting them takes about five lease periods.
     private static let delaySamples = 25
 
     /// The peer's median delay beyond its fastest round trip, including its flush time. It is nil until there are

@@ -44,7 +44,7 @@ struct NodeHistory: Sendable {
         }
     }
 
-    /// The planner has come to rest if it moves nothing for so long, in milliseconds.
+    /// The planner counts as idle once it has moved nothing for this many milliseconds.
     private let restMilliseconds: UInt64
     private var census = Census()
     /// The registry revision and the count of membership changes at the last census, and the earliest time for the

@@ -63,7 +63,8 @@ struct RecoveryPlan: Sendable {
         let vouchers = holders.compactMap { Self.voucher($0, reports[$0.node], in: view, roster) }
         let winner = Self.choose(reports, vouchers: vouchers, in: view, owners: owners, known)
 
-        // A former replica has no entry of the view in which it left, nor of a later one.
+        // Wait for a former replica only if it may have newer data. It has no entries from the view in which it left,
+        // or later.
         let bestView = winner?.position.view ?? 0
         let former = view.former.filter { bestView < max($0.leftIn, 1) && known.keeps(.formerReplicas) }
         let unseen = (view.replicas + former.map(\.replica)).filter { !roster.hasCopy($0) || reports[$0.node] == nil }
@@ -108,7 +109,8 @@ struct RecoveryPlan: Sendable {
         guard let report, roster.hasCopy(replica), !view.hasAbandoned(report.copy.newest) else { return nil }
         let position = report.copy.position
         let isDamaged = position.isMixed && position.version.isNone
-        // A replica has flushed its copy before it becomes a member. Only the one that began the stream has not.
+        // A replica flushes its copy before it becomes a member, except for one that the shard was created with or
+        // recovered from.
         let beganStream = replica.joined == view.streamStart && view.members.contains(replica)
         guard !isDamaged, position.version >= (beganStream ? view.base : Version(view: replica.joined, count: 0))
         else { return nil }

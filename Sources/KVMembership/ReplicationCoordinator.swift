@@ -17,7 +17,7 @@ package struct ReplicationCoordinator: Sendable {
     /// none.
     package typealias CopyLookup = @Sendable (_ shard: Int) -> CopyState?
 
-    /// What one step has produced so far.
+    /// The actions and the follow-up work collected during the current step.
     private struct Output {
         var actions: [ReplicationAction] = []
         /// For each node, the shards for which a recovery must ask how up to date that node's copy is.
@@ -40,7 +40,7 @@ package struct ReplicationCoordinator: Sendable {
     /// The size at which a GetPositions request is split.
     private static let maxQuestionBytes = 32 << 10
     private static let retryMilliseconds: UInt64 = 100
-    /// A copy that has failed so often does not count as progress.
+    /// After this many failures, a copy is no longer reported to the planner as making progress.
     private static let maxCopyFaults = 8
 
     private let lookUpCopy: CopyLookup

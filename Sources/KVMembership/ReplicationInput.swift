@@ -88,7 +88,7 @@ package enum ReplicationAction: Sendable {
     case copy(shard: Int, joined: UInt64, source: String, id: UInt64)
     /// As a new primary, take the entries that another replica has.
     case gather(shard: Int, view: UInt64, node: String)
-    /// As the primary, have all replicas flush the stream.
+    /// As the primary, have all replicas flush the shard's writes to disk.
     case flush(shard: Int, view: UInt64)
     /// Save a kept copy as a backup in a separate directory, because it has records that the shard lacks in this view.
     case setAside(shard: Int, view: UInt64, incarnation: UInt64)

@@ -7,7 +7,7 @@ package struct ReplicationTimes: Sendable {
     package var held: UInt64 { lease * 94 / 100 }
     /// The interval between heartbeats, which renew the lease.
     package var heartbeat: UInt64 { lease / 5 }
-    /// A link is down when a request has had no answer for so long.
+    /// How long a request may go unanswered before its link counts as down.
     package var silence: UInt64 { lease / 2 }
     /// When one fault breaks several links, all of them are detected within this time of the first.
     package var spread: UInt64 { 2 * heartbeat }
@@ -19,7 +19,7 @@ package struct ReplicationTimes: Sendable {
     package var settling: UInt64 { 3 * lease }
     /// How long a replica may take to flush a durable write.
     package var flush: UInt64 { 3 * lease }
-    /// A disk hangs when durable writes have waited for it so long.
+    /// How long durable writes may wait before the disk counts as hung.
     package var diskHang: UInt64 { 2 * lease }
     /// A disk counts as behind once it has lagged behind memory for this long.
     package var diskLag: UInt64 { 5 * lease }
@@ -29,7 +29,7 @@ package struct ReplicationTimes: Sendable {
     package var loweredLevel: UInt64 { 60 * lease }
     /// About how often the timers run.
     package static let tick: UInt64 = 50
-    /// A process whose timers have not run for so long was paused.
+    /// If a process's timers have not run for this long, it assumes that it was paused.
     package var pause: UInt64 { max(heartbeat, 3 * Self.tick / 2) }
     /// The timeout for transferring a large value. Such messages use a separate connection, so they do not delay
     /// heartbeats.

@@ -3,12 +3,13 @@ import KVStorage
 import KVWire
 import Synchronization
 
-/// Counts all that `--max-memory` limits, and decides what may grow (docs/operations.md, "Memory").
+/// Accounts for all memory that `--max-memory` limits, and decides what may grow (docs/operations.md, "Memory").
 ///
 /// Records cannot give memory back, so their pool has a limit of its own. The other parts share the *working memory*: a
-/// reserve, and whatever the records leave of their limit. Call tables and waiters may take fixed fractions of it.
-/// Writes under way take the rest by dynamic thresholds (Choudhury and Hahne, 1998): a shard may hold as much as half
-/// of what is still free. So one busy shard can borrow much, and shards that hang never take it all.
+/// reserve, and whatever the records leave of their limit. Call tables (results kept for retries) and waiting Watches
+/// and Locks may take fixed fractions of it. Writes under way take the rest by dynamic thresholds (Choudhury and Hahne,
+/// 1998): a shard may hold as much as half of what is still free. So one busy shard can borrow much, and shards that
+/// hang never take it all.
 package final class MemoryBudget: Sendable {
     /// The working memory of a node without a limit.
     private static let unlimitedBytes = 2 << 30

@@ -21,7 +21,7 @@ package struct ShardMap: Sendable, Equatable {
     package let unnamedShards: [Int]
     private let membersByShard: [[String]]
 
-    /// For `ShardMapReader` alone, which has checked the rules.
+    /// Creates a map without validation. Only `ShardMapReader`, which has checked the rules, should need it.
     init(
         checkedEpoch epoch: UInt64?,
         numShards: Int,

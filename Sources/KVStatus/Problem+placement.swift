@@ -13,7 +13,7 @@ extension Problem {
         )
     }
 
-    /// What a plan leaves undone, and why.
+    /// Returns a notice for the postponed moves of a plan, and one for each of its obstacles.
     package static func of(_ plan: Plan, _ policy: ClusterPolicy) -> [Problem] {
         // A planner that hears few nodes may itself be partitioned, so it does not advise removing them.
         for case .tooManySilent(let silent, let nodeCount) in plan.reasons where 2 * silent.count > nodeCount {

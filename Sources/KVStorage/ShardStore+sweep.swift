@@ -1,7 +1,7 @@
 package import KVCore
 import Synchronization
 
-/// What one call of `ShardStore.sweep` did.
+/// The counts of the work done by one call of `ShardStore.sweep`.
 package struct SweepResult: Hashable, Sendable {
     /// The work done, in estimated nanoseconds; see `MaintenanceCost`.
     package var cost = 0

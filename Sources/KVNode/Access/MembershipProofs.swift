@@ -1,6 +1,6 @@
 import KVSecurity
 
-/// What a node needs to check that a connection comes from another server of its cluster.
+/// The secret and the nonce with which a node verifies that a connection comes from another server of its cluster.
 struct MembershipProofs: Sendable {
     let secret: ClusterSecret
     private let nonce = ClusterSecret.randomBytes(16)

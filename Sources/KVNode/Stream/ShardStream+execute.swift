@@ -215,7 +215,7 @@ extension ShardStream {
 
     // MARK: Reads of several keys
 
-    /// What became of a call that only reads.
+    /// The outcome of a read-only call.
     enum Reading {
         /// The reply may leave once this version is committed.
         case answered(dependsOn: Version)
@@ -223,8 +223,8 @@ extension ShardStream {
         case needsPrimary
     }
 
-    /// S14: runs a call that only reads, on any member. It makes an entry only at the primary, and only where a lease
-    /// and the commit do not show that all its records were current at one moment.
+    /// Runs a read-only call on any in-sync replica (S14). It makes an entry only at the primary, and only where a
+    /// lease and the commit do not show that all its records were current at one moment.
     /// - Parameters:
     ///   - heldBytes: the size of the shard's replies that this loop already holds.
     ///   - body: reads the keys, fills in the response, and returns the version of the newest record that it has seen.
@@ -276,7 +276,7 @@ extension ShardStream {
         let isOrdered = draft.count > 1 && keeps(.orderedRead)
         if hasLease || !keeps(.emptyEntry), expired.isEmpty, newest <= commit || !isOrdered { return newest }
         guard role.isPrimary else { return nil }
-        // Expiry stops only for lack of room, so room afterwards shows that it was complete.
+        // `expire` stops early only for lack of room. If there is still room afterwards, it has handled every key.
         expire(expired, context)
         guard hasRoom else { throw .overloaded }
         append(flags: isOrdered ? .severalKeys : [], context)
@@ -298,7 +298,7 @@ extension ShardStream {
         showCopy(stream: replicaState.streamStart, now: context.now)
         replayWitnessed(context)
         var floor = hasLostCalls ? (settings.wall(at: context.now) + CallTimes.afterLoss).milliseconds : 0
-        // A copy that has all of the earlier stream may know exactly when the last of those calls began.
+        // If the recovered copy has all earlier writes, the start time of its last call is a tighter bound.
         if let ceiling = inheritedCallCeiling, !replicaState.isAfterGap { floor = min(floor, ceiling) }
         append(flags: .opening, floor: floor, context)
         announceCommit(of: last)

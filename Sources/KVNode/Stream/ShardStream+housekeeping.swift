@@ -78,7 +78,8 @@ extension ShardStream {
             let retention = CallTimes.retention
             // Keep the calls while their writes are unacknowledged, because their clients may still retry them.
             guard context.now >= sample.at + retention, sample.last <= acknowledged, hasRoom else { return }
-            // S5. A client whose clock is ahead must not lift the floor above the calls of the others.
+            // Cap the floor by this node's clock, so that a client with a fast clock cannot expire other clients' calls
+            // (S5).
             let wall = settings.wall(at: context.now)
             let floor = min(sample.newestBegan, wall.earlier(by: retention).milliseconds)
             if floor > calls.floor { append(floor: floor, context) }

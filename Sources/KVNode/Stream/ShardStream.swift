@@ -214,7 +214,7 @@ struct ShardStream: ~Copyable {
         return true
     }
 
-    /// A joining replica has all pages, and is caught up. `position` shows that after `completionIsFlushed`.
+    /// Logs that a joining replica has copied everything. `position` reflects that after `completionIsFlushed`.
     mutating func complete() {
         guard !isExact else { return }
         phase = .flushing
@@ -341,7 +341,7 @@ struct ShardStream: ~Copyable {
             }
         }
         let hasSeveralKeys = header.flags.contains(.severalKeys)
-        // A mixed replica logs only the records that it stores, because a page may have brought newer ones.
+        // A joining replica logs only the records that it stores, because a page may have brought newer ones.
         let isLoggedTogether = (hasSeveralKeys || header.call.isNone) && isExact
         var (isStored, hasRecords) = (true, false)
         entry.forEachRecord { record, _ in

@@ -65,8 +65,8 @@ final class StreamSender: @unchecked Sendable {
 
     private static let maxInFlight = 16
     private static let maxBytesInFlight = 4 << 20
-    /// S3: how long a commit that nobody has asked for waits, in milliseconds: at first for the shard's next entry, and
-    /// then for any Store.
+    /// How long the news of a commit may be delayed if no replica has asked for it, in milliseconds (S3). After the
+    /// lower bound it rides on any Store, and after the upper bound it gets its own.
     static let commitDelay: ClosedRange<UInt64> = 20...100
     private static let maxPause: UInt64 = 100
     /// The number of consecutive failures after which a link is reported as down. Their backoffs add up to about a

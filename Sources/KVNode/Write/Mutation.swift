@@ -6,7 +6,7 @@ import KVWire
 /// A decoded write request, and its execution at the primary. The other replicas receive only its effects and its
 /// result.
 enum Mutation {
-    /// What a Lock does if it cannot have the lock.
+    /// A Lock request's position in the lock's queue, which decides when it fails.
     enum Turn {
         /// Nobody waits for the lock. If another owner has it, the call is refused, and then joins the queue.
         case unqueued

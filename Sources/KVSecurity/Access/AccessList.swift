@@ -33,7 +33,7 @@ package struct AccessList: Sendable, Hashable {
         }
     }
 
-    /// What is wrong with a file, in one line.
+    /// A one-line description of an error in the token file.
     package struct Fault: Error, Sendable, Hashable, CustomStringConvertible {
         package let description: String
     }
