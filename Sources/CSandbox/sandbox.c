@@ -6,6 +6,7 @@
 #include <linux/audit.h>
 #include <linux/filter.h>
 #include <linux/seccomp.h>
+#include <malloc.h>
 #include <signal.h>
 #include <spawn.h>
 #include <stddef.h>
@@ -110,6 +111,9 @@ const char *sandbox_enter(size_t memory_bytes, size_t *private_bytes) {
     fclose(file);
     *private_bytes = (resident - shared) * page_bytes;
     closefrom(STDERR_FILENO);
+    // A deep stack and large freed buffers would otherwise keep a part of the memory from later work.
+    setrlimit(RLIMIT_STACK, &(struct rlimit){1 << 20, 1 << 20});
+    mallopt(M_MMAP_THRESHOLD, 256 << 10);
     rlim_t limit = mapped * page_bytes + memory_bytes;
     if (setrlimit(RLIMIT_AS, &(struct rlimit){limit, limit})) return "setrlimit";
     // If the parent has died already, the first read or write ends the process.

@@ -7,6 +7,7 @@ package import KVRegistry
 package import KVNode
 package import KVSharding
 package import KVEventLoop
+import KVScripting
 import KVWire
 package import Logging
 import Synchronization
@@ -32,6 +33,8 @@ package final class NodeServer: Sendable {
         package var zone: String?
         package var grpcListen: ListenAddress?
         package var redis: RedisListener?
+        /// The size beyond which a Redis hash, set, list or sorted set may not grow.
+        package var maxCollectionBytes = 64 << 10
         /// Nil = the registry has the cluster's secret.
         package var fileSecret: String?
         /// The loops' threads and limits. The listeners follow from the shard map and from `security`, and the sizes
@@ -78,6 +81,7 @@ package final class NodeServer: Sendable {
     private let node: Node
     private let server: EpollServer
     private let data: DataDirectory?
+    private let scripts: ScriptSupervisor
     private let security: SecurityFollower
     private let settings: SettingsFollower
     private let mapFollower: MapFollower
@@ -100,6 +104,7 @@ package final class NodeServer: Sendable {
         node: Node,
         server: EpollServer,
         data: DataDirectory?,
+        scripts: ScriptSupervisor,
         snapshot: RegistrySnapshot
     ) {
         self.configuration = configuration
@@ -111,6 +116,7 @@ package final class NodeServer: Sendable {
         self.node = node
         self.server = server
         self.data = data
+        self.scripts = scripts
         publisher = MapPublisher(membership)
         security = SecurityFollower(
             node: configuration.node,
@@ -137,6 +143,7 @@ package final class NodeServer: Sendable {
             slowConnectionCount: server.slowConnectionCount,
             certificates: security.certificates,
             residentBytes: ProcessMemory.residentBytes,
+            scripts: scripts.statistics,
             log: data.map {
                 .init(
                     state: $0.log.state,

@@ -6,6 +6,7 @@ import KVMembership
 import KVNode
 import KVRegistries
 import KVRegistry
+import KVScripting
 import KVSharding
 import KVStorage
 import Logging
@@ -60,6 +61,7 @@ struct Startup {
         let environment = makeEnvironment(identity)
         let (node, data) = try makeNode(identity, settings.atStart, admission, environment)
         node.setMapError(mapError)
+        let scripts = configureRedis(of: node)
         let server = makeServer(at: addresses.listen, node, environment.dialer)
         server.setServing(false)
         let redisAddress = try listen(server).flatMap {
@@ -77,6 +79,7 @@ struct Startup {
             node: node,
             server: server,
             data: data,
+            scripts: scripts,
             snapshot: try await registry.read()
         )
     }
@@ -225,6 +228,17 @@ struct Startup {
             reserveBytes: configuration.memory.reserveBytes(under: settings)
         )
         return (node, data)
+    }
+
+    /// Any node may be the primary of a Redis database, whether or not it has a Redis port.
+    private func configureRedis(of node: Node) -> ScriptSupervisor {
+        let scripts = ScriptSupervisor(
+            memoryBytes: configuration.memory.scriptBytes(loopCount: configuration.loops.threadCount),
+            noteMemory: { [weak redis = node.redis] in redis?.noteScriptMemory(change: $0) },
+            warn: { [logger] in logger.warning("\($0)") }
+        )
+        node.redis.configure(maxCollectionBytes: configuration.maxCollectionBytes) { ScriptWorkers(scripts) }
+        return scripts
     }
 
     // MARK: Opening the ports

@@ -1,5 +1,6 @@
 import KVDiskLog
 import KVNode
+import KVScripting
 import KVSecurity
 import KVSharding
 import KVStatus
@@ -32,6 +33,7 @@ extension NodeReading {
         addConnections(to: &text)
         addRequests(to: &text)
         addMemory(to: &text)
+        addScripts(to: &text)
         addShards(to: &text)
         addReplication(to: &text)
         if let log { Self.add(log, to: &text) }
@@ -61,6 +63,20 @@ extension NodeReading {
             "1 = the cluster still takes all writes after the loss of any one process, host or zone.",
             by: "scope",
             tolerance.scopes.map { ($0.rawValue, tolerance.survives($0) ? 1 : 0) }
+        )
+    }
+
+    private func addScripts(to text: inout MetricsText) {
+        let (count, seconds) = (Double(scripts.scripts), Double(scripts.nanoseconds) / 1e9)
+        text.add("shardkv_scripts_total", "Lua scripts that were compiled or run.", count, kind: .counter)
+        text.add("shardkv_script_seconds_total", "Time that event loops waited for scripts.", seconds, kind: .counter)
+        text.add("shardkv_script_workers", "Child processes for Lua scripts.", Double(scripts.workers))
+        text.add(
+            "shardkv_script_workers_killed_total",
+            "Script workers that were killed. The script of an unavailable worker is retried.",
+            .counter,
+            by: "reason",
+            ScriptSupervisor.Loss.allCases.map { ($0.rawValue, Double(scripts.losses[$0] ?? 0)) }
         )
     }
 

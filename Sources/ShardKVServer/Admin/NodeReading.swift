@@ -1,5 +1,6 @@
 import KVDiskLog
 import KVNode
+import KVScripting
 import KVSecurity
 import KVSharding
 import KVStatus
@@ -26,6 +27,7 @@ struct NodeReading: Sendable {
     var certificates: [Certificate] = []
     /// What the process takes of the machine's memory.
     var residentBytes = 0
+    var scripts = ScriptSupervisor.Statistics()
     /// Nil = the node keeps its records in memory only.
     var log: Log?
 

@@ -33,6 +33,11 @@ package struct MemoryLimits: Sendable {
         chosenConnectionBytes ?? (totalBytes == 0 ? ServerConfiguration.defaultMemoryBudgetBytes : workingBytes / 2)
     }
 
+    /// How much one Lua script may allocate. Each event loop runs one at a time.
+    func scriptBytes(loopCount: Int) -> Int {
+        totalBytes == 0 ? 64 << 20 : min(64 << 20, max(8 << 20, totalBytes / 32 / loopCount))
+    }
+
     /// The largest request for which the reserve can have room.
     var requestBytes: Int {
         let connectionBytes = chosenConnectionBytes ?? ServerConfiguration.defaultMemoryBudgetBytes

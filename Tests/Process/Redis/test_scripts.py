@@ -74,7 +74,7 @@ HOSTILE = {
 
 
 def small_node() -> Cluster:
-    options = {"max_memory": "128MiB"}
+    options = {"max_memory": "128MiB", "redis_max_collection_bytes": "1KiB"}
     return Cluster(1, shard_map=[["n1"]], etcd_members=0, disks=False, secure=False, redis=True, options=options)
 
 
@@ -130,6 +130,12 @@ def test_hostile_script_fails_alone_and_writes_nothing(alone: Cluster, script: s
     with connect(alone) as client:
         assert re.search(HOSTILE[script], outcome(client, f"redis.call('set', 'half', 1); {script}"))
         assert client.eval("return redis.call('exists', 'half', 'counter', 1)", 0) == 0
+
+
+def test_collection_limit_holds_inside_and_outside_scripts(alone: Cluster) -> None:
+    with connect(alone) as client, pytest.raises(redis.ResponseError, match="limited to 1024 bytes"):
+        assert "limited to 1024 bytes" in outcome(client, "redis.call('rpush', 'list', ('a'):rep(1024))")
+        client.rpush("list", "a" * 1024)
 
 
 def test_bytecode_is_refused(alone: Cluster) -> None:
