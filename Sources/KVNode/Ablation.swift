@@ -45,8 +45,12 @@ package enum Ablation: String, Sendable, CaseIterable {
     case absentMembers = "absent-members"
     /// R10: a shard goes on by itself though its members have started without their disks.
     case missingDisks = "missing-disks"
+    /// R11: a member removes tombstones that are not committed.
+    case committedTombstones = "committed-tombstones"
     /// R12: a process starts without asking the running ones.
     case admission
+    /// R13: a replica rejects entries when it is at its memory limit.
+    case fullReplica = "full-replica"
     /// R14: a replica joins before its disk has what it copied.
     case kept
     /// R14: a joining replica does not log that its copy is inconsistent while it catches up.
@@ -128,10 +132,20 @@ package enum Ablation: String, Sendable, CaseIterable {
     case keptWitness = "kept-witness"
     /// S14: a read of several keys that meets an uncommitted record only waits for that record.
     case orderedRead = "ordered-read"
+    /// W1: a member removes tombstones that a watcher will need after its pass over the table.
+    case passTombstones = "pass-tombstones"
     /// W2: a watcher gets changes before they are committed.
     case holdWatch = "hold-watch"
     /// W3: a watch goes on though tombstones after its cursor are gone.
     case watchHorizon = "watch-horizon"
+    /// W4: a node that is cut off lets its watchers keep waiting.
+    case isolatedWatch = "isolated-watch"
+    /// L1: a new Lock takes a free lock although others are queued for it.
+    case lockQueue = "lock-queue"
+    /// L2: a retried Lock goes to the end of the queue.
+    case lockRetry = "lock-retry"
+    /// L3: a node does not release a lock that it acquired for a caller that has left.
+    case abandonedLock = "abandoned-lock"
 }
 
 /// The rules that a node leaves out. Only a build for tests, which defines `ABLATIONS`, can leave one out.

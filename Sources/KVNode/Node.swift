@@ -128,7 +128,8 @@ package final class Node: Sendable {
             environment: environment,
             times: times,
             client: context.randomNumber(1) | 1 << 63,
-            budget: context.budget
+            budget: context.budget,
+            ablations: ablations
         )
         proofs = MembershipProofs(secret: ClusterSecret(cluster.secret))
         redis = RedisSupport(budget: context.budget)

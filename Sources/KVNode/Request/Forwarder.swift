@@ -26,6 +26,7 @@ final class Forwarder: Sendable {
     private let environment: any NodeEnvironment
     private let times: ReplicationTimes
     private let budget: MemoryBudget
+    private let ablations: Ablations
     /// The client number in the ids that this node gives to writes without one, so that its retries are deduplicated
     /// (S5).
     private let client: UInt64
@@ -42,13 +43,15 @@ final class Forwarder: Sendable {
         environment: any NodeEnvironment,
         times: ReplicationTimes,
         client: UInt64,
-        budget: MemoryBudget
+        budget: MemoryBudget,
+        ablations: Ablations
     ) {
         self.directory = directory
         self.environment = environment
         self.times = times
         self.client = client
         self.budget = budget
+        self.ablations = ablations
     }
 
     /// Whether another request may wait here. Large requests block only other large requests.
@@ -158,7 +161,7 @@ final class Forwarder: Sendable {
     /// Releases a lock that was acquired for a caller that has disconnected (L3). Use it only for calls without a
     /// caller's id, because a retry would be told that it holds the lock.
     private func release(_ key: [UInt8], after response: MutationResponse, _ caller: Caller) -> Bool {
-        guard !response.isConditionFailed, !response.wasFound,
+        guard !response.isConditionFailed, !response.wasFound, !ablations.contains(.abandonedLock),
             caller.connection?.hasEnded.load(ordering: .relaxed) == true
         else { return false }
         send(DeleteRequest(key: key, condition: .version(response.version)), caller) { _, _ in }

@@ -50,6 +50,7 @@ extension ShardStream {
     /// copy older values that they must override (S8).
     var removableTombstones: Version {
         guard role.isMember || !keeps(.joinerTombstones) else { return .none }
+        guard keeps(.committedTombstones) else { return last }
         return settings.budget.hasCrowdedTombstones ? commit : housekeeping.unneededTombstones
     }
 

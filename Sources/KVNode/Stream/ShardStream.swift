@@ -314,7 +314,7 @@ struct ShardStream: ~Copyable {
         }
         // A replica stores accepted entries regardless of its memory limit (R13). If the system itself is out of
         // memory, `last` does not advance, and the primary resends the entry.
-        _ = applyLast(StreamEntry(start: copy), ignoresLimit: true, context)
+        _ = applyLast(StreamEntry(start: copy), ignoresLimit: keeps(.fullReplica), context)
     }
 
     /// Applies the entry at the end of the tail, and makes it the last one.

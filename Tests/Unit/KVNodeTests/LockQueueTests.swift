@@ -5,7 +5,7 @@ import Testing
 @testable import KVNode
 
 @Suite struct LockQueueTests {
-    private let replicas = Replicas()
+    private var replicas = Replicas()
     private var n1: Server { replicas.n1 }
 
     private func request(_ owner: UInt8, ttl: Int64 = 60_000, wait: Int = 5000, ticket: UInt64 = 0) -> LockRequest {
@@ -58,13 +58,16 @@ import Testing
         #expect(send(request(1)).response?.isConditionFailed == false)
     }
 
-    @Test func aNewcomerDoesNotPassAWaiter() {
+    @Test(arguments: [nil, Ablation.lockQueue])
+    mutating func aNewcomerDoesNotPassAWaiter(without rule: Ablation?) {
+        replicas = Replicas(ablations: Ablations(only: rule))
         _ = (send(request(1)), send(request(2)))
         let together =
             Server.frame(.delete, 900, DeleteRequest(key: [1]).encoded())
             + Server.frame(.lock, 901, request(3, wait: 0).encoded())
         n1.run(together)
         replicas.settle()
+        guard rule == nil else { return #expect(owner == 3) }
         #expect(owner == 2 && Pending<MutationResponse>(server: n1, requestID: 901).response?.isConditionFailed == true)
     }
 
@@ -88,10 +91,13 @@ import Testing
         #expect(again.response?.isConditionFailed == false && second.isWaiting)
     }
 
-    @Test func aRepeatedCallKeepsItsPlaceAndItsResult() throws {
+    @Test(arguments: [nil, Ablation.lockRetry])
+    mutating func aRepeatedCallKeepsItsPlaceAndItsResult(without rule: Ablation?) throws {
+        replicas = Replicas(ablations: Ablations(only: rule))
         _ = send(request(1))
         let call = request(2)
         let (copy, _, repeated) = (send(call), send(request(3)), send(call))
+        guard rule == nil else { return #expect(copy.isWaiting && n1.handler.waiting.existing?.count == 3) }
         #expect(copy.error?.reason == .indeterminate)
         release()
         let response = try #require(repeated.response)
@@ -126,7 +132,9 @@ import Testing
         #expect(waiter.response?.isConditionFailed == false && owner == 2)
     }
 
-    @Test func anotherNodeReleasesALockThatItsCallerNeverHearsOf() {
+    @Test(arguments: [nil, Ablation.abandonedLock])
+    mutating func anotherNodeReleasesALockThatItsCallerNeverHearsOf(without rule: Ablation?) {
+        replicas = Replicas(ablations: Ablations(only: rule))
         _ = send(request(1))
         let waiter = send(
             LockRequest(key: [1], owner: [2], ttlMilliseconds: 9000, waitMilliseconds: 5000),
@@ -135,6 +143,6 @@ import Testing
         replicas.n2.handler.cancel(waiter.requestID, of: 1)
         replicas.settle()
         release()
-        #expect(waiter.error != nil && owner == nil)
+        #expect(rule == nil ? waiter.error != nil && owner == nil : owner == 2)
     }
 }

@@ -36,12 +36,10 @@ import Testing
 
     private func checkpoint(_ server: Server) { while server.node.advanceCheckpoint(isWanted: true) {} }
 
-    private func ablations(_ rule: Ablation?) -> Ablations { Ablations([rule].compactMap(\.self)) }
-
     @Test(arguments: [nil, Ablation.positionRecord]) func anEntryWithoutRecordsMovesThePosition(without rule: Ablation?)
         throws
     {
-        let replicas = Replicas(hasDisks: true, ablations: ablations(rule))
+        let replicas = Replicas(hasDisks: true, ablations: Ablations(only: rule))
         write(1, 1, to: replicas)
         #expect(try load(1, of: replicas).positions == [1: CopyPosition(version: Version(view: 2, count: 2))])
         replicas.publish(replicas.all)
@@ -67,7 +65,7 @@ import Testing
     }
 
     @Test(arguments: [nil, Ablation.erasedMark]) func anErasedCopyStaysErased(without rule: Ablation?) throws {
-        let replicas = Replicas(hasDisks: true, ablations: ablations(rule))
+        let replicas = Replicas(hasDisks: true, ablations: Ablations(only: rule))
         write(1, 1, to: replicas)
         replicas.n2.node.replicas.drop(1)
         replicas.n2.node.replicas.eraseCopy(1)
@@ -77,7 +75,7 @@ import Testing
 
     @Test(arguments: [nil, Ablation.mixedMark])
     func aReplicaThatReturnsIsMixedUntilItIsCompleteAndFlushed(without rule: Ablation?) throws {
-        let replicas = Replicas(hasDisks: true, ablations: ablations(rule))
+        let replicas = Replicas(hasDisks: true, ablations: Ablations(only: rule))
         let (n1, n2, n3) = (replicas.n1, replicas.n2, replicas.n3)
         for key: UInt8 in 1...3 { write(key, 1, to: replicas) }
         let mixed = CopyPosition(version: n3.last, isMixed: true)

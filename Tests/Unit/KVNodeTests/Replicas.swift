@@ -9,6 +9,11 @@ import Synchronization
 
 @testable import KVNode
 
+extension Ablations {
+    /// Disables one rule, or none.
+    init(only rule: Ablation?) { self.init([rule].compactMap(\.self)) }
+}
+
 /// The nodes n1, n2 and n3, whose views, leases and network are in the hands of a test. They begin as the members of
 /// all shards in view 2, with n1 as the primary.
 final class Replicas {

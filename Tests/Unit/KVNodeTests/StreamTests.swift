@@ -226,13 +226,15 @@ import Testing
         #expect(n1.world.takeSent(to: ["n2"]).contains { $0.payload.count > 500_000 })
     }
 
-    @Test func aReplicaTakesEntriesBeyondItsMemoryLimit() {
-        let replicas = Replicas(memoryLimitBytes: 4 << 20)
+    @Test(arguments: [nil, Ablation.fullReplica])
+    func aReplicaTakesEntriesBeyondItsMemoryLimit(without rule: Ablation?) {
+        let replicas = Replicas(memoryLimitBytes: 4 << 20, ablations: Ablations(only: rule))
         let value = [UInt8](repeating: 1, count: 100_000)
         for number in 0..<60 as Range<UInt8> {
             let entry = StreamBytes.entry(Version(view: 2, count: UInt32(number) + 2), key: [number], value: value)
             _ = replicas.n2.submit(StoreRequest(runs: StreamBytes.run(view: 2, entry), now: 0))
         }
+        guard rule == nil else { return #expect(replicas.n2.record([0]) != nil && replicas.n2.record([59]) == nil) }
         #expect(replicas.n2.record([59])?.value == value && replicas.n2.node.pool.allocatedBytes > 4 << 20)
     }
 
@@ -339,12 +341,15 @@ import Testing
         #expect(n3.record([1])?.value == nil)
     }
 
-    @Test func aTombstoneStaysUntilItIsCommitted() {
+    @Test(arguments: [nil, Ablation.committedTombstones])
+    func aTombstoneStaysUntilItIsCommitted(without rule: Ablation?) {
+        let replicas = Replicas(ablations: Ablations(only: rule))
+        let n1 = replicas.n1
         replicas.store([1], [1])
         _ = n1.submit(DeleteRequest(key: [1], view: 2, call: replicas.call()))
         let version = n1.last
         n1.maintain(milliseconds: 200_000)
-        #expect(n1.record([1])?.version == version)
+        #expect(n1.record([1])?.version == (rule == nil ? version : nil))
         replicas.settle()
         n1.maintain(milliseconds: 30_000)
         #expect(n1.record([1]) == nil && n1.node.replicas.withStream(1) { $0.store?.horizon } == version)

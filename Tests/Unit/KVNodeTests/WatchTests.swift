@@ -170,15 +170,16 @@ extension Server {
         #expect(try watch.drain() == [String(decoding: far + [61, 49], as: UTF8.self)])
     }
 
-    @Test func aNodeThatIsCutOffSendsItsWatchersAway() throws {
-        let replicas = Replicas()
+    @Test(arguments: [nil, Ablation.isolatedWatch])
+    func aNodeThatIsCutOffSendsItsWatchersAway(without rule: Ablation?) throws {
+        let replicas = Replicas(ablations: Ablations(only: rule))
         let watch = Watch("k", at: replicas.n1)
         try watch.next()
         replicas.n1.setLease(false)
         replicas.pass(milliseconds: 100)
         #expect(watch.pending.isWaiting)
         replicas.pass(milliseconds: 3000)
-        #expect(watch.pending.error?.reason == .notReady)
+        #expect(rule == nil ? watch.pending.error?.reason == .notReady : watch.pending.isWaiting)
     }
 
     @Test func aWaitEndsWithItsCallerAndWithADrain() throws {
@@ -223,12 +224,14 @@ extension Server {
     }
 
     /// The copy takes minutes, while other keys are deleted all the time.
-    @Test(arguments: [1, 8]) func aSlowFirstCopyFinishes(shardCount: Int) throws {
-        let server = Server(shardCount: shardCount)
+    @Test(arguments: [(1, nil), (8, nil), (1, Ablation.passTombstones)])
+    func aSlowFirstCopyFinishes(shardCount: Int, without rule: Ablation?) throws {
+        let server = Server(shardCount: shardCount, ablations: Ablations(only: rule))
         for number in 0..<200 { server.set("k\(number)", String(repeating: "x", count: 20_000)) }
         let watch = Watch("k", withExisting: true, at: server)
         var (keys, rounds) = (Set<String>(), 0)
         while !watch.pending.isWaiting {
+            if rule != nil, watch.pending.response?.beginAgain == true { return }
             keys.formUnion(try watch.next().map { String($0.prefix { $0 != "=" }) })
             rounds += 1
             for number in 0..<20 where keys.count < 200 {
@@ -238,7 +241,7 @@ extension Server {
             // Longer than an interest lasts, so no journal helps.
             if keys.count < 200 { server.maintain(milliseconds: 40_000) }
         }
-        #expect(keys.count == 200 && rounds > 3)
+        #expect(rule == nil && keys.count == 200 && rounds > 3)
     }
 
     @Test func aForgedCursorLeavesNothingBehind() throws {

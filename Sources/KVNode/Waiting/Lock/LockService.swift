@@ -16,7 +16,7 @@ final class LockService {
 
     /// Executes a Lock at once if nobody holds the lock or waits for it. Otherwise it queues a `LockWaiter`.
     func lock(_ request: UnsafePointer<Kv__LockRequest>, at target: Target, _ exchange: Exchange) -> Refusal? {
-        if !loop.node.lockQueues.hasWaiters(for: request.pointee.key.view)
+        if !loop.node.lockQueues.hasWaiters(for: request.pointee.key.view) || loop.node.ablations.contains(.lockQueue)
             || !loop.withStream(target.shard, { $0.role.isPrimary })
         {
             let refusal = writes.write(.lock(request, .unqueued), at: target.place, of: target.shard, exchange)

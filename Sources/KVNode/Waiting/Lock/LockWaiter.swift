@@ -46,7 +46,7 @@ final class LockWaiter: Waiter {
         repeatAt = isForwarded ? latestEnd : .max
         place = LockQueues.Place(
             ticket: lock.ticket != 0 ? lock.ticket : loop.node.lockQueues.nextTicket(wall: loop.node.environment.wall),
-            call: lock.callerID,
+            call: loop.node.ablations.contains(.lockRetry) ? .none : lock.callerID,
             waitEnd: isForwarded ? waitEnd : min(waitEnd, latestEnd),
             mailbox: room.mailbox,
             waiter: 0

@@ -75,7 +75,9 @@ struct ChangeReader {
                 if known < stream.start, stream.keeps(.watchHorizon) { return .lost }
                 // Every member has the versions of a real cursor, so this one is forged, and might wait for ever.
                 if position.pass?.through ?? .none > stream.last { return .lost }
-                if position.pass != nil { stream.housekeeping.notePass(after: known, now: now) }
+                if position.pass != nil, stream.keeps(.passTombstones) {
+                    stream.housekeeping.notePass(after: known, now: now)
+                }
                 if position.pass == nil, position.since >= journal.from, read(journal, &found, stream, store, now: now)
                 {
                     return .read(found)

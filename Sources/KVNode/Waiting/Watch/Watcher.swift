@@ -201,7 +201,7 @@ final class Watcher: Waiter {
         // (W4).
         let failing = parts.first { $0.failingSince.map { now >= $0 + node.times.isolation } ?? false }
         let unbegun = now >= poll.latestEnd ? parts.first { $0.position.isFromNow } : nil
-        if !(hasBegun && hasChanges), let part = failing ?? unbegun {
+        if !(hasBegun && hasChanges), let part = failing ?? unbegun, !node.ablations.contains(.isolatedWatch) {
             for index in parts.indices where parts[index].failingSince != nil { parts[index].failingSince = now }
             poll.address.send(notReady(part))
             return true
