@@ -176,8 +176,9 @@ extension ServerLoop {
             awaitsTurn || isPaused
             ? Epoll.none
             : hasUnsent || connection.pointee.hasWaitingFrames ? Epoll.writable : Epoll.readable
-        if let session = connection.pointee.session, hasUnsent || wanted == Epoll.readable {
-            wanted = wanted & Epoll.writable | (session.wantsInput(hasUnsentOutput: hasUnsent) ? Epoll.readable : 0)
+        if let session = connection.pointee.session, wanted != Epoll.none {
+            let wantsInput = session.wantsInput(hasUnsentOutput: wanted == Epoll.writable)
+            wanted = wanted & Epoll.writable | (wantsInput ? Epoll.readable : 0)
         }
         if wanted != connection.pointee.interest {
             if connection.pointee.interest == Epoll.readable { waitingCount += 1 }

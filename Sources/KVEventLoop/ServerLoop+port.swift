@@ -18,7 +18,8 @@ extension ServerLoop {
             if events & Epoll.broken != 0 { return close(connection) }
             guard interest != Epoll.none, sendRest(connection) else { return }
         }
-        if interest == Epoll.readable || interest & events & Epoll.readable != 0 {
+        // Read ahead only while the socket has no room for output.
+        if interest == Epoll.readable || interest & events == Epoll.readable {
             let room = connection.pointee.isAnonymous ? anonymousReadBuffer(of: connection) : readBuffer
             guard let arrived = receive(connection, into: room, handler: handler) else { return }
             session.receive(UnsafeRawBufferPointer(rebasing: room[..<arrived]), now: clock.now)
@@ -29,6 +30,7 @@ extension ServerLoop {
             endTrial(connection)
         }
         if connection.pointee.output.isEmpty { execute(connection, session, handler) }
+        if connection.pointee.isAnonymous { _ = staysAnonymous(connection, handler) }
         for id in session.takeCancelled() { handler.cancel(id, of: connection.pointee.protocolState.number) }
         finish(connection, session)
     }
