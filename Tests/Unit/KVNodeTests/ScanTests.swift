@@ -37,7 +37,11 @@ import Testing
         let pages = try pages(ScanRequest(pageToken: Array(repeating: 0, count: 8), maxPageBytes: 1), at: server)
         let found = pages.flatMap(\.items).map(\.key)
         #expect(pages.count > 50 && found.count == keys.count && Set(found) == Set(keys))
-        #expect(pages.dropLast().map(\.nextPageToken).allSatisfy { $0.count == 8 && $0[7] == 0 && $0[6] < 32 })
+        for token in pages.dropLast().map(\.nextPageToken) {
+            try #require(token.count == 8)
+            #expect(token[7] == 0)
+            #expect(token[6] < 32)
+        }
     }
 
     @Test func theLargestValuesFitIntoAnswers() throws {
