@@ -2,6 +2,7 @@ internal import KVCore
 internal import KVHistory
 internal import KVNode
 internal import KVSharding
+internal import KVStatus
 internal import KVWire
 
 /// Does what `shardkv status` advises, at random moments. It reaches all nodes, whatever separates those.
