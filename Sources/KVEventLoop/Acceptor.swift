@@ -7,7 +7,10 @@ internal import Synchronization
 
 /// Takes new connections and hands them out to the loops in turn. Owned by the first loop.
 struct Acceptor {
-    let listeners: [Listener]
+    private let configuration: ServerConfiguration
+    private let gauges: ServerGauges
+    private let logger: Logger
+    private let listeners: [Listener]
     private let loops: [LoopMailbox]
     private var nextLoop = 0
     private var lastNumber: UInt64 = 0
@@ -18,16 +21,27 @@ struct Acceptor {
     private var nextWarning = LoopTime.zero
 
     /// How many connections it takes at once, before the loop looks at those that it has.
-    static let burst = 64
+    private static let burst = 64
     private static let pauseMilliseconds: UInt64 = 200
     private static let warningMilliseconds: UInt64 = 60_000
 
-    init(listeners: [Listener], loops: [LoopMailbox]) {
+    init(
+        listeners: [Listener],
+        loops: [LoopMailbox],
+        configuration: ServerConfiguration,
+        gauges: ServerGauges,
+        logger: Logger
+    ) {
+        self.configuration = configuration
+        self.gauges = gauges
+        self.logger = logger
         self.listeners = listeners
         self.loops = loops
     }
 
-    func open(on epoll: Epoll) {
+    private var epoll: Epoll { loops[0].epoll }
+
+    func open() {
         for (index, listener) in listeners.enumerated() {
             epoll.add(listener.socket, events: Epoll.readable, token: LoopMailbox.firstListenerToken + UInt64(index))
         }
@@ -35,7 +49,81 @@ struct Acceptor {
 
     func close() { for listener in listeners { _ = Glibc.close(listener.socket) } }
 
-    enum Outcome {
+    /// Accepts the pending connections of the listener with this index.
+    mutating func accept(at index: Int, _ sockets: inout ClientSockets) {
+        for _ in 0..<Self.burst {
+            switch acceptOne(at: index) {
+            case .nobodyWaits: return
+            case .exhausted(let failure):
+                let isNews = pause(at: sockets.clock.passStart)
+                sockets.resetDeadlineCheck(to: min(sockets.nextDeadlineCheck, resumesAt ?? .max))
+                if isNews {
+                    let reason = String(cString: strerror(failure))
+                    logger.warning("no new connections are accepted for now", metadata: ["reason": "\(reason)"])
+                }
+                return
+            case .connection(let socket): admit(socket, of: listeners[index], &sockets)
+            }
+        }
+    }
+
+    /// Gives a connection an ordinary slot, or else a reserved one on trial (see `ConnectionSlots`).
+    private mutating func admit(_ socket: Int32, of listener: Listener, _ sockets: inout ClientSockets) {
+        let (count, limit) = (gauges.connectionCount.load(ordering: .relaxed), sockets.slots.limit)
+        if count < sockets.slots.unreserved {
+            return welcome(socket, of: listener, to: pickLoop(), at: sockets.clock.passStart)
+        }
+        if isWorthWarning(at: sockets.clock.passStart) {
+            let limits = "limit \(limit), of which \(limit - sockets.slots.unreserved) are reserved"
+            logger.warning("clients are turned away: \(count) connections (\(limits)); raise --max-connections")
+        }
+        if count >= limit {
+            guard let oldest = sockets.slots.trials.first else { return refuse(socket, of: listener, &sockets) }
+            gauges.turnedAway.add(1, ordering: .relaxed)
+            sockets.close(oldest)
+        }
+        welcome(socket, of: listener, to: loops[0], at: sockets.clock.passStart, trial: .begun)
+    }
+
+    private mutating func welcome(
+        _ socket: Int32,
+        of listener: Listener,
+        to loop: LoopMailbox,
+        at now: LoopTime,
+        trial: Connection.Trial = .none
+    ) {
+        gauges.connectionCount.add(1, ordering: .relaxed)
+        gauges.anonymousCount.add(1, ordering: .relaxed)
+        let stallTimeout =
+            trial == .none ? configuration.prefaceTimeoutMilliseconds : configuration.trialMilliseconds
+        let connection = Connection.make(
+            socket: socket,
+            number: makeNumber(),
+            limit: configuration.requestLimit,
+            interest: Epoll.readable,
+            deadline: now + stallTimeout
+        )
+        connection.pointee.trial = trial
+        connection.pointee.acceptedAt = now
+        connection.pointee.tls = listener.makeTLS()
+        connection.pointee.port = listener.port
+        loop.handOver(connection)
+    }
+
+    /// Refuses a client above the connection limit, and sends it the reason.
+    private func refuse(_ socket: Int32, of listener: Listener, _ sockets: inout ClientSockets) {
+        let output = sockets.output
+        gauges.turnedAway.add(1, ordering: .relaxed)
+        if listener.port == nil { ServerConnection.goAway(sockets.slots.refusal(now: sockets.clock.now), to: output) }
+        _ = linux_send(socket, output.base, output.count)
+        output.clear()
+        // A socket closed over unread bytes is reset, and the client may never see the reason.
+        shutdown(socket, Int32(SHUT_WR))
+        _ = recv(socket, sockets.readBuffer.baseAddress, sockets.readBuffer.count, 0)
+        Glibc.close(socket)
+    }
+
+    private enum Outcome {
         /// A client; its socket does not block.
         case connection(Int32)
         case nobodyWaits
@@ -43,7 +131,7 @@ struct Acceptor {
         case exhausted(errno: Int32)
     }
 
-    func accept(at index: Int) -> Outcome {
+    private func acceptOne(at index: Int) -> Outcome {
         let listener = listeners[index]
         let flags = Int32(SOCK_NONBLOCK.rawValue) | Int32(SOCK_CLOEXEC.rawValue)
         while true {
@@ -61,33 +149,33 @@ struct Acceptor {
     }
 
     /// A number that no connection of this server had.
-    mutating func makeNumber() -> UInt64 {
+    private mutating func makeNumber() -> UInt64 {
         lastNumber += 1
         return lastNumber
     }
 
-    mutating func pickLoop() -> LoopMailbox {
+    private mutating func pickLoop() -> LoopMailbox {
         defer { nextLoop = (nextLoop + 1) % loops.count }
         return loops[nextLoop]
     }
 
     /// Pauses accepting, because a failing `accept` would make the loop spin. Returns whether the pause is new.
-    mutating func pause(at now: LoopTime, on epoll: Epoll) -> Bool {
+    private mutating func pause(at now: LoopTime) -> Bool {
         for listener in listeners { epoll.remove(listener.socket) }
         resumesAt = now + Self.pauseMilliseconds
         return isWorthWarning(at: now)
     }
 
     /// Limits the rate of warnings.
-    mutating func isWorthWarning(at now: LoopTime) -> Bool {
+    private mutating func isWorthWarning(at now: LoopTime) -> Bool {
         if now < nextWarning { return false }
         nextWarning = now + Self.warningMilliseconds
         return true
     }
 
-    mutating func resumeIfDue(at now: LoopTime, on epoll: Epoll) {
+    mutating func resumeIfDue(at now: LoopTime) {
         guard let due = resumesAt, due <= now else { return }
         resumesAt = nil
-        open(on: epoll)
+        open()
     }
 }

@@ -113,6 +113,63 @@ struct Connection: ~Copyable {
     /// Whole frames wait until the output has drained.
     var hasWaitingFrames: Bool { bytesNeeded == 0 && !input.isEmpty || hasSessionWork }
 
+    /// Stops handling requests. The connection is closed once its output has been sent.
+    mutating func dropSession() {
+        session = nil
+        hasSessionWork = false
+        phase = .closing
+    }
+
+    /// Clears the deadline after a frame was consumed, so that the next frame gets its own.
+    mutating func beginFrame() {
+        if protocolState.isEstablished && trial == .none {
+            deadline = .zero
+        }
+    }
+
+    /// Advances `trial` after a frame was handled.
+    mutating func advanceTrial() {
+        switch trial {
+        // Its request is not known yet, or it is already closing.
+        case _ where awaitsTurn || phase != .open: break
+        case .none, .proved, .served, .guest: break
+        case .begun: trial = .greeted
+        case .greeted: trial = .served
+        }
+    }
+
+    /// Records requests whose responses the handler will deliver later.
+    /// - Parameter lateBytes: the size of the records that those requests keep in memory.
+    mutating func owe(
+        answers: Int,
+        to requests: UnsafeRawBufferPointer,
+        lateBytes: Int,
+        _ handler: some RequestHandler
+    ) {
+        guard requests.count >= FrameHeader.byteCount else { return }
+        let method = Method(rawValue: FrameHeader(reading: requests.baseAddress!).code)
+        // Never pause a replication stream: other responses depend on its Store requests.
+        if method == .store && handler.isMember(connection: protocolState.number) { return }
+        owe(answers: answers, bytes: requests.count + lateBytes, beginningWith: method)
+    }
+
+    /// Counts pending responses towards `isPaused`, except for watches and locks, which may wait for a long time.
+    /// - Parameter bytes: the size of the requests, and of the records that they keep in memory.
+    mutating func owe(answers: Int, bytes: Int, beginningWith method: Method? = nil) {
+        if method != .watch, method != .lock { debts.add(count: answers, bytes: bytes) }
+    }
+
+    /// Records that pending responses have been delivered.
+    mutating func settleDebt(answers: Int) {
+        protocolState.owedCount = max(0, protocolState.owedCount - answers)
+        debts.settle(count: answers)
+    }
+
+    /// Whether the server requires a token, and this client has presented no valid one.
+    func lacksToken(_ handler: some RequestHandler) -> Bool {
+        session?.isAnonymous ?? handler.isAnonymous(connection: protocolState.number)
+    }
+
     static func make(
         socket: Int32,
         number: UInt64,

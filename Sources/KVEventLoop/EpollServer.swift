@@ -88,7 +88,10 @@ package final class EpollServer: Sendable {
     private func run(_ loops: [LoopMailbox], _ listeners: [Listener]) {
         let acceptor = Acceptor(
             listeners: listeners,
-            loops: loops
+            loops: loops,
+            configuration: configuration,
+            gauges: gauges,
+            logger: logger
         )
         state.withLock { state in
             guard case .ready = state else { preconditionFailure("a server is started once") }

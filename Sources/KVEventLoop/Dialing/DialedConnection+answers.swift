@@ -44,7 +44,7 @@ extension DialedConnection {
         let buffer = tls?.readBuffer(in: loop.workspace, for: loop.input.count) ?? loop.input
         var count = linux_receive(socket, buffer.baseAddress, buffer.count)
         guard count > 0 else {
-            if count == 0 { end(Self.closed) } else if !ServerLoop.isTemporary(errno) { end(Self.lost(errno)) }
+            if count == 0 { end(Self.closed) } else if !ClientSockets.isTemporary(errno) { end(Self.lost(errno)) }
             return nil
         }
         guard let tls else { return count }

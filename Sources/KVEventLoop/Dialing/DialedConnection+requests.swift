@@ -71,7 +71,7 @@ extension DialedConnection {
     func write() {
         let bytes = UnsafeRawBufferPointer(rebasing: output.bytes[sentBytes...])
         let sent = tls?.send(bytes, by: loop.workspace.output, transmit) ?? transmit(bytes)
-        if sent < 0 && !ServerLoop.isTemporary(errno) { return end(Self.lost(errno)) }
+        if sent < 0 && !ClientSockets.isTemporary(errno) { return end(Self.lost(errno)) }
         // A full socket takes more only when the node has read some.
         if sent > 0 && interest != Epoll.readable {
             silentSince = Dialer.now

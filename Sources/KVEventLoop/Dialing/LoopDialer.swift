@@ -40,7 +40,7 @@ final class LoopDialer {
     let mailbox: LoopMailbox
     let workspace: TLSWorkspace
     /// Where answers are read.
-    let input = UnsafeMutableRawBufferPointer.allocate(byteCount: ServerLoop.bufferBytes, alignment: 64)
+    let input = UnsafeMutableRawBufferPointer.allocate(byteCount: ClientSockets.bufferBytes, alignment: 64)
     private let isFirst: Bool
     @exclusivity(unchecked) private var revision = 0
     @exclusivity(unchecked) private var peers: [String: Peer] = [:]

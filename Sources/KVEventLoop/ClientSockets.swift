@@ -1,0 +1,566 @@
+internal import CLinux
+internal import Glibc
+internal import KVCore
+internal import KVSecurity
+internal import KVWire
+internal import Logging
+internal import Synchronization
+
+/// The client connections of one event loop as streams of bytes. This type reads, decrypts, writes and closes them, and
+/// keeps their epoll registrations, deadlines and memory charges up to date. It does not interpret requests.
+///
+/// A connection is registered for reading or for writing, never for both: while it has unsent responses, nothing more
+/// is read from it. So a client that never reads costs one output limit, one response and one read. Only a
+/// `PortSession` may ask to read ahead, within the memory budget.
+///
+/// Any function that sends or charges memory may close and free the connection. Callers must check its result, or not
+/// use the connection afterwards.
+struct ClientSockets: ~Copyable {
+    static let bufferBytes = 256 << 10
+    /// The size of one read from a client that has not authenticated yet.
+    private static let anonymousBytes = 4096
+    /// The shortest interval between two deadline checks, each of which scans all connections.
+    private static let deadlineCheckMilliseconds: UInt64 = 100
+
+    /// The responses for the connection that is being handled. It is empty between two connections.
+    let output = OutputBuffer(capacity: ClientSockets.bufferBytes)
+    private(set) var clock = LoopClock()
+    private(set) var events = ReadyEvents()
+    /// When `events` arrived.
+    private(set) var eventsCameAt = BusyTime.zero
+    private(set) var table = ConnectionTable()
+    private(set) var slots: ConnectionSlots
+    private(set) var turns = TurnQueue()
+    /// Requests at the start of the read buffer that have not been answered yet. It is empty between two passes.
+    private(set) var batch = CrossConnectionBatch()
+    private(set) var nextDeadlineCheck = LoopTime.max
+
+    private let configuration: ServerConfiguration
+    private let logger: Logger
+    private let gauges: ServerGauges
+    private let epoll: Epoll
+    private let budget: ConnectionBudget
+    private let workspace: TLSWorkspace
+    private let input = UnsafeMutableRawBufferPointer.allocate(
+        byteCount: ClientSockets.bufferBytes + CrossConnectionBatch.mostBytes,
+        alignment: 64
+    )
+    /// How many connections are not registered for reading: they wait for their clients, or for their turn.
+    private var waitingCount = 0
+
+    init(
+        configuration: ServerConfiguration,
+        logger: Logger,
+        gauges: ServerGauges,
+        epoll: Epoll,
+        budget: ConnectionBudget,
+        workspace: TLSWorkspace
+    ) {
+        self.configuration = configuration
+        self.logger = logger
+        self.gauges = gauges
+        self.epoll = epoll
+        self.budget = budget
+        self.workspace = workspace
+        slots = ConnectionSlots(configuration, gauges)
+    }
+
+    deinit { input.deallocate() }
+
+    // MARK: Events
+
+    /// Waits for new events, and begins a pass of the loop.
+    @inline(__always)
+    mutating func poll(timeoutMilliseconds: Int) {
+        let busy = waitingCount > 0 ? clock.busyNow : nil
+        events.wait(on: epoll, timeoutMilliseconds: timeoutMilliseconds)
+        if let busy { clock.beginPass(after: busy) } else { clock.beginPass() }
+        eventsCameAt = clock.busy
+    }
+
+    /// Begins a pass for the events that the previous pass left over.
+    mutating func resumeEvents() { clock.beginPass() }
+
+    mutating func nextTurn() -> Connection.Pointer? { turns.next() }
+
+    /// Queues a connection whose long response needs another turn.
+    mutating func requeue(_ connection: Connection.Pointer) {
+        if chargeMemory(of: connection) { turns.append(connection) } else { endForMemory(connection) }
+    }
+
+    /// Registers the connection with epoll for the event that it needs next, and sets its deadline.
+    mutating func rearm(_ connection: Connection.Pointer) {
+        if connection.pointee.hasEnded, connection.pointee.phase == .open,
+            connection.pointee.protocolState.owedCount == 0
+        {
+            connection.pointee.dropSession()
+        }
+        let hasUnsent = !connection.pointee.output.isEmpty
+        if connection.pointee.phase == .closing && !hasUnsent {
+            shutdown(connection.pointee.socket, Int32(SHUT_WR))
+            connection.pointee.phase = .lingering
+            connection.pointee.input.clear()
+            _ = chargeMemory(of: connection)
+            setDeadline(of: connection, to: clock.passStart + configuration.lingerMilliseconds)
+        }
+        let awaitsTurn = connection.pointee.awaitsTurn && !hasUnsent && connection.pointee.phase == .open
+        if awaitsTurn { turns.append(connection) } else { turns.remove(connection) }
+        let isPaused = connection.pointee.isPaused && !hasUnsent && connection.pointee.phase == .open
+        var wanted =
+            awaitsTurn || isPaused
+            ? Epoll.none
+            : hasUnsent || connection.pointee.hasWaitingFrames ? Epoll.writable : Epoll.readable
+        if let session = connection.pointee.session, wanted != Epoll.none {
+            let wantsInput = session.wantsInput(hasUnsentOutput: wanted == Epoll.writable)
+            wanted = wanted & Epoll.writable | (wantsInput ? Epoll.readable : 0)
+        }
+        if wanted != connection.pointee.interest {
+            if connection.pointee.interest == Epoll.readable { waitingCount += 1 }
+            if wanted == Epoll.readable { waitingCount -= 1 }
+            connection.pointee.interest = wanted
+            let token = UInt64(UInt(bitPattern: connection))
+            epoll.modify(connection.pointee.socket, events: wanted, token: token)
+        }
+        if connection.pointee.phase == .lingering || !connection.pointee.protocolState.isEstablished { return }
+        if connection.pointee.trial != .none { return connection.pointee.advanceTrial() }
+        if hasUnsent {
+            // `sendOutput` and `sendBacklog` maintain the deadline.
+        } else if connection.pointee.hasEnded {
+            setDeadline(of: connection, to: clock.passStart + configuration.sendTimeoutMilliseconds)
+        } else if connection.pointee.input.isEmpty || awaitsTurn || isPaused {
+            connection.pointee.deadline = .zero
+        } else {
+            let isStuckSending = connection.pointee.hasWaitingFrames
+            let stallTimeout =
+                isStuckSending ? configuration.sendTimeoutMilliseconds : configuration.frameTimeoutMilliseconds
+            extendDeadline(of: connection, for: 0, stallTimeout: stallTimeout)
+        }
+    }
+
+    // MARK: Opening and closing
+
+    /// Takes ownership of an accepted connection.
+    mutating func insert(_ connection: Connection.Pointer) {
+        table.insert(connection)
+        slots.insert(connection)
+        setDeadline(of: connection, to: connection.pointee.deadline)
+        scheduleDeadlineCheck(at: connection.pointee.acceptedAt + configuration.trialMilliseconds)
+    }
+
+    /// - Parameter body: may close any connection, in which case another one may be visited twice.
+    mutating func forEachConnection(_ body: (inout ClientSockets, Connection.Pointer) -> Void) {
+        // Backwards: a connection that is closed is replaced by the last in the list.
+        for index in table.all.indices.reversed() where index < table.all.count { body(&self, table.all[index]) }
+    }
+
+    /// Sends the client an error, and closes the connection gracefully.
+    mutating func end(_ connection: Connection.Pointer, _ error: RPCError) {
+        connection.pointee.input.clear()
+        connection.pointee.longAnswer = nil
+        connection.pointee.partialAnswer = nil
+        connection.pointee.debts = Debts()
+        turns.remove(connection)
+        let session = connection.pointee.session
+        connection.pointee.dropSession()
+        _ = chargeMemory(of: connection)
+        var error = error
+        error.serverTimeMilliseconds = clock.now.milliseconds
+        if let session {
+            session.abort()
+            _ = session.write(to: output, limit: configuration.outputLimitBytes)
+        } else {
+            ServerConnection.goAway(error, to: output)
+        }
+        guard sendOutput(connection) else { return }
+        rearm(connection)
+    }
+
+    /// Closes a connection immediately, and frees it.
+    mutating func close(_ connection: Connection.Pointer) {
+        budget.release(connection)
+        if connection.pointee.isAnonymous {
+            gauges.anonymousCount.subtract(1, ordering: .relaxed)
+            workspace.endHandshake(of: connection.pointee.protocolState.number)
+        }
+        if connection.pointee.interest != Epoll.readable { waitingCount -= 1 }
+        turns.remove(connection)
+        slots.remove(connection)
+        events.discard(of: connection)
+        table.remove(connection)
+        // `close` alone leaves the socket in the epoll set while another process refers to it, as a new child does.
+        epoll.remove(connection.pointee.socket)
+        Connection.destroy(connection)
+        gauges.connectionCount.subtract(1, ordering: .relaxed)
+    }
+
+    mutating func closeAll() { while let connection = table.all.last { close(connection) } }
+
+    mutating func reportClosed(to handler: some RequestHandler) { table.reportClosed(to: handler) }
+
+    // MARK: Admission
+
+    /// Updates and returns `isAnonymous`, which ends once the TLS handshake is done and any required token was shown.
+    @inline(never)
+    func staysAnonymous(_ connection: Connection.Pointer, _ handler: some RequestHandler) -> Bool {
+        if connection.pointee.tls?.session.isEstablished == false { return true }
+        if connection.pointee.lacksToken(handler) { return true }
+        connection.pointee.isAnonymous = false
+        if connection.pointee.trial == .greeted { connection.pointee.trial = .proved }
+        gauges.anonymousCount.subtract(1, ordering: .relaxed)
+        return false
+    }
+
+    /// Keeps or rejects each connection in a reserved slot that has sent a request. `ConnectionSlots` has the rules.
+    mutating func judgeTrials(_ handler: some RequestHandler) {
+        for connection in slots.trials where connection.pointee.trial == .served || connection.pointee.trial == .proved
+        {
+            if slots.hasSlot(for: connection) || handler.isMember(connection: connection.pointee.protocolState.number) {
+                slots.endTrial(connection)
+            } else if connection.pointee.trial == .proved {
+                connection.pointee.trial = .greeted
+            } else {
+                rejectTrial(connection)
+            }
+        }
+    }
+
+    /// Keeps or rejects an authenticated client in a reserved slot. Returns false if it was rejected.
+    mutating func concludeTrial(_ connection: Connection.Pointer) -> Bool {
+        let stays = slots.hasSlot(for: connection)
+        if stays { slots.endTrial(connection) } else { rejectTrial(connection) }
+        return stays
+    }
+
+    private mutating func rejectTrial(_ connection: Connection.Pointer) {
+        gauges.turnedAway.add(1, ordering: .relaxed)
+        connection.pointee.trial = .greeted
+        end(connection, slots.refusal(now: clock.now))
+    }
+
+    // MARK: Reading
+
+    /// The free part of the shared read buffer. It is inlined, because a call would copy this struct.
+    @inline(__always)
+    var readBuffer: UnsafeMutableRawBufferPointer {
+        UnsafeMutableRawBufferPointer(rebasing: input[batch.byteCount...])
+    }
+
+    /// Anybody who reaches the port can connect, so a client gets only small reads until it has authenticated.
+    func anonymousReadBuffer(of connection: Connection.Pointer) -> UnsafeMutableRawBufferPointer {
+        let limit = Self.anonymousBytes + (connection.pointee.tls?.session.heldBytes ?? 0)
+        return UnsafeMutableRawBufferPointer(rebasing: readBuffer[..<limit])
+    }
+
+    /// Reads from the socket once.
+    /// - Returns: the number of bytes, at least 1. Nil if nothing arrived, or if the connection was closed.
+    mutating func receive(
+        _ connection: Connection.Pointer,
+        into room: UnsafeMutableRawBufferPointer,
+        handler: some RequestHandler
+    ) -> Int? {
+        let count =
+            connection.pointee.tls == nil
+            ? linux_receive(connection.pointee.socket, room.baseAddress, room.count)
+            : receiveSecurely(connection, into: room, handler: handler)
+        if count > 0 {
+            connection.pointee.readAt = eventsCameAt
+            return count
+        }
+        if count == 0, let session = connection.pointee.session,
+            session.finishAfterEndOfInput() || !connection.pointee.output.isEmpty
+        {
+            finish(connection, session)
+        } else if count == 0 && connection.pointee.protocolState.owedCount > 0 && connection.pointee.phase == .open {
+            connection.pointee.hasEnded = true
+            handler.stoppedSending(connection: connection.pointee.protocolState.number)
+            rearm(connection)
+        } else if count == 0 || !Self.isTemporary(errno) {
+            close(connection)
+        }
+        return nil
+    }
+
+    /// Keeps `bytes`, which begin `readBuffer`, in the batch. Returns false unless they are exactly one small request.
+    @inline(__always)
+    mutating func addToBatch(_ bytes: UnsafeRawBufferPointer, of connection: Connection.Pointer) -> Bool {
+        batch.take(bytes, of: connection)
+    }
+
+    mutating func clearBatch() { batch.removeAll() }
+
+    static func isTemporary(_ failure: Int32) -> Bool { failure == EAGAIN || failure == EINTR }
+
+    // MARK: Writing
+
+    /// Records how far the input was parsed, and sends the responses.
+    mutating func finish(_ connection: Connection.Pointer, _ progress: ServerConnection.Progress) {
+        connection.pointee.bytesNeeded = progress.bytesNeeded
+        connection.pointee.awaitsTurn = progress.awaitsTurn
+        if progress.closes { connection.pointee.phase = .closing }
+        finish(connection)
+    }
+
+    /// Sends the responses in `output`, and prepares the connection for its next event.
+    mutating func finish(_ connection: Connection.Pointer) {
+        guard sendOutput(connection), !connection.pointee.isAtRest || connection.pointee.isPaused else { return }
+        guard chargeMemory(of: connection) else { return endForMemory(connection) }
+        rearm(connection)
+    }
+
+    /// Lets the session translate the responses in `output` to its port's protocol, and sends the result.
+    mutating func finish(_ connection: Connection.Pointer, _ session: any PortSession) {
+        deliverOutput(to: session)
+        // While there is a backlog, the session keeps its output until the socket is writable again.
+        if connection.pointee.output.isEmpty {
+            let wasIdle = !connection.pointee.hasSessionWork
+            connection.pointee.hasSessionWork = session.write(to: output, limit: configuration.outputLimitBytes)
+            // A stream's next request comes from the session itself, and has not waited since the last read.
+            if wasIdle, connection.pointee.hasSessionWork { connection.pointee.readAt = clock.busy }
+            if session.isOver { connection.pointee.dropSession() }
+            guard sendOutput(connection) else { return }
+        }
+        if session.needsTimer {
+            connection.pointee.nextStallCheck = clock.passStart
+            scheduleDeadlineCheck(at: clock.passStart)
+        }
+        if session.takeProgress() { connection.pointee.movedAt = clock.passStart }
+        guard chargeMemory(of: connection) else { return endForMemory(connection) }
+        if session.isEstablished && connection.pointee.trial == .none && connection.pointee.output.isEmpty {
+            connection.pointee.deadline = .zero
+        }
+        rearm(connection)
+    }
+
+    @inline(__always)
+    func deliverOutput(to session: any PortSession) {
+        if output.count == 0 { return }
+        session.deliver(output.bytes)
+        output.clear()
+    }
+
+    /// Sends `output`, and appends what the socket does not take to the connection's backlog.
+    /// - Returns: false if the connection was closed.
+    mutating func sendOutput(_ connection: Connection.Pointer) -> Bool {
+        guard output.count > 0 else { return true }
+        defer { output.clear() }
+        var sent = 0
+        // A backlog means that the socket is full, and must be sent first.
+        if connection.pointee.output.isEmpty {
+            sent = transmit(output.bytes, connection)
+            if sent == output.count { return true }
+            if sent < 0 {
+                guard Self.isTemporary(errno) else {
+                    close(connection)
+                    return false
+                }
+                sent = 0
+            }
+            connection.pointee.deadline = .zero
+            extendDeadline(of: connection, for: 0, stallTimeout: configuration.sendTimeoutMilliseconds)
+        }
+        connection.pointee.output.append(from: output, skipping: sent)
+        return true
+    }
+
+    /// Sends the connection's backlog of unsent bytes. Returns false if the connection was closed.
+    mutating func sendBacklog(_ connection: Connection.Pointer) -> Bool {
+        let bytes = connection.pointee.output.bytes
+        guard bytes.count > 0 else { return true }
+        let sent = transmit(bytes, connection)
+        if sent > 0 {
+            connection.pointee.output.consume(sent)
+            // Time spent waiting for a slow client must not count as queueing delay for load shedding.
+            if !connection.pointee.output.isEmpty { connection.pointee.readAt = clock.busy }
+            _ = chargeMemory(of: connection)
+            extendDeadline(of: connection, for: sent, stallTimeout: configuration.sendTimeoutMilliseconds)
+        } else if sent < 0 && !Self.isTemporary(errno) {
+            close(connection)
+            return false
+        }
+        return true
+    }
+
+    @inline(__always)
+    private mutating func transmit(_ bytes: UnsafeRawBufferPointer, _ connection: Connection.Pointer) -> Int {
+        if connection.pointee.tls != nil { return transmitSecurely(bytes, connection) }
+        return linux_send(connection.pointee.socket, bytes.baseAddress, bytes.count)
+    }
+
+    // MARK: Deadlines
+
+    /// Sets the time at which `connection` is closed. `.zero` means never.
+    mutating func setDeadline(of connection: Connection.Pointer, to deadline: LoopTime) {
+        connection.pointee.deadline = deadline
+        if deadline != .zero { scheduleDeadlineCheck(at: deadline) }
+    }
+
+    /// Extends a connection's deadline if it has transferred enough bytes since the deadline was set.
+    mutating func extendDeadline(of connection: Connection.Pointer, for byteCount: Int, stallTimeout: UInt64) {
+        if byteCount > 0 || connection.pointee.deadline == .zero { connection.pointee.movedAt = clock.passStart }
+        connection.pointee.movedBytes += byteCount
+        let least = configuration.leastBytesPerSecond * Int(stallTimeout) / 1000
+        if connection.pointee.deadline > .zero && connection.pointee.movedBytes < max(1, least) { return }
+        connection.pointee.movedBytes = 0
+        setDeadline(of: connection, to: clock.passStart + stallTimeout)
+    }
+
+    mutating func scheduleDeadlineCheck(at deadline: LoopTime) {
+        if deadline >= nextDeadlineCheck { return }
+        nextDeadlineCheck = max(deadline, clock.passStart + Self.deadlineCheckMilliseconds)
+    }
+
+    /// Replaces the time of the next check, regardless of the deadlines that were scheduled so far.
+    mutating func resetDeadlineCheck(to time: LoopTime) { nextDeadlineCheck = time }
+
+    // MARK: Memory
+
+    /// Charges a connection's current memory to the budget, and evicts other connections if necessary.
+    /// - Returns: false if the caller must evict this connection.
+    mutating func chargeMemory(of connection: Connection.Pointer) -> Bool {
+        budget.charge(connection) || makeRoom(for: connection)
+    }
+
+    private mutating func makeRoom(for connection: Connection.Pointer) -> Bool {
+        connection.pointee.movedAt = clock.passStart
+        while budget.isExceeded, let heaviest = heaviest(beside: connection), 2 * weight(heaviest) >= weight(connection)
+        {
+            endForMemory(heaviest)
+        }
+        return !budget.isExceeded || budget.askOtherLoops(toSpare: connection, at: clock.passStart)
+    }
+
+    /// Evicts this loop's heaviest connection if another loop has asked for memory.
+    mutating func giveMemory() {
+        guard budget.isExceeded, let heaviest = heaviest(beside: nil),
+            weight(heaviest) >= budget.requestedWeight
+        else { return }
+        endForMemory(heaviest)
+    }
+
+    private func heaviest(beside connection: Connection.Pointer?) -> Connection.Pointer? {
+        var heaviest: Connection.Pointer?
+        for other in table.all where other != connection && other.pointee.chargedBytes > 0 {
+            if batch.contains(other) { continue }
+            if heaviest == nil || weight(other) > weight(heaviest!) { heaviest = other }
+        }
+        return heaviest
+    }
+
+    private func weight(_ connection: Connection.Pointer) -> Int { budget.weight(of: connection, at: clock.passStart) }
+
+    /// Evicts a connection. The client is told why, unless it has not read its earlier responses.
+    mutating func endForMemory(_ connection: Connection.Pointer) {
+        gauges.endedForMemory.add(1, ordering: .relaxed)
+        if connection.pointee.output.isEmpty {
+            end(connection, budget.refusal(of: connection))
+        } else {
+            close(connection)
+        }
+    }
+
+    // MARK: TLS
+
+    /// Like `recv`, but decrypts, and advances the handshake. A plaintext client is refused if the port requires TLS.
+    @inline(never)
+    private mutating func receiveSecurely(
+        _ connection: Connection.Pointer,
+        into room: UnsafeMutableRawBufferPointer,
+        handler: some RequestHandler
+    ) -> Int {
+        let tls = connection.pointee.tls!
+        let isNew = !tls.session.isEstablished
+        let (socket, number) = (connection.pointee.socket, connection.pointee.protocolState.number)
+        if isNew && !workspace.mayStep(number) { return Self.wouldBlock }
+        let buffer = tls.readBuffer(in: workspace, for: room.count)
+        let count = linux_receive(socket, buffer.baseAddress, buffer.count)
+        guard count > 0 else { return count }
+        let arrived = UnsafeRawBufferPointer(rebasing: buffer[..<count])
+        switch tls.greeting(arrived) {
+        case .secure: break
+        case .plain(isAccepted: false) where connection.pointee.session == nil: return refusePlain(connection)
+        case .plain(let isAccepted):
+            if !isAccepted { connection.pointee.session?.noteMissingTLS() }
+            connection.pointee.tls = nil
+            room.copyMemory(from: arrived)
+            return count
+        }
+        defer { workspace.output.clear() }
+        do throws(TLSError) {
+            let decrypted = try tls.decrypt(arrived, isFull: count == buffer.count, into: room, workspace) {
+                linux_receive(socket, $0.baseAddress, $0.count)
+            }
+            if isNew {
+                for other in workspace.didStep(number, of: tls.session) { table[other].map { close($0) } }
+            }
+            if isNew && tls.session.isEstablished {
+                let names = tls.session.peerNames
+                if !names.isEmpty { handler.identified(connection: number, names: names) }
+            }
+            guard sendHandshake(connection) else { return -1 }
+            if decrypted > 0 { return decrypted }
+            return tls.session.isClosed ? 0 : Self.wouldBlock
+        } catch {
+            if isNew { workspace.endStep(of: number) }
+            warn(of: error, connection)
+            end(connection, saying: workspace.output.bytes)
+            return Self.wouldBlock
+        }
+    }
+
+    /// Like `send`, but encrypts.
+    @inline(never)
+    private mutating func transmitSecurely(_ bytes: UnsafeRawBufferPointer, _ connection: Connection.Pointer) -> Int {
+        let tls = connection.pointee.tls!
+        let socket = connection.pointee.socket
+        return tls.send(bytes, by: workspace.output) {
+            linux_send(socket, $0.baseAddress, $0.count)
+        }
+    }
+
+    /// The result of `recv` when nothing has arrived.
+    private static var wouldBlock: Int {
+        errno = EAGAIN
+        return -1
+    }
+
+    /// Sends TLS handshake messages and alerts. They are small and no other output waits, so a socket that does not
+    /// take them is treated as broken.
+    private func sendHandshake(_ connection: Connection.Pointer) -> Bool {
+        let bytes = workspace.output.bytes
+        if bytes.isEmpty { return true }
+        let sent = linux_send(connection.pointee.socket, bytes.baseAddress, bytes.count)
+        if sent == bytes.count { return true }
+        errno = EPROTO
+        return false
+    }
+
+    private func warn(of error: TLSError, _ connection: Connection.Pointer) {
+        guard workspace.isWorthWarning(error, at: clock.passStart) else { return }
+        let peer = BoundAddress(ofPeer: connection.pointee.socket)?.description ?? "a client"
+        logger.warning("no TLS with \(peer): \(error)")
+    }
+
+    private mutating func refusePlain(_ connection: Connection.Pointer) -> Int {
+        warn(of: .notTLS, connection)
+        let error = RPCError(
+            .invalidArgument,
+            "the server speaks TLS at this port: connect with the CA of its certificate (--tls-ca)",
+            serverTimeMilliseconds: clock.now.milliseconds
+        )
+        let answer = OutputBuffer(capacity: 512)
+        ServerConnection.goAway(error, to: answer)
+        end(connection, saying: answer.bytes)
+        return Self.wouldBlock
+    }
+
+    /// Sends `bytes` without encrypting them, and closes the connection gracefully.
+    private mutating func end(_ connection: Connection.Pointer, saying bytes: UnsafeRawBufferPointer) {
+        connection.pointee.tls = nil
+        connection.pointee.input.clear()
+        connection.pointee.dropSession()
+        _ = chargeMemory(of: connection)
+        output.append(bytes)
+        guard sendOutput(connection) else { return }
+        rearm(connection)
+    }
+}

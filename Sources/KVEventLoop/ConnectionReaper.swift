@@ -1,0 +1,89 @@
+internal import KVCore
+internal import KVWire
+internal import Synchronization
+
+/// Closes connections that have missed their deadline, or have not authenticated in time.
+struct ConnectionReaper {
+    /// An estimate of the memory that a client can tie up in OpenSSL and in the library of a port's protocol.
+    private static let libraryBytes = 128 << 10
+
+    private let configuration: ServerConfiguration
+    private let gauges: ServerGauges
+
+    init(_ configuration: ServerConfiguration, _ gauges: ServerGauges) {
+        self.configuration = configuration
+        self.gauges = gauges
+    }
+
+    /// Checks every connection, and schedules the next check.
+    func checkDeadlines(of sockets: inout ClientSockets, _ handler: some RequestHandler) {
+        sockets.forEachConnection { sockets, connection in checkDeadline(of: connection, &sockets, handler) }
+    }
+
+    /// Makes each connection whose token was revoked anonymous again, with the timeout of a new connection.
+    func findRevoked(in sockets: inout ClientSockets, _ handler: some RequestHandler) {
+        for connection in sockets.table.all where !connection.pointee.isAnonymous {
+            connection.pointee.session?.reviewAccess()
+            guard connection.pointee.lacksToken(handler) else { continue }
+            connection.pointee.isAnonymous = true
+            connection.pointee.acceptedAt = sockets.clock.passStart
+            gauges.anonymousCount.add(1, ordering: .relaxed)
+            sockets.scheduleDeadlineCheck(at: sockets.clock.passStart + configuration.trialMilliseconds)
+        }
+    }
+
+    private func checkDeadline(
+        of connection: Connection.Pointer,
+        _ sockets: inout ClientSockets,
+        _ handler: some RequestHandler
+    ) {
+        if connection.pointee.isAnonymous, sockets.staysAnonymous(connection, handler),
+            hasOverstayed(connection, &sockets)
+        {
+            return sockets.close(connection)
+        }
+        let deadline = connection.pointee.deadline
+        if deadline != .zero && deadline <= sockets.clock.passStart {
+            let isMidway = !connection.pointee.input.isEmpty || !connection.pointee.output.isEmpty
+            if isMidway { gauges.endedForRate.add(1, ordering: .relaxed) }
+            return sockets.close(connection)
+        }
+        sockets.setDeadline(of: connection, to: deadline)
+        guard let session = connection.pointee.session else { return }
+        if connection.pointee.nextStallCheck <= sockets.clock.passStart {
+            return endStalledCalls(of: connection, session, &sockets)
+        }
+        sockets.scheduleDeadlineCheck(at: connection.pointee.nextStallCheck)
+    }
+
+    /// Whether an anonymous client has timed out. The timeout is shorter while the server is short of slots.
+    private func hasOverstayed(_ connection: Connection.Pointer, _ sockets: inout ClientSockets) -> Bool {
+        let (short, long) = (configuration.trialMilliseconds, configuration.prefaceTimeoutMilliseconds)
+        let waited = sockets.clock.passStart.milliseconds(since: connection.pointee.acceptedAt)
+        if sockets.slots.isCrowded && waited >= short { return true }
+        guard waited >= long else {
+            sockets.scheduleDeadlineCheck(
+                at: min(sockets.clock.passStart + short, connection.pointee.acceptedAt + long)
+            )
+            return false
+        }
+        // A health check needs no token, and a session's client shows its token only with a call. So it may stay
+        // while there is memory for it.
+        guard connection.pointee.session?.isEstablished == true else { return true }
+        connection.pointee.anonymousBytes = Self.libraryBytes
+        sockets.scheduleDeadlineCheck(at: sockets.clock.passStart + short)
+        return !sockets.chargeMemory(of: connection)
+    }
+
+    private func endStalledCalls(
+        of connection: Connection.Pointer,
+        _ session: any PortSession,
+        _ sockets: inout ClientSockets
+    ) {
+        let now = sockets.clock.now
+        let pause = session.endStalledCalls(now: now).milliseconds(since: now)
+        connection.pointee.nextStallCheck = sockets.clock.passStart + pause
+        sockets.scheduleDeadlineCheck(at: connection.pointee.nextStallCheck)
+        sockets.finish(connection, session)
+    }
+}

@@ -1,0 +1,64 @@
+internal import KVCore
+internal import KVWire
+internal import Synchronization
+
+/// Enforces the server's connection limit, and keeps some slots in reserve for other nodes and for operators.
+///
+/// A connection in a reserved slot is on trial. It stays if its first request proves that it is another node, or asks
+/// for the status. An authenticated client also stays if anonymous clients hold the ordinary slots. Any other client
+/// loses its slot to the next new connection, so a slot is always available.
+struct ConnectionSlots {
+    let limit: Int
+    /// The part of `limit` that is open to all clients.
+    let unreserved: Int
+    /// The connections on trial, oldest first. They all belong to the loop that accepts connections.
+    private(set) var trials: [Connection.Pointer] = []
+    private let gauges: ServerGauges
+
+    init(_ configuration: ServerConfiguration, _ gauges: ServerGauges) {
+        limit = configuration.connectionLimit
+        unreserved = limit - configuration.reservedLimit
+        self.gauges = gauges
+    }
+
+    /// Whether all unreserved slots are taken.
+    var isCrowded: Bool { gauges.connectionCount.load(ordering: .relaxed) >= unreserved }
+
+    mutating func insert(_ connection: Connection.Pointer) {
+        if connection.pointee.trial != .none { trials.append(connection) }
+    }
+
+    mutating func remove(_ connection: Connection.Pointer) {
+        if connection.pointee.trial != .none { trials.removeAll { $0 == connection } }
+    }
+
+    /// Whether an authenticated client may stay because anonymous clients hold the ordinary slots. Those may still
+    /// authenticate, so half of the reserve is kept free.
+    func hasSlot(for connection: Connection.Pointer) -> Bool {
+        let count = gauges.connectionCount.load(ordering: .relaxed)
+        let known = count - gauges.anonymousCount.load(ordering: .relaxed)
+        return !connection.pointee.isAnonymous && known <= unreserved
+            && count - trials.count < (unreserved + limit) / 2
+    }
+
+    /// Lets a connection on trial stay.
+    mutating func endTrial(_ connection: Connection.Pointer) {
+        connection.pointee.trial = .none
+        // A connection that ends, or leaves its answers unread, keeps its deadline.
+        if connection.pointee.phase == .open && connection.pointee.output.isEmpty {
+            connection.pointee.deadline = .zero
+        }
+        trials.removeAll { $0 == connection }
+    }
+
+    /// The error for a client that gets no slot.
+    func refusal(now: MonotonicTime) -> RPCError {
+        let count = gauges.connectionCount.load(ordering: .relaxed)
+        return RPCError(
+            .resourceExhausted,
+            "too many connections: \(count) (limit \(limit))",
+            reason: .overloaded,
+            serverTimeMilliseconds: now.milliseconds
+        )
+    }
+}

@@ -1,0 +1,45 @@
+internal import KVCore
+internal import KVWire
+
+/// An event loop's part in a graceful shutdown: it sends GOAWAY to each client, and keeps answering earlier requests.
+struct LoopDrain {
+    private(set) var isActive = false
+    /// Some connections have not been sent GOAWAY yet.
+    private var owesGoAway = false
+
+    mutating func begin() { (isActive, owesGoAway) = (true, true) }
+
+    /// GOAWAY is left to `advance`, because sending may close a connection that still has an event in this pass.
+    mutating func noteNewConnection() { owesGoAway = isActive }
+
+    /// Called at the end of each pass. Returns whether any client is still waiting for a response.
+    mutating func advance(_ sockets: inout ClientSockets) -> Bool {
+        if exchange(&owesGoAway, with: false) {
+            sockets.forEachConnection { sockets, connection in
+                if !connection.pointee.knowsDraining { Self.sendGoAway(connection, &sockets) }
+            }
+        }
+        return sockets.table.all.contains { connection in
+            guard connection.pointee.phase == .open else { return false }
+            return connection.pointee.protocolState.owedCount > 0 || connection.pointee.session?.hasOpenCalls == true
+        }
+    }
+
+    private static func sendGoAway(_ connection: Connection.Pointer, _ sockets: inout ClientSockets) {
+        connection.pointee.knowsDraining = true
+        guard connection.pointee.phase == .open else { return }
+        if let session = connection.pointee.session {
+            session.beginDraining()
+            return sockets.finish(connection, session)
+        }
+        let error = RPCError(
+            .unavailable,
+            "the server is shutting down",
+            reason: .draining,
+            serverTimeMilliseconds: sockets.clock.now.milliseconds
+        )
+        ServerConnection.goAway(error, to: sockets.output)
+        guard sockets.sendOutput(connection) else { return }
+        sockets.rearm(connection)
+    }
+}
