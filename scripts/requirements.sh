@@ -1,9 +1,18 @@
 # shellcheck shell=bash
 # For other scripts to source: what has to be on the machine before ShardKV can be built.
 
-# All debug builds and their tests take these options: with others, SwiftPM would build everything anew.
+# All debug builds use these options, because SwiftPM rebuilds everything when they change.
+compiler_options=(-debug-info-format none -Xswiftc -warnings-as-errors)
+# Builds for tests also check each target's imports. That takes some seconds, and changes no compiled file.
 # shellcheck disable=SC2034
-debug_options=(-debug-info-format none -Xswiftc -warnings-as-errors --explicit-target-dependency-import-check error)
+debug_options=("${compiler_options[@]}" --explicit-target-dependency-import-check error)
+
+# This command runs the tests of the debug build. It starts their executable, because two `swift test` cannot share a
+# build folder. They run one at a time, so that those with deadlines do not wait for a core behind those that compute.
+# shellcheck disable=SC2034
+swift_tests=(env NO_COLOR=1 .build/debug/shardkvPackageTests.xctest --testing-library swift-testing --no-parallel)
+
+slow_test_patterns() { grep '^[^#]' Tests/slow-tests.txt; }
 
 # step NAME says how long the step before took, and begins the next one. Without a name it only ends one.
 step() {

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Builds ShardKV and runs a cluster on this machine: one server for every node of a shard map.
 #
-#   scripts/run-cluster.sh SHARDMAP [--data-dir DIR] [-- SERVER-OPTION…]
+#   scripts/run-cluster.sh SHARDMAP [--release] [--data-dir DIR] [-- SERVER-OPTION…]
 #
 # Keeps nothing: a cluster that is started again is empty. With --data-dir each node has its records on disk, in
 # DIR/NODE.
@@ -13,7 +13,9 @@
 # exits 0. If a server does not start, says why, stops the others and exits 1. A server that ends later is reported
 # and the others go on: a cluster outlives a node.
 #
-# SHARDKV_BINARY=PROGRAM runs that program instead of building one.
+# It runs the release build if that is newer than all sources. Otherwise it makes a debug build, which compiles sooner
+# and which scripts/test.sh reuses. --release makes the release build first. .build/bin/shardkv links to the build that
+# runs. SHARDKV_BINARY=PROGRAM runs that program instead of building one.
 set -euo pipefail
 
 root=$(cd "$(dirname "$(realpath "${BASH_SOURCE[0]}")")/.." && pwd)
@@ -22,31 +24,52 @@ source "$root/scripts/requirements.sh"
 help_if_asked "$@"
 
 case ${1:-} in
-"" | -*) fail "usage: scripts/run-cluster.sh SHARDMAP [--data-dir DIR] [-- SERVER-OPTION…]" ;;
+"" | -*) fail "usage: scripts/run-cluster.sh SHARDMAP [--release] [--data-dir DIR] [-- SERVER-OPTION…]" ;;
 esac
 map=$1
 shift
-data=
-if [ "${1:-}" = --data-dir ]; then
-    [ -n "${2:-}" ] || fail "--data-dir needs a directory"
-    mkdir -p "$2"
-    data=$(realpath "$2")
-    shift 2
-fi
-if [ $# -gt 0 ]; then
-    [ "$1" = -- ] || fail "unexpected argument $1; options for the servers go after --"
+data='' wants_release=false
+while [ $# -gt 0 ] && [ "$1" != -- ]; do
+    case $1 in
+    --release) wants_release=true ;;
+    --data-dir)
+        [ -n "${2:-}" ] || fail "--data-dir needs a directory"
+        mkdir -p "$2"
+        data=$(realpath "$2")
+        shift
+        ;;
+    *) fail "unexpected argument $1; options for the servers go after --" ;;
+    esac
     shift
-fi
+done
+[ $# -eq 0 ] || shift
 
+has_current_release() {
+    local program=$root/.build/release/shardkv
+    [ -x "$program" ] && [ -z "$(find "$root/Package.swift" "$root/Sources" -type f -newer "$program" -print -quit)" ]
+}
+
+build_note=
 if [ -n "${SHARDKV_BINARY:-}" ]; then
     shardkv=$SHARDKV_BINARY
 else
-    echo "Building ShardKV. The first build takes some minutes; later ones take seconds." >&2
     # shellcheck disable=SC2119
     install_missing
-    build=(swift build --package-path "$root" -c release --product shardkv)
-    "${build[@]}" >&2
-    shardkv=$("${build[@]}" --show-bin-path)/shardkv
+    configuration=release
+    if $wants_release; then
+        swift build --package-path "$root" --product shardkv -c release >&2
+    elif ! has_current_release; then
+        configuration=debug
+        echo "Building ShardKV. The first build takes a few minutes; later ones take seconds." >&2
+        swift build --package-path "$root" --product shardkv "${compiler_options[@]}" >&2
+        build_note="
+This is a debug build, which is many times slower than a release build. For full speed, run:
+  $0 $map --release
+"
+    fi
+    shardkv=$root/.build/bin/shardkv
+    mkdir -p "$root/.build/bin"
+    ln -sf "../$configuration/shardkv" "$shardkv"
 fi
 
 names=$("$shardkv" shardmap show --nodes "$map")
@@ -173,7 +196,7 @@ addresses=
 while IFS= read -r name; do
     options=("$@")
     open_port --admin-listen 9100
-    addresses+=$'\n'"  $name${address:+  page http://$address}"
+    addresses+=$'\n'"  $name${address:+  dashboard http://$address}"
     open_port --grpc-listen 9200
     addresses+=${address:+  gRPC $address}
     if grep -qE '"hashTags" *: *true' "$map"; then
@@ -213,7 +236,7 @@ The servers' logs are in $logs. Try, in another terminal:
   $shardkv get greeting
   $shardkv status
   $shardkv stress --duration 10s
-
+$build_note
 Ctrl-C stops the cluster. $kept
 END
 while [ -z "$stopping" ]; do

@@ -21,7 +21,7 @@ struct RootCommand: AsyncParsableCommand {
             EXIT CODE
               0 found or done · 1 not found · 2 and above an error, reported on standard error
             """,
-        version: "shardkv \(Version.current)",
+        version: "shardkv \(Version.ofThisBuild)",
         subcommands: [
             SetupCommand.self, ServerCommand.self, InitCommand.self, NodeCommand.self, PlanCommand.self,
             PolicyCommand.self,
@@ -39,6 +39,16 @@ struct RootCommand: AsyncParsableCommand {
     /// The package's release number.
     enum Version {
         static let current = "0.1.0"
+        static let debugSuffix = "+debug"
+
+        /// The version that --version and a server's status report. It marks a build without optimization.
+        static var ofThisBuild: String {
+            #if DEBUG
+                current + debugSuffix
+            #else
+                current
+            #endif
+        }
     }
 
     static func main() async {

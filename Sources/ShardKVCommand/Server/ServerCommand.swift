@@ -219,7 +219,7 @@ extension ServerCommand {
         var server = NodeServer.Configuration(
             shardMapPath: shardmap,
             node: node,
-            version: RootCommand.Version.current,
+            version: RootCommand.Version.ofThisBuild,
             security: try security.load(node: node)
         )
         let etcdSecurity: EtcdSecurity?

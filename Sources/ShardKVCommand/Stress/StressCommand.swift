@@ -2,6 +2,7 @@ import ArgumentParser
 import Glibc
 import KVSharding
 import KVStatus
+import KVWire
 import ShardKV
 import ShardKVServer
 
@@ -145,12 +146,15 @@ struct StressCommand: AsyncParsableCommand {
             configuration.limitsRetries = !unlimitedRetries
         }
         try await options.withClient(configure) { client throws(CommandFailure) in
+            // This runs beside the load, so that a hung server cannot delay the start.
+            let warning = Task { await warnOfDebugServers(client) }
             let log = StressLog(isVerbose: StandardStream.error.isTerminal, write: StandardStream.note)
             let access = KeyValueAccess(client, options)
             let run = StressRun(configuration, target: ClusterTarget(access), log: log, latencies: latencies)
             let signals = EarlyEnd { run.stop() }
             let summary = await run.run()
             signals.cancel()
+            await warning.value
             if let last = run.recorder.lastFailure, summary.gets.succeeded + summary.sets.succeeded > 0 {
                 StandardStream.note("note: the last failure: \(last.code): \(last.message)")
             }
@@ -162,6 +166,18 @@ struct StressCommand: AsyncParsableCommand {
             if let json { try write("\(summary.json)\n", to: json) }
             if let fault { throw fault }
         }
+    }
+
+    private func warnOfDebugServers(_ client: ShardKVClient) async {
+        guard let map = try? await options.shardMap(of: client) else { return }
+        let nodes = options.node.map { [$0] }
+        let status = await ClusterStatus.ask(client, map, nodes: nodes, timeout: options.plainTimeout)
+        let count = status.statuses.count { $0.serverVersion.hasSuffix(RootCommand.Version.debugSuffix) }
+        guard count > 0 else { return }
+        StandardStream.note(
+            "warning: a debug build runs on \(count) of the servers, and is many times slower than a release build; "
+                + "to measure speed, use: swift build -c release --product shardkv"
+        )
     }
 
     /// Returns the error with which the command exits if no request succeeded or an answer was wrong.

@@ -231,6 +231,8 @@ extension ProcessTests {
                 "7"
             )
             #expect(result.exitCode == 0, "\(result.errors)")
+            let isDebugBuild = try await shardkv("--version").text.contains("+debug")
+            #expect(result.errors.contains("warning: a debug build") == isDebugBuild, "\(result.errors)")
             #expect(result.text.contains("Get requests: "))
             #expect(result.text.contains("= 100.000000% success rate"))
             let correct = try #require(result.text.split(separator: "\n").first { $0.hasPrefix("Correct responses: ") })

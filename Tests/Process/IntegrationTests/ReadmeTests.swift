@@ -11,7 +11,7 @@ extension ProcessTests {
             defer { withExtendedLifetime(cluster) {} }
             let (first, second) = ("127.0.0.1:\(cluster.port("n1"))", "127.0.0.1:\(cluster.port("n2"))")
 
-            let client = try ShardKVClient(configuration: .init(shardMap: .servers([first, second])))
+            let client = try ShardKVClient(url: "shardkv://\(first),\(second)")
             try await client.set("color", "green", ttl: .seconds(60))
             let color = try await client.get("color", as: String.self)  // nil = no such key
             let visits = try await client.increment("visits")

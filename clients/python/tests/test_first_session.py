@@ -31,7 +31,7 @@ def test_the_first_session_the_examples_and_the_python_program(tmp_path: Path) -
         (tmp_path / "shardmaps").mkdir()
         (tmp_path / here(MAP)).write_text(here((ROOT / MAP).read_text()))
         (tmp_path / ".build").mkdir()
-        (tmp_path / ".build/release").symlink_to(Path(str(BINARY)).resolve().parent)
+        (tmp_path / ".build/bin").symlink_to(Path(str(BINARY)).resolve().parent)
         environment = os.environ | {"XDG_STATE_HOME": str(tmp_path), "TMPDIR": str(tmp_path)}
         assert f"scripts/run-cluster.sh {MAP}" in README
         command = [str(ROOT / "scripts/run-cluster.sh"), here(MAP)]
@@ -53,7 +53,7 @@ def test_the_first_session_the_examples_and_the_python_program(tmp_path: Path) -
         assert f"export SHARDKV_SHARDMAP={MAP}" in PAGE
         play("".join(blocks("console", PAGE)), {"SHARDKV_SHARDMAP": str(tmp_path / here(MAP))}, tmp_path)
         (restart,) = re.findall(r"`(shardkv server --shardmap [^`]*)`", here(README))
-        environment["PATH"] = f"{tmp_path}/.build/release:{environment['PATH']}"
+        environment["PATH"] = f"{tmp_path}/.build/bin:{environment['PATH']}"
         node = stack.enter_context(subprocess.Popen(restart.split(), cwd=tmp_path, env=environment))
         stack.callback(node.kill)
         printed("shardkv", "status", "--shardmap", here(MAP), "--wait-ready", "60s")
