@@ -62,11 +62,6 @@ def swift_client() -> Path:
     return Path(named).resolve() if named else swift_program("client-benchmark")
 
 
-def grpc_peer() -> Path:
-    named = os.environ.get("GRPC_PEER_BINARY")
-    return Path(named).resolve() if named else swift_program("grpc-peer", ROOT / "Benchmarks/GRPCPeer")
-
-
 def python_package(name: str, *requirement: str) -> Path:
     """The folder of a package of PyPI."""
     folder = TOOLS / name

@@ -13,9 +13,9 @@ from pathlib import Path
 
 from callgrind import counted, counting
 from cluster import Cluster, all_on, one_node
-from harness import flags, free_port
+from harness import flags
 from processes import Process, cores_for
-from programs import grpc_peer, swift_client
+from programs import swift_client
 from report import Report
 from samples import Results, in_turns, middle, ratios, spread
 from servers import Result, result
@@ -59,14 +59,6 @@ def batches(report: Report, options: Namespace) -> None:
             write(report, "batches in C", depth, in_turns(options.rounds, calls))
 
 
-def grpc(report: Report, options: Namespace) -> None:
-    program, port = grpc_peer(), free_port()
-    with Process(program, "serve", "--port", port, cores=cores_for(1)[0]):
-        for callers in CALLERS:
-            call = partial(run, program, "call", port=port, callers=callers, seconds=options.seconds, warmup=0.3)
-            write(report, "grpc-swift-2", callers, in_turns(options.rounds, {"echo": call}))
-
-
 def balancing(report: Report, options: Namespace) -> None:
     """Valgrind slows all but the clock, so what timers do counts for more: CPU time stands beside instructions."""
     kinds = {name: {"balancing": name} for name in ("round-robin", "random", "least-cost")}
@@ -92,4 +84,4 @@ def balancing(report: Report, options: Namespace) -> None:
 
 
 PARTS = {f"replicas-{replicas}": partial(ours, replicas) for replicas in (1, 2)}
-PARTS |= {"batches": batches, "grpc": grpc, "balancing": balancing}
+PARTS |= {"batches": batches, "balancing": balancing}

@@ -1,8 +1,7 @@
-"""Server CPU for a Get over gRPC that the node answers itself, beside an echo server of grpc-swift-2.
+"""Server CPU for a Get over gRPC that the node answers itself.
 
-h2load asks for one key with a value of 32 B, on 16 connections with so many streams each. The length of the answers is
-checked. Each server has one core. Figures are the median of all rounds, and the least and the greatest. The first build
-of grpc-swift-2 takes many minutes: `--only ShardKV` leaves it out.
+h2load reads one key with a value of 32 B on 16 connections, each with the given number of streams. The length of the
+responses is checked. The server has one core. Figures are the median of all rounds, followed by their range.
 """
 
 from __future__ import annotations
@@ -10,23 +9,19 @@ from __future__ import annotations
 import re
 import tempfile
 from argparse import Namespace
-from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from functools import partial
-from typing import Any
 
 from cluster import one_node
-from harness import eventually, free_port
-from processes import Process, cores_for
-from programs import MeasureError, debian_program, grpc_peer, messages
+from harness import free_port
+from processes import Process
+from programs import MeasureError, debian_program, messages
 from report import Report
-from samples import in_turns, ratios, spread
+from samples import spread
 from servers import Result, Server
-from wire import GRPCConnection, grpc_message
+from wire import grpc_message
 
 OPTIONS = {"rounds": (int, 5, 1, "runs of each")}
-Run = Callable[[int], Result]
 
 
 def request() -> bytes:
@@ -47,33 +42,15 @@ def h2load(server: Server, path: str, calls: int, answer: bytes, streams: int) -
     return {"cpu": (server.process.cpu_seconds - before) * 1e6 / calls}
 
 
-@contextmanager
-def ours() -> Iterator[Run]:
+def gets(report: Report, options: Namespace) -> None:
     port = free_port()
     with one_node(grpc_listen=f"127.0.0.1:{port}") as server:
         server.fill(keys=1000)
         answer = messages().GetResponse(value=bytes(32), was_found=True).SerializeToString()
-        yield partial(h2load, replace(server, port=port), "/kv.Kv/Get", 64_000, answer)
-
-
-@contextmanager
-def peer() -> Iterator[Run]:
-    port, path, (cores, load_cores) = free_port(), "/shardkv.benchmark.Echo/Echo", cores_for(1)
-    with Process(grpc_peer(), "serve", "--port", port, cores=cores) as process:
-        with eventually("grpc-peer listens", partial(GRPCConnection, port, path)) as connection:
-            connection.call([request()])
-        yield partial(h2load, Server(process, "grpc", port, load_cores), path, 8000, request())
-
-
-PARTS = {"ShardKV": ours, "grpc-swift-2": peer}
-
-
-def measure(report: Report, options: Namespace, parts: dict[str, Any]) -> None:
-    with ExitStack() as stack:
-        servers = {name: stack.enter_context(start()) for name, start in parts.items()}
+        run = partial(h2load, replace(server, port=port), "/kv.Kv/Get", 64_000, answer)
         for streams in (1, 16, 64):
-            runs = in_turns(options.rounds, {name: partial(run, streams) for name, run in servers.items()})
-            cells = {f"{name}, µs": spread([run["cpu"] for run in results]) for name, results in runs.items()}
-            if len(runs) == len(PARTS):
-                cells[" / ".join(runs)] = spread(ratios(*runs.values(), "cpu"))
-            report.row({"streams": streams, **cells, "target, µs": 10 if streams == 16 else "–"})
+            cpu = spread([run(streams)["cpu"] for _ in range(options.rounds)])
+            report.row({"streams": streams, "ShardKV, µs": cpu, "target, µs": 10 if streams == 16 else "–"})
+
+
+PARTS = {"gets": gets}

@@ -1,4 +1,4 @@
-"""The tables alone, without a server: what finds expired keys, and the longest steps of maintenance.
+"""The tables alone, without a server: the longest steps of maintenance.
 
 CPU time of the thread. Half of the keys are due at once. Nothing interrupts a step.
 """
@@ -18,9 +18,5 @@ PARTS = {f"keys-{count}": count for count in (10_000, 100_000, 1_000_000, 10_000
 def measure(report: Report, options: Namespace, parts: dict[str, int]) -> None:
     counts = list(parts.values())[: 1 if options.quick else None]
     program = swift_program("storage-benchmark", ROOT / "Benchmarks/Storage")
-    lines = [json.loads(line) for line in call(program, *counts).splitlines()]
-    for kind in ("expiry structure", "maintenance"):
-        report.text(f"## {kind.capitalize()}")
-        for line in lines:
-            if line["benchmark"] == kind:
-                report.row({name: value for name, value in line.items() if name != "benchmark"})
+    for line in call(program, *counts).splitlines():
+        report.row({name: value for name, value in json.loads(line).items() if name != "benchmark"})

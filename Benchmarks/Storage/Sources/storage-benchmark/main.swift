@@ -13,8 +13,7 @@ let usage = """
     usage: storage-benchmark [KEYS…]
 
     Measures the tables without a server, at each number of keys [10000 100000 1000000 10000000]:
-      - structures that find expired keys, each beside the same table: cost of Set, of update, of expiry, longest step
-      - the longest step of maintenance: growth, expiry, purge, compaction
+    the longest step of growth, expiry, purging and compaction.
     Times are CPU time of the thread. Prints a line of JSON for each.
 
     """
@@ -34,10 +33,5 @@ if keyCounts.isEmpty { keyCounts = [10_000, 100_000, 1_000_000, 10_000_000] }
 /// The budget of a slice in the server, in nanoseconds by estimate.
 let sliceBudget = 50_000
 for keyCount in keyCounts {
-    let benchmark = StructureBenchmark(keyCount: keyCount)
-    emit(benchmark.measureSweep("read check + sweep in slices", budget: sliceBudget).json)
-    emit(benchmark.measureSweep("full scan", budget: .max).json)
-    emit(benchmark.measure(HeapIndex.self).json)
-    emit(benchmark.measure(WheelIndex.self).json)
     MaintenanceBenchmark(keyCount: keyCount, budget: sliceBudget).run()
 }
