@@ -2,16 +2,23 @@
 # Tests the gRPC port with other people's programs: grpcio, the C++ stubs of Debian, h2load, and the examples of
 # docs/grpc.md. It also runs `buf lint` on proto/.
 #
+#   scripts/test-grpc.sh [--short | --rest]
+#
+# --short runs only test_grpc.py, which needs no C++ compiler, and --rest runs only the other files.
 # SHARDKV_BINARY=PROGRAM is the server to test; without it one is built.
 set -euo pipefail
 # shellcheck source=scripts/requirements.sh
 source "$(dirname "$0")/requirements.sh"
 help_if_asked "$@"
 cd "$(dirname "$0")/.."
-install_missing protoc:protobuf-compiler grpc_cpp_plugin:protobuf-compiler-grpc h2load:nghttp2-client g++:g++
-pkg-config --exists grpc++ || {
-    as_root apt-get install -q -y --no-install-recommends libgrpc++-dev libprotobuf-dev >&2
-}
+files=(Tests/Process/GRPC/test_*.py)
+case "$*" in
+"") ;;
+--short) files=(test_grpc.py) ;;
+--rest) mapfile -t files < <(printf '%s\n' "${files[@]}" | grep -v /test_grpc.py) ;;
+*) fail "unknown arguments: $*; see --help" ;;
+esac
+install_missing h2load:nghttp2-client
 provide_server
 
 environment=$PWD/.build/tools/grpc-python
@@ -26,10 +33,13 @@ mkdir -p "$stubs"
 "$environment/bin/python" -m grpc_tools.protoc -I proto --python_out="$stubs" --grpc_python_out="$stubs" \
     kv.proto admin.proto
 example=$stubs/example
-if [ ! -x "$example" ] || [ examples/grpc/example.cc -nt "$example" ] || [ proto/kv.proto -nt "$example" ]; then
+if [[ $* != --short && (examples/grpc/example.cc -nt $example || proto/kv.proto -nt $example) ]]; then
+    install_missing protoc:protobuf-compiler grpc_cpp_plugin:protobuf-compiler-grpc g++:g++
+    pkg-config --exists grpc++ || as_root apt-get install -q -y --no-install-recommends libgrpc++-dev libprotobuf-dev >&2
     plugin=$(command -v grpc_cpp_plugin)
     protoc -I proto --cpp_out="$stubs" --grpc_out="$stubs" --plugin=protoc-gen-grpc="$plugin" kv.proto
     read -ra libraries < <(pkg-config --cflags --libs grpc++ protobuf)
     g++ -I "$stubs" -o "$example" examples/grpc/example.cc "$stubs"/kv.*.cc "${libraries[@]}"
 fi
-PYTHONPATH=$stubs:Tests/Support:examples/grpc "$environment/bin/python" -B -m unittest discover -s Tests/Process/GRPC
+mapfile -t modules < <(basename -s .py "${files[@]}")
+PYTHONPATH=$stubs:Tests/Process/GRPC:Tests/Support:examples/grpc "$environment/bin/python" -B -m unittest "${modules[@]}"

@@ -2,12 +2,22 @@
 # Tests the Python client in a virtual environment of its own: lint, types, then all tests. It also tests the drill's
 # ledger.
 #
+#   scripts/test-python.sh [--short | --rest]
+#
+# --short skips the mutation tests, and --rest runs only those.
+#
 # SHARDKV_BINARY=PROGRAM is the server to test with, SHARDKV_FAKE_CLUSTER=PROGRAM plays the scenarios
 # (shardkv-fake-cluster); without them those tests are skipped.
 set -euo pipefail
 # shellcheck source=scripts/requirements.sh
 source "$(dirname "$0")/requirements.sh"
 help_if_asked "$@"
+case "$*" in
+"") selection=() ;;
+--short) selection=(--ignore tests/test_mutations.py) ;;
+--rest) selection=(tests/test_mutations.py) ;;
+*) fail "unknown arguments: $*; see --help" ;;
+esac
 cd "$(dirname "$0")/.."
 provide_python
 install_missing protoc:protobuf-compiler
@@ -16,6 +26,10 @@ install_missing protoc:protobuf-compiler
 
 environment=$PWD/.build/python
 cd clients/python
+# Most tests wait for other processes, so they run in parallel.
+tests=("$environment/bin/pytest" --quiet --numprocesses 4 --dist worksteal "${selection[@]}")
+[ "$*" != --rest ] || exec "${tests[@]}"
+
 generator=../../proto/conformance/generator
 "$environment/bin/ruff" check --config pyproject.toml --quiet . "$generator"
 "$environment/bin/ruff" format --config pyproject.toml --quiet --check . "$generator"
@@ -26,6 +40,5 @@ measure=(--target-version py39 ../../Benchmarks/measure ../../Tests/Support/harn
 "$environment/bin/ruff" check --config pyproject.toml --quiet "${measure[@]}"
 "$environment/bin/ruff" format --config pyproject.toml --quiet --check "${measure[@]}"
 "$environment/bin/mypy"
-# Most tests wait for other processes, so they run side by side.
-"$environment/bin/pytest" --quiet --numprocesses 4 --dist worksteal
+"${tests[@]}"
 "$environment/bin/pytest" --quiet --config-file pyproject.toml ../../Tools/Drill

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# The tests that need a release build or much time: instructions per request, the measuring tool, recovery, the small
-# drill, the C client under sanitizers, simulation, each rule left out, fuzzing and chaos. Each step says how long it
-# took.
+# The tests that need a release build or much time: instructions per request, the measuring tool, recovery, the Redis
+# port, the small drill, the C client under sanitizers, simulation, mutation tests, the C++ stubs, fuzzing, chaos, and
+# the Swift tests of Tests/slow-tests.txt. Each step prints its duration.
 #
 #   scripts/test-slow.sh [--short]
 #
@@ -21,6 +21,7 @@ esac
 cd "$(dirname "$0")/.."
 install_missing make:make cc:gcc valgrind:valgrind
 provide_etcd
+provide_prometheus
 release=$(swift build -c release --show-bin-path)
 export SHARDKV_BINARY=$release/shardkv
 chaos_server=$SHARDKV_BINARY
@@ -63,16 +64,35 @@ $is_short || SHARDKV_FUZZ_ITERATIONS=300 make -C clients/c --silent check-valgri
 step "recovery"
 scripts/test-recovery.sh "$@"
 
+step "Redis port"
+scripts/test-redis.sh "$@"
+
 step "rest of the debug build"
 wait "$job" || fail "the debug build failed: $(cat .build/debug-build.log)"
+
+slow_swift_tests() {
+    # They mostly wait, so three run at a time. Each prints its output in one piece.
+    # shellcheck disable=SC2016
+    slow_test_patterns | SHARDKV_BINARY=$PWD/.build/debug/shardkv xargs -d '\n' -n 1 -P 3 bash -c '
+        output=$("$@" 2>&1) || { printf "%s\n" "$output" "== failed: ${*: -1}"; exit 1; }
+        echo "$output"' bash "${swift_tests[@]}" --filter
+}
+
+step "slow Swift tests; beside them the rest of the gRPC tests"
+beside .build/grpc.log scripts/test-grpc.sh --rest
+slow_swift_tests
+wait "$job" || fail "the gRPC tests failed: $(cat .build/grpc.log)"
+tail -n 3 .build/grpc.log
+
+step "mutation tests of the Python client"
+SHARDKV_FAKE_CLUSTER=$PWD/.build/debug/shardkv-fake-cluster scripts/test-python.sh --rest
 
 step "small drill"
 scripts/drill.sh --small
 
 step "requests that no client would send"
-"$(swift build --show-bin-path)/Fuzz" --binary "$SHARDKV_BINARY" --seconds "$fuzz_seconds" --seed 1
+.build/debug/Fuzz --binary "$SHARDKV_BINARY" --seconds "$fuzz_seconds" --seed 1
 
 step "chaos"
-SHARDKV_CHAOS=1 SHARDKV_BINARY=$chaos_server \
-    swift test "${debug_options[@]}" --skip-build --no-parallel --filter "$chaos_tests"
+SHARDKV_CHAOS=1 SHARDKV_BINARY=$chaos_server "${swift_tests[@]}" --filter "$chaos_tests"
 step

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Lint, generated sources, one debug build without warnings, the unit tests, and the tests of real processes and
-# clients. Each step says how long it took. scripts/test-slow.sh has the rest.
+# clients. Each step says how long it took. scripts/test-slow.sh has the rest, such as Tests/slow-tests.txt.
 #
 #   scripts/test.sh [--quick]
 #
@@ -30,8 +30,7 @@ python3 proto/conformance/generator --check
 
 step "build"
 swift build --build-tests "${debug_options[@]}"
-# One test at a time: those with deadlines must not wait for a core behind those that compute.
-tests=(swift test "${debug_options[@]}" --skip-build --no-parallel)
+tests=("${swift_tests[@]}" --skip "$(slow_test_patterns | paste -sd '|')")
 with_processes='IntegrationTests|KVRegistryTests'
 if [ -n "$quick" ]; then
     step "tests without processes"
@@ -40,26 +39,22 @@ fi
 
 step "programs that the tests start"
 provide_etcd
-provide_prometheus
-programs=$(swift build --show-bin-path)
-export SHARDKV_BINARY=$programs/shardkv SHARDKV_FAKE_CLUSTER=$programs/shardkv-fake-cluster
+export SHARDKV_BINARY=$PWD/.build/debug/shardkv SHARDKV_FAKE_CLUSTER=$PWD/.build/debug/shardkv-fake-cluster
 
 clients() {
     step_name=""
     step "Python client"
-    scripts/test-python.sh
+    scripts/test-python.sh --short
     step "gRPC port"
-    scripts/test-grpc.sh
+    scripts/test-grpc.sh --short
     step "C client"
     make -C clients/c --silent check
     step
 }
 
 # The tests with processes mostly wait, so the others run in the time that they leave.
-# Two `swift test` cannot share a build folder, so those start from their program.
 step "Swift tests with processes; beside them the other Swift tests, and those of the clients"
-beside .build/unit-tests.log env NO_COLOR=1 nice -n 10 "$programs/shardkvPackageTests.xctest" \
-    --testing-library swift-testing --no-parallel --skip "$with_processes"
+beside .build/unit-tests.log nice -n 10 "${tests[@]}" --skip "$with_processes"
 unit_tests=$job
 beside .build/clients.log clients
 failed=()

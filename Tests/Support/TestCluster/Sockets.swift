@@ -5,6 +5,14 @@ internal import Synchronization
 private let portRange = 10_000..<32_000
 /// Ports are handed out in turn, so that this process gives none twice.
 private let portTurn = Atomic(Int.random(in: 0..<22_000))
+/// Test processes that run in parallel lock one byte of this file for each of their ports, until they exit.
+private let portLocks = open("/tmp/shardkv-test-ports-\(getuid())", O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0o600)
+
+/// Returns false if another test process has taken the port, even if its server is not listening at the moment.
+private func claim(_ port: Int) -> Bool {
+    var lock = flock(l_type: Int16(F_WRLCK), l_whence: Int16(SEEK_SET), l_start: port, l_len: 1, l_pid: 0)
+    return portLocks < 0 || fcntl(portLocks, F_SETLK, &lock) == 0
+}
 
 /// Ports of 127.0.0.1 that were free a moment ago.
 package func freePorts(_ count: Int) throws -> [Int] {
@@ -20,7 +28,7 @@ package func boundSocket() throws -> (socket: Int32, port: Int) {
     let socket = socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
     for _ in portRange {
         let port = portRange.lowerBound + portTurn.add(1, ordering: .relaxed).newValue % portRange.count
-        if withAddress("127.0.0.1", port, { bind(socket, $0, $1) }) == 0 { return (socket, port) }
+        if claim(port), withAddress("127.0.0.1", port, { bind(socket, $0, $1) }) == 0 { return (socket, port) }
     }
     close(socket)
     throw HarnessError("no port of \(portRange) is free")
