@@ -22,8 +22,8 @@
 #            advice, and after four runs a machine is lost for good. 100 runs with --jobs 3 take about ten minutes.
 #
 # The last line has the counts of operations, faults and violations. Exits 1 if there are any violations; then schedule,
-# history and logs are in DIRECTORY (chaos-failures), and a line says how to run it again. --result adds a line to a
-# page of docs/results.
+# history and logs are in DIRECTORY (chaos-failures), and a line says how to run it again. --result adds a row to a
+# Markdown file; `Benchmarks/measure record` uses it to update docs/results.
 #
 # --unsafe-off makes the servers break a rule (lease, hold-read, call-table, …): the check then has to find violations.
 # --pause N is the longest that a caller waits between two calls, in milliseconds. --show-schedule says what would

@@ -2,10 +2,11 @@
 # Sends requests that no client would send to every method of real servers: numbers at the edges of their types, fields
 # that are missing, repeated or of another type. Servers with TLS and tokens also get connections that stall and vanish.
 #
-#   scripts/fuzz.sh [--seconds N] [--seed S] [--report FILE] [--address-sanitizer]
+#   scripts/fuzz.sh [--seconds N] [--seed S] [--result FILE] [--address-sanitizer]
 #
 # Exits 1 if a server dies, a request gets no answer, a value of an honest client is gone, a permission is exceeded, or
-# memory grows. The report can stay in docs/results. SHARDKV_BINARY=PROGRAM tests that program instead of building one.
+# memory grows. `Benchmarks/measure record` saves the result in docs/results.
+# SHARDKV_BINARY=PROGRAM tests that program instead of building one.
 set -euo pipefail
 
 root=$(cd "$(dirname "$(realpath "${BASH_SOURCE[0]}")")/.." && pwd)

@@ -14,7 +14,8 @@
 # with 1 if the check does not notice it in N histories. It skips the rules that only a story needs.
 #
 # The last line has the seeds and the counts of operations, faults and violations. A history with a violation prints its
-# seed, and the exit code is 1. --result adds a line to a page of docs/results.
+# seed, and the exit code is 1. --result adds a row to a
+# Markdown file; `Benchmarks/measure record` uses it to update docs/results.
 set -euo pipefail
 
 root=$(cd "$(dirname "$(realpath "${BASH_SOURCE[0]}")")/.." && pwd)

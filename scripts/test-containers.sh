@@ -5,7 +5,7 @@
 #   scripts/test-containers.sh [IMAGE.tar] [--save]
 #
 # Without an image it takes the one in .build/package: run scripts/package.sh first. --save writes
-# docs/results/containers.md.
+# docs/results/operations.md#containers.
 #
 # PATH must have docker-compose (version 2 or later), helm, kubectl, kube-apiserver and kube-controller-manager. Debian
 # lacks them. conda-forge has them as docker-compose, kubernetes-helm, kubernetes-client and kubernetes-server.

@@ -6,7 +6,7 @@
 #   scripts/test-grpc-faults.sh [--short] [--save] [--note TEXT]
 #
 # --short has one kill and one hang before the restarts.
-# --save writes docs/results/grpc-faults.md, and --note adds a sentence on the build or the machine to it.
+# --save writes docs/results/clients.md#grpc-faults, and --note adds a sentence on the build or the machine to it.
 # SHARDKV_BINARY=PROGRAM is the server to test; without it one is built.
 set -euo pipefail
 # shellcheck source=scripts/requirements.sh

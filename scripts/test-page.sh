@@ -3,7 +3,7 @@
 # the dashboard says. It also shows made-up clusters of 3 and 50 nodes.
 #
 #   scripts/test-page.sh          leaves its screenshots, light and dark, in .build/page
-#   scripts/test-page.sh --save   also writes docs/results/page.md and the README's picture
+#   scripts/test-page.sh --save   also writes docs/results/operations.md#dashboard and the README's picture
 #
 # SHARDKV_BINARY=PROGRAM is the server to test; without it one is built.
 set -euo pipefail

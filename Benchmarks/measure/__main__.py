@@ -1,6 +1,6 @@
 """Measures ShardKV, and compares it with other servers.
 
-A command prints a page of Markdown; --save also writes it to docs/results. What is missing is installed or built first.
+A command prints Markdown; --save also writes it to docs/results. Missing programs are installed or built first.
 SHARDKV_BINARY=PROGRAM measures that program instead of building one; so does CLIENT_BENCHMARK_BINARY=PROGRAM.
 """
 
@@ -17,16 +17,23 @@ from pathlib import Path
 
 sys.path.insert(1, str(Path(__file__).resolve().parents[2] / "Tests/Support"))
 
+import subprocess
+import tempfile
+
+import index
 import measure_tests
 from harness import HarnessError
-from programs import MeasureError, note
-from report import RESULTS, Report
+from harness.results import RESULTS, read_section, save_section
+from programs import VERSIONS, MeasureError, note
+from report import Report
 
 FIGURES = (
     "requests instructions memory growth expiry storage durability client moves events faults protection experiments"
-    " placement stability replication copies isolation tls grpc registry calls"
+    " placement stability replication copies isolation tls grpc registry calls reference scaling failovers redis-cpu"
 ).split()
 """The modules of figures/: each is a command, and has PARTS by name."""
+RECORDED = ["simulation", "chaos", "network", "drill", "fuzz", "fuzz-address-sanitizer", "threads"]
+"""The sections of docs/results that test scripts write."""
 
 
 def pattern(text: str) -> re.Pattern[str]:
@@ -41,7 +48,7 @@ def parser() -> argparse.ArgumentParser:
     whole = argparse.ArgumentParser(prog="measure", description=__doc__, formatter_class=style)
     commands = whole.add_subparsers(dest="command", required=True, metavar="COMMAND")
     for name in FIGURES:
-        figure = importlib.import_module(f"figures.{name}")
+        figure = importlib.import_module(f"figures.{name.replace('-', '_')}")
         about = f"{figure.__doc__}\nParts: {', '.join(figure.PARTS)}"
         command = commands.add_parser(name, help=about.partition("\n")[0], description=about, formatter_class=style)
         command.set_defaults(figure=figure)
@@ -51,6 +58,11 @@ def parser() -> argparse.ArgumentParser:
         for option, (kind, usual, quick, meaning) in getattr(figure, "OPTIONS", {}).items():
             command.add_argument(f"--{option}", type=kind, help=f"{meaning} [{usual}; quick: {quick}]")
     commands.add_parser("test", help="Tests this tool and the load generator, in a minute.")
+    commands.add_parser("index", help="Writes docs/results/README.md and the README's chart, as each --save does.")
+    recorder = commands.add_parser("record", help="Runs a test script, and saves its --result in docs/results.")
+    recorder.add_argument("section", choices=RECORDED)
+    recorder.add_argument("script", help="such as scripts/chaos.sh")
+    recorder.add_argument("arguments", nargs=argparse.REMAINDER)
     return whole
 
 
@@ -74,8 +86,24 @@ def measure(options: argparse.Namespace) -> None:
             note(name)
             part(report, options)
     report.finish()
+    is_published = options.save and options.save.resolve() == RESULTS
+    if is_published and "+debug" in VERSIONS.get("ShardKV", ""):
+        raise MeasureError("docs/results takes no figures of a debug build; unset SHARDKV_BINARY")
     if options.save:
         report.save(options.save, options.command)
+    if is_published:
+        index.write()
+
+
+def record(options: argparse.Namespace) -> None:
+    """The script gets the section as a file, which it extends or replaces. A failed run is recorded too."""
+    with tempfile.TemporaryDirectory() as folder:
+        file = Path(folder, "result.md")
+        file.write_text(read_section(options.section))
+        code = subprocess.call(["env", options.script, *options.arguments, "--result", file])
+        save_section(options.section, file.read_text().replace(str(file), "FILE"))
+    index.write()
+    sys.exit(code)
 
 
 def main() -> None:
@@ -86,7 +114,8 @@ def main() -> None:
     # An exit lets each `with` end its processes.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     try:
-        measure_tests.run() if options.command == "test" else measure(options)
+        others = {"test": lambda _: measure_tests.run(), "index": lambda _: index.write(), "record": record}
+        others.get(options.command, measure)(options)
     except HarnessError as error:
         sys.exit(f"error: {error}")
     except (BrokenPipeError, KeyboardInterrupt):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Mapping
 from html import escape
+from typing import NamedTuple
 
 Points = list[tuple[float, float]]
 LEFT, RIGHT, TOP, BOTTOM = 70, 610, 70, 300
@@ -51,21 +52,28 @@ def draw(title: str, series: Mapping[str, Points], events: Mapping[str, float] |
     return document(drawn, 330)
 
 
-def bars(title: str, groups: Mapping[str, Mapping[str, float]], unit: str) -> str:
-    """Named bars on one scale, in groups with a heading. The first bar of a group has a colour of its own."""
-    left, top = 285, 30
-    scale = 290 / max(value for values in groups.values() for value in values.values())
-    drawn = [text(12, 22, "start", title)]
-    for heading, values in groups.items():
+class Bar(NamedTuple):
+    label: str
+    value: float
+    caption: str
+
+
+def panels(title: str, groups: Mapping[str, list[Bar]], note: str) -> str:
+    """Groups of bars under headings. The bars of a group share one linear scale from zero, and ShardKV's are blue."""
+    left, width, top = 260, 260, 30
+    drawn = [f'<g font-size="14">{text(12, 22, "start", title)}</g>']
+    for heading, bars in groups.items():
         drawn += [f'<g font-weight="bold">{text(12, top + 22, "start", heading)}</g>']
         top += 30
-        for place, (name, value) in enumerate(values.items()):
-            colour, length = COLOURS[min(place, 1)], scale * value
-            drawn += [text(left - 8, top + 12, "end", name)]
+        scale = width / (max(bar.value for bar in bars) or 1)
+        drawn += [line(left, top - 2, left, top + 18 * len(bars) - 1, 'stroke="#888"')]
+        for bar in bars:
+            colour, length = COLOURS[0] if bar.label.startswith("ShardKV") else "#a6a6a6", scale * bar.value
+            drawn += [text(12, top + 12, "start", bar.label)]
             drawn += [f'<rect x="{left}" y="{top}" width="{length:.1f}" height="15" fill="{colour}"/>']
-            drawn += [text(left + length + 6, top + 12, "start", f"{value:,.0f} {unit}")]
+            drawn += [text(left + length + 6, top + 12, "start", bar.caption)]
             top += 18
-    return document(drawn, top + 12)
+    return document([*drawn, f'<g font-size="11">{text(12, top + 22, "start", note, "#555")}</g>'], top + 34)
 
 
 def document(drawn: list[str], height: int) -> str:

@@ -187,17 +187,18 @@ class Cluster:
 
 
 class ReferenceCluster(harness.Cluster):
-    """The harness's default cluster. Its nodes share one core, and the options are theirs."""
+    """The harness's default cluster. Its nodes share one core, and the other arguments are the harness's."""
 
-    def __init__(self, nodes: int = 3, **options: object) -> None:
+    def __init__(self, nodes: int = 3, **departures: Any) -> None:
         cores, load_cores = cores_for(1)
-        super().__init__(nodes, options=options, program=shardkv(), cores=cores)
+        super().__init__(nodes, **departures, program=shardkv(), cores=cores)
         with self.starting():
             self.processes = [node.process for node in self.nodes.values()]
             for process in [*self.processes, *self.etcd.processes.values()]:
                 prefer(process.id)
             primaries = eventually("the planned primaries lead their shards", self._primaries, pause=0.3)
-            routing = {"primaries": listed(primaries), "view": 1, "tls": True, "token": self.credentials.token}
+            routing = {"primaries": listed(primaries), "view": 1}
+            routing |= {"tls": True, "token": self.credentials.token} if self.credentials else {}
             self.routed = Server(self.processes[0], "kv", primaries[0], load_cores, routing)
             """For a load whose clients send each write to its shard's primary."""
 

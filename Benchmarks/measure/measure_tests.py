@@ -9,11 +9,15 @@ import unittest
 from pathlib import Path
 
 from cluster import Cluster, in_a_ring, one_node
+from figures.failovers import Period, summary
 from harness import ROOT
+from harness.results import PAGES, RESULTS, read_section, save_section
+from index import evaluate
 from processes import Process
 from programs import c_program
 from samples import in_turns, ratios, spread
 from servers import Server, serving
+from targets import Target
 
 
 class GeneratorTests(unittest.TestCase):
@@ -105,7 +109,31 @@ class FigureTests(unittest.TestCase):
                 measure = [sys.executable, ROOT / "Benchmarks/measure", *command, "--quick", f"--save={folder}"]
                 result = subprocess.run(measure, capture_output=True, text=True, check=False)
                 self.assertEqual(result.returncode, 0, result.stderr)
-                self.assertIn("| --- |", Path(folder, f"{command[0]}.md").read_text())
+                self.assertIn("| --- |", read_section(command[0], Path(folder)))
+
+
+class ResultTests(unittest.TestCase):
+    def test_a_section_replaces_only_itself(self) -> None:
+        with tempfile.TemporaryDirectory() as name:
+            folder, texts = Path(name), {"tls": "# TLS\n\n## Part\nnew\n", "requests": "# A\n", "grpc": "# B\n"}
+            for section, text in [("tls", "# Old\n"), *reversed(texts.items())]:
+                save_section(section, text, folder)
+            self.assertEqual({section: read_section(section, folder) for section in texts}, texts)
+
+    def test_the_index_knows_every_page(self) -> None:
+        self.assertLessEqual({page.stem for page in RESULTS.glob("*.md")}, {"README", *PAGES})
+
+    def test_the_worst_row_decides(self) -> None:
+        text = "| load | ms |\n| --- | --- |\n| a | 3 [2–9] |\n|  | 1,200 |\n| b | 5 |\n\n- revision abc1234\n"
+        self.assertEqual(evaluate(Target("", "^a", "ms", 5), text), ("1,200", "**missed**", "abc1234"))
+        self.assertEqual(evaluate(Target("", "^b", "ms", 5), text)[:2], ("5", "met"))
+        self.assertEqual(evaluate(Target("", "", "ms", 5, is_minimum=True), text)[:2], ("3", "**missed**"))
+        self.assertEqual(evaluate(Target("", "^c", "ms", 5), text)[1], "not measured")
+
+    def test_a_failover_is_summarized(self) -> None:
+        observed = {"acknowledged": [[1, 2, 9, 11]], "lost": [2, 11], "tenures": [[1, 5], [2, 3], [4, 6], [6, 7]]}
+        cells = summary(observed, [Period("kill", 0, 10)])
+        self.assertEqual(list(cells.values()), [1, "3", "1", "4", "2", "7.0", "7.0"])
 
 
 def run() -> None:

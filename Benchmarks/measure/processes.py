@@ -36,3 +36,17 @@ def free_threads(process: int, but: str) -> None:
         with contextlib.suppress(OSError):
             if name.read_text().strip() != but:
                 os.sched_setaffinity(int(name.parent.name), os.sched_getaffinity(0))
+
+
+def cpu_seconds_with_children(process: int) -> float:
+    """The CPU time of all threads of a process and of its descendants, including those that have exited."""
+    seconds = sum(int(task.read_text().split()[0]) for task in Path(f"/proc/{process}/task").glob("*/schedstat")) / 1e9
+    for status in Path("/proc").glob("[0-9]*/stat"):
+        with contextlib.suppress(OSError):
+            other, fields = int(status.parent.name), status.read_text().rpartition(")")[2].split()
+            parent, ticks_of_exited_children = int(fields[1]), int(fields[13]) + int(fields[14])
+            if other == process:
+                seconds += ticks_of_exited_children / os.sysconf("SC_CLK_TCK")
+            elif parent == process:
+                seconds += cpu_seconds_with_children(other)
+    return seconds

@@ -13,6 +13,7 @@ from types import ModuleType
 from typing import Any
 
 from harness import ROOT, TOOLS, HarnessError, call, install
+from harness.results import revision
 
 VERSIONS: dict[str, str] = {}
 """What the programs that this run used say of themselves."""
@@ -30,7 +31,7 @@ def note(text: str) -> None:
 def shardkv() -> Path:
     named = os.environ.get("SHARDKV_BINARY")
     program = Path(named).resolve() if named else swift_program("shardkv")
-    origin = "SHARDKV_BINARY" if named else call("git", "-C", ROOT, "describe", "--always", "--dirty").strip()
+    origin = revision() + (" (SHARDKV_BINARY)" if named else "")
     VERSIONS["ShardKV"] = f"{call(program, '--version').strip()}, {origin}"
     return program
 
@@ -96,6 +97,23 @@ def valkey_server() -> list[object]:
         call("micromamba", "create", "-y", "-p", TOOLS / "valkey-server", "-c", "conda-forge", "valkey-server=9.1")
     VERSIONS["Valkey"] = call(program, "--version").strip()
     return [program]
+
+
+def valkey_benchmark() -> Path:
+    return Path(str(valkey_server()[0])).with_name("valkey-benchmark")
+
+
+def redis_py_folder() -> Path:
+    folder = python_package("redis-py", "redis[hiredis]")
+    VERSIONS["redis-py"] = ", ".join(sorted(each.stem for each in folder.glob("*redis-*.dist-info")))
+    return folder
+
+
+@cache
+def redis_py() -> Any:
+    """The module `redis`."""
+    sys.path.insert(1, str(redis_py_folder()))
+    return importlib.import_module("redis")
 
 
 @cache

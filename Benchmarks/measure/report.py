@@ -1,4 +1,4 @@
-"""A page of docs/results, printed while it is written."""
+"""A section of docs/results, printed while it is written."""
 
 from __future__ import annotations
 
@@ -10,10 +10,8 @@ import time
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
-from harness import ROOT
+from harness.results import save_section
 from programs import VERSIONS
-
-RESULTS = ROOT / "docs/results"
 
 
 class Report:
@@ -61,12 +59,12 @@ class Report:
         self.text("\n".join(["## Where this comes from", *(f"- {fact}" for fact in [*facts, *VERSIONS.values()])]))
 
     def save(self, folder: Path, name: str) -> None:
-        """Replaces the page and its pictures."""
+        """Replaces the section and its pictures."""
         for old in folder.glob(f"{name}-*.svg"):
             old.unlink()
         for picture, (_, svg) in self._pictures.items():
             (folder / f"{picture}.svg").write_text(svg)
-        (folder / f"{name}.md").write_text("\n".join(self._lines) + "\n")
+        save_section(name, "\n".join(self._lines) + "\n", folder)
 
 
 def markdown(cells: Iterable[object]) -> str:

@@ -22,7 +22,7 @@ struct FuzzCommand: AsyncParsableCommand {
     var binary: String
 
     @Option(help: "Where the report goes; it is printed too.")
-    var report: String?
+    var result: String?
 
     @Flag(help: "That shardkv was built with AddressSanitizer.")
     var addressSanitizer = false
@@ -68,7 +68,7 @@ struct FuzzCommand: AsyncParsableCommand {
             ofVisitors: ofVisitors.wait() + secured.inspect()
         )
         print(summary.text)
-        if let report { try Data(summary.text.utf8).write(to: URL(fileURLWithPath: report)) }
+        if let result { try Data(summary.text.utf8).write(to: URL(fileURLWithPath: result)) }
         if !summary.faults.isEmpty { throw ExitCode(1) }
     }
 }

@@ -18,7 +18,7 @@ from cluster import Cluster, in_a_ring, metric
 from figures.replication import BUSY, NODES, compared, load_on, load_on_valkey, three
 from harness import ROOT, eventually, free_port
 from processes import Process, cores_for
-from programs import VERSIONS, MeasureError, python_package
+from programs import VERSIONS, MeasureError, python_package, redis_py_folder
 from report import Report
 from samples import in_turns
 from servers import Result, result, serving
@@ -160,8 +160,7 @@ def copy(report: Report, options: Namespace) -> None:
 
 def python(report: Report, options: Namespace) -> None:
     report.text("CPU of the blocking Python client for one call, beside redis-py with hiredis at one Valkey.")
-    redis = python_package("redis-py", "redis[hiredis]")
-    VERSIONS["redis-py"] = ", ".join(sorted(each.stem for each in redis.glob("*redis-*.dist-info")))
+    redis = redis_py_folder()
     VERSIONS["Python"] = f"Python {sys.version.split()[0]}"
     calls = {
         "get": ("Get", 1.2),

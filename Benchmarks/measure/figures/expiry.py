@@ -36,17 +36,19 @@ def burst(report: Report, options: Namespace) -> None:
         before = server.run(**others, seconds=ttl / 3)
         began = time.monotonic()
         server.fill(first=1_000_000, keys=count, value_bytes=256, ttl_ms=1000 * ttl, depth=64)
-        loaded, full, returned = time.monotonic(), server.process.resident_bytes, "not"
+        loaded, full, returned = time.monotonic(), server.process.resident_bytes, ""
         time.sleep(max(0, began + ttl - 1 - time.monotonic()))
         run = server.start("run", **others, seconds=11 + loaded - began)
-        while run.is_running and returned == "not":
+        while run.is_running and not returned:
             # The memory of the values: of each key a tombstone stays for a minute.
             if server.process.resident_bytes <= full - count * 256 * 0.8:
-                returned = f"after {time.monotonic() - loaded - ttl:.1f} s"
+                returned = f"{time.monotonic() - loaded - ttl:.1f}"
             time.sleep(0.1)
-        for name, latencies in (("before", before), ("while they expire", result(run))):
+        during = result(run)
+        for name, latencies in (("before", before), ("while they expire", during)):
             report.row({"": name, **{field: latencies[field] for field in ("p99_us", "p999_us", "max_us")}})
-    report.text(f"The memory of their values is back {returned}.")
+    ratio = f"{during['p999_us'] / before['p999_us']:.2f}"
+    report.row({"p99.9 during / before": ratio, "memory is free after, s": returned or "over 10"})
 
 
 def idle(report: Report, options: Namespace) -> None:
@@ -57,7 +59,8 @@ def idle(report: Report, options: Namespace) -> None:
         began, before = time.monotonic(), server.process.cpu_seconds
         time.sleep(seconds)
         busy = (server.process.cpu_seconds - before) / (time.monotonic() - began)
-    report.text(f"## An idle server\n\n{count:,} of its keys expire within an hour: {100 * busy:.2f} % of a core.")
+    report.text("## An idle server")
+    report.row({"keys that expire within an hour": f"{count:,}", "% of a core": f"{100 * busy:.2f}"})
 
 
 PARTS = {"sets": sets, "burst": burst, "idle": idle}

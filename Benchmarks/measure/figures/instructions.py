@@ -26,8 +26,9 @@ from pathlib import Path
 from callgrind import counted, counting
 from cluster import Cluster, all_on
 from harness import HarnessError, free_port
+from harness.results import RESULTS
 from programs import MeasureError, messages, note, shardkv
-from report import RESULTS, Report
+from report import Report
 from servers import result
 from wire import DELETE, INCREMENT, LOCK, SET, TOUCH, Connection, GRPCConnection
 

@@ -57,6 +57,8 @@ def large(report: Report, options: Namespace) -> None:
             during.end()
     report.row({"": f"nothing, with {mebibytes:,} MiB stored", **before.row(), "seconds": "–"})
     report.row({"": f"a shard of {mebibytes:,} MiB", **during.row(), "seconds": f"{moved:.1f}"})
+    busy, calm = (stress.summary["get"]["latency_microseconds"]["p99"] for stress in (during, before))
+    report.row({"p99 of Gets, during / before": f"{busy / calm:.2f}"})
 
 
 def race(report: Report, options: Namespace) -> None:

@@ -1,9 +1,8 @@
-"""What three replicas cost: the reference cluster beside Valkey, then single features, and etcd's transactions.
+"""The cost of three replicas.
 
 Writes go to the primary, and carry call ids. Keys have 16 B. CPU is that of all servers, which share one core; the load
-has another. Runs take turns. A ratio is that of two runs side by side: the median of all rounds, and the least and the
-greatest. Only the part `reference` has the cluster that the manual installs. The others have one shard and values of
-32 B, and no etcd registry, TLS or tokens; they have disks only where they say so.
+has another. Runs alternate, and a ratio is the median of all pairs, followed by their range. The clusters have one
+shard and values of 32 B, and no etcd, TLS or tokens; they have disks only where the text says so.
 """
 
 from __future__ import annotations
@@ -16,15 +15,14 @@ from collections.abc import Callable, Generator
 from contextlib import ExitStack
 from functools import partial
 
-from chart import bars
-from cluster import Cluster, ReferenceCluster, all_on
+from cluster import Cluster, all_on
 from etcd import etcd, transactions
 from harness import flags, free_port
 from processes import Process, cores_for
 from programs import MeasureError, messages, swift_client
 from report import Report
 from samples import Results, in_turns, middle, ratios, spread
-from servers import Result, listed, result
+from servers import Result, result
 from valkeys import Valkeys
 from wire import SET, Connection, GRPCConnection
 
@@ -72,88 +70,6 @@ def load_on_valkey(valkeys: Valkeys, options: Namespace, **load: object) -> Call
         return measured
 
     return partial(with_cpu, valkeys.processes, run)
-
-
-CPU, RATE = "server_cpu_us", 2000
-SESSIONS = {"keys": 10_000, "value_bytes": "200-4096", "ttl_ms": 1_800_000}
-APPLICATION = {**SESSIONS, "application": True, "connections": 200, "rate": RATE}
-EIGHT_CALLERS = {**SESSIONS, "get_percent": 0, "value_bytes": 200, "connections": 8}
-WAITS = {"none": "does not wait", "replicas": "waits for replicas", "disks": "waits for all disks"}
-"""The generator's --wait, and its name in a row."""
-COMPARISONS = [
-    ("3 nodes, writes on all disks before the answer", 3, "durable", APPLICATION, ["disks"], "–"),
-    ("3 nodes, writes on the disks within a second", 3, "logged", APPLICATION, ["replicas", "none"], "–"),
-    ("5 nodes, writes on the disks within a second", 5, "logged", APPLICATION, ["none"], "–"),
-    ("9 nodes, writes on the disks within a second", 9, "logged", APPLICATION, ["none"], "–"),
-    ("3 nodes, 8 callers that write without a pause", 3, "durable", EIGHT_CALLERS, ["replicas"], 1.25),
-]
-"""A name, ShardKV's nodes and level, the load, each way in which Valkey's clients wait, and the target."""
-
-
-def with_etcd(cluster: ReferenceCluster, run: Callable[[], Result]) -> Result:
-    """etcd takes no part in a call, so its CPU per second is divided by the calls per second."""
-    members = cluster.etcd.processes.values()
-    before, began = sum(member.cpu_seconds for member in members), time.monotonic()
-    measured = run()
-    busy = (sum(member.cpu_seconds for member in members) - before) / (time.monotonic() - began)
-    return {**measured, "etcd_us": 1e6 * busy / measured["ops_per_second"]}
-
-
-def beside_valkey(
-    nodes: int, level: str, load: dict[str, object], waits: list[str], options: Namespace
-) -> dict[str, Results]:
-    """The runs of ShardKV, and then those of Valkey."""
-    primaries, appendfsync = 1 if nodes == 3 else nodes, "always" if level == "durable" else "everysec"
-    with ExitStack() as stack:
-        ours = stack.enter_context(ReferenceCluster(nodes, durability=level))
-        theirs = stack.enter_context(Valkeys(primaries, appendfsync, tls=True))
-        for servers in (ours, theirs):
-            servers.routed.fill(connections=4, depth=16, **SESSIONS)
-        theirs.wait_for_replicas()
-
-        def connect(servers: ReferenceCluster | Valkeys, **more: object) -> Callable[[], Result]:
-            """The generator counts the CPU, because it knows when the warm-up is over."""
-            window = {"seconds": options.seconds, "warmup": options.seconds / 2}
-            ids = listed(process.id for process in servers.processes)
-            return stack.enter_context(servers.routed.connected(pid=ids, **window, **load, **more))
-
-        runs = {f"ShardKV, {level}": partial(with_etcd, ours, connect(ours))}
-        for wait in waits:
-            name = f"Valkey{' Cluster' if primaries > 1 else ''}, fsync {appendfsync}, {WAITS[wait]}"
-            runs[name] = connect(theirs, wait=wait)
-        return in_turns(options.rounds, runs)
-
-
-def reference(report: Report, options: Namespace) -> None:
-    report.text(
-        "**The reference cluster** is `shardkv init` with its defaults: 256 shards with 3 replicas at the level\n"
-        "`durable`, on three nodes with disks, etcd, TLS and tokens. A row names its level and its count of nodes.\n"
-        "Valkey has TLS, an AOF that is never rewritten, and a primary with two replicas. Beside five or nine nodes\n"
-        "it is a Valkey Cluster with as many such primaries. All files are on one disk.\n\n"
-        f"200 clients make {RATE:,} calls a second in all, and latency counts from the moment a call is due. 60 % are\n"
-        "a get-and-touch of one of 10,000 sessions of 200 B to 4 KiB, 20 % set a session, 10 % increment a counter,\n"
-        "and 10 % take a free lock, which the client's next call releases. All keys have a TTL. The 8 callers instead\n"
-        "set sessions of 200 B, each as soon as it has its answer.\n\n"
-        "ShardKV answers when all replicas have a write. Valkey waits for replicas by `WAIT 2`, and for all disks by\n"
-        "`WAITAOF 1 2`; fsync is its `appendfsync`. The CPU of etcd's three members stands apart, and is in no ratio."
-    )
-    medians: dict[str, dict[str, float]] = {}
-    for name, nodes, level, load, waits, target in COMPARISONS:
-        runs = beside_valkey(nodes, level, load, waits, options)
-        ours = next(iter(runs.values()))
-        for store, results in runs.items():
-            columns = {"calls/s": "ops_per_second", "p50, µs": "p50_us", "p99, µs": "p99_us", "CPU of a call, µs": CPU}
-            cells = {column: f"{middle(results, field):,.0f}" for column, field in columns.items()}
-            is_ours = results is ours
-            cells["etcd, µs"] = f"{middle(ours, 'etcd_us'):,.0f}" if is_ours else ""
-            cells["CPU, ShardKV / Valkey"] = "" if is_ours else spread(ratios(ours, results, CPU))
-            report.row({"": name if is_ours else "", "servers": store, **cells, "target": "" if is_ours else target})
-        if load is APPLICATION:
-            medians[name] = {store: middle(results, CPU) for store, results in runs.items()}
-    title = (
-        f"CPU of all servers for one call (without etcd): 200 clients, {RATE:,} calls a second, TLS; shorter is better"
-    )
-    report.picture("replication-cpu", title, bars(title, medians, "µs"))
 
 
 SETS = [
@@ -290,4 +206,4 @@ def conditional(report: Report, options: Namespace) -> None:
         report.row({"writes per CPU second": name, **cells})
 
 
-PARTS = {part.__name__: part for part in (reference, sets, zipf, log, replicating, conditional)}
+PARTS = {part.__name__: part for part in (sets, zipf, log, replicating, conditional)}

@@ -9,7 +9,8 @@ import json
 from argparse import Namespace
 
 from harness import ROOT, call
-from programs import swift_program
+from harness.results import revision
+from programs import VERSIONS, swift_program
 from report import Report
 
 PARTS = {f"keys-{count}": count for count in (10_000, 100_000, 1_000_000, 10_000_000)}
@@ -18,5 +19,6 @@ PARTS = {f"keys-{count}": count for count in (10_000, 100_000, 1_000_000, 10_000
 def measure(report: Report, options: Namespace, parts: dict[str, int]) -> None:
     counts = list(parts.values())[: 1 if options.quick else None]
     program = swift_program("storage-benchmark", ROOT / "Benchmarks/Storage")
+    VERSIONS["ShardKV"] = f"revision {revision()}"
     for line in call(program, *counts).splitlines():
         report.row({name: value for name, value in json.loads(line).items() if name != "benchmark"})

@@ -292,7 +292,7 @@ def main():
         text = f"""`scripts/test-containers.sh --save` ran these steps in {time.monotonic() - began:.0f} s, and wrote
             this page. The image's archive has {arguments.image.stat().st_size / 1e6:.0f} MB.
             [Containers](../containers.md#what-is-tested) says what the test leaves out."""
-        save_page("containers.md", "The image under runc", text, ["part", "what held"], passed)
+        save_page("containers", "The image under runc", text, ["part", "what held"], passed)
 
 
 main()

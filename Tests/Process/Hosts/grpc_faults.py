@@ -214,7 +214,7 @@ def main():
             The table has the longest time in which a counter did not move, in seconds; for the fault of one node the
             limit is {MAX_GAP_SECONDS}. `scripts/test-grpc-faults.sh --save{' --short' * arguments.short}` wrote
             this page."""
-        save_page("grpc-faults.md", "Generated stubs through faults", text, ["fault", *commands], rows)
+        save_page("grpc-faults", "Generated stubs through faults", text, ["fault", *commands], rows)
     if longest > MAX_GAP_SECONDS:
         sys.exit(f"a gap is longer than {MAX_GAP_SECONDS} s")
 

@@ -1,4 +1,4 @@
-"""Checks the admin port's page in a browser. scripts/test-page.sh runs it."""
+"""Checks the dashboard in a browser. scripts/test-page.sh runs it."""
 
 import subprocess
 import sys
@@ -10,6 +10,7 @@ from pathlib import Path
 import made_up
 from browser import Browser
 from harness import ROOT, Cluster, call, fetch, in_a_ring, server_program
+from harness.results import revision, save_section
 
 PICTURES = ROOT / ".build" / "page"
 NAMES = [f"n{number}" for number in range(1, 6)]
@@ -119,13 +120,13 @@ def drive_made_up_clusters(browser: Browser, page: bytes) -> None:
 
 def save(browser_version: str) -> None:
     version = call(server_program(), "--version").strip()
-    lines = ["# The admin port's page in a browser", ""]
+    lines = ["# The dashboard in a browser", ""]
     lines += [f"Headless Chromium keeps the dashboard of n1 open. {len(NAMES)} servers hold {SHARD_COUNT} shards.", ""]
     lines += ["| what happens | what the dashboard shows |", "| --- | --- |"]
     lines += [f"| {step} | {seen} |" for step, seen in results]
     lines += ["", "## Where this comes from", f"- `scripts/test-page.sh --save`, {time.strftime('%Y-%m-%d')}"]
-    lines += [f"- shardkv {version}; {browser_version}", ""]
-    (ROOT / "docs" / "results" / "page.md").write_text("\n".join(lines))
+    lines += [f"- {version}, {revision()}; {browser_version}", ""]
+    save_section("dashboard", "\n".join(lines))
     picture = ROOT / "docs" / "images" / "page.png"
     subprocess.run(["pngquant", "--force", "--nofs", "--output", picture, PICTURES / "5-broken-light.png"], check=True)
 
