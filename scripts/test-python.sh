@@ -36,7 +36,7 @@ generator=../../proto/conformance/generator
 examples=(../../Tests/Process/{GRPC,Recovery,Redis} ../../Tools/Drill ../../examples)
 "$environment/bin/ruff" check --config pyproject.toml --quiet "${examples[@]}"
 "$environment/bin/ruff" format --config pyproject.toml --quiet --check "${examples[@]}"
-measure=(--target-version py39 ../../Benchmarks/measure ../../Tests/Support/harness)
+measure=(--target-version py39 ../../Benchmarks/measure ../../Tests/Support/harness ../../Tests/Process/Threads)
 "$environment/bin/ruff" check --config pyproject.toml --quiet "${measure[@]}"
 "$environment/bin/ruff" format --config pyproject.toml --quiet --check "${measure[@]}"
 "$environment/bin/mypy"
