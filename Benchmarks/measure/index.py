@@ -62,9 +62,9 @@ def chart() -> str:
     """The panel of lost writes is left out until they have been measured."""
     setups = {
         "ShardKV, default: waits for 3 disks": "all disks before.*ShardKV",
-        "Valkey, told to wait for 3 disks": "all disks before.*Valkey",
-        "ShardKV, logged: waits for 3 replicas": "within a second.*ShardKV",
         "Valkey, default: waits for no replica": "within a second.*does not wait",
+        "ShardKV, told not to wait for disks": "within a second.*ShardKV",
+        "Valkey, told to wait for 3 disks": "all disks before.*Valkey",
     }
     median, tail, cpu, lost = [], [], [], []
     for label, pattern in setups.items():
@@ -75,7 +75,7 @@ def chart() -> str:
             value = sum(number(found[0][column] or "0") for column in columns) / 1000
             bars.append(Bar(label, value, f"{value:.2f} ms"))
     faults = ""
-    for row, label in zip(rows(read_section("failovers"), "^all "), list(setups)[::3]):
+    for row, label in zip(rows(read_section("failovers"), "^all "), setups):
         faults, writes = row["faults"], f"{row['lost writes']} of {row['acknowledged writes']}"
         lost.append(Bar(label, number(writes), writes))
     groups = {

@@ -147,7 +147,7 @@ struct StressCommand: AsyncParsableCommand {
         }
         try await options.withClient(configure) { client throws(CommandFailure) in
             // This runs beside the load, so that a hung server cannot delay the start.
-            let warning = Task { await warnOfDebugServers(client) }
+            let warning = Task { [options] in await Self.warnOfDebugServers(client, options) }
             let log = StressLog(isVerbose: StandardStream.error.isTerminal, write: StandardStream.note)
             let access = KeyValueAccess(client, options)
             let run = StressRun(configuration, target: ClusterTarget(access), log: log, latencies: latencies)
@@ -168,7 +168,7 @@ struct StressCommand: AsyncParsableCommand {
         }
     }
 
-    private func warnOfDebugServers(_ client: ShardKVClient) async {
+    private static func warnOfDebugServers(_ client: ShardKVClient, _ options: ClientOptions) async {
         guard let map = try? await options.shardMap(of: client) else { return }
         let nodes = options.node.map { [$0] }
         let status = await ClusterStatus.ask(client, map, nodes: nodes, timeout: options.plainTimeout)
