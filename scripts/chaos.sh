@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Load and faults on real server processes, and a check of everything that their clients saw.
+# Injects faults into real servers under load, and checks everything that their clients observed.
 #
 #   scripts/chaos.sh [--etcd] [--disks] [--seconds N] [--seed S] [--histories K] [--jobs J] [--result PAGE]
 #                    [--output DIRECTORY]
@@ -7,7 +7,7 @@
 #
 # Starts the servers of a small cluster, with a proxy before each, and 20 callers of the Swift client that get, set,
 # delete, compare and set, and increment. Others transfer between accounts, take a lock, scan and watch. For N seconds
-# it kills, ends, stops and restarts servers, cuts and slows the links between them, moves their clocks, and changes the
+# it kills, stops, pauses and restarts servers, cuts and slows their links, skews their clocks, and changes the
 # shard map. Then every node has to serve again, and the whole history has to be linearizable (docs/testing.md). It
 # makes K histories, J at a time, with the seeds from S on. The seed decides what is done, and when. With an odd seed
 # the clients send Sets to all replicas; with a multiple of 3 the servers have two threads.
@@ -19,7 +19,7 @@
 # --network  Needs root. Each node runs on a machine of its own, a network namespace; three of them also run etcd.
 #            Each of N runs has one fault: packets are dropped, or a node pauses, is throttled or dies. The healthy
 #            nodes must stay members, no call may fail, and `status` must name the cause. An operator follows its
-#            advice, and after four runs a machine is lost for good. 100 runs with --jobs 3 take about ten minutes.
+#            advice, and after four runs a machine is permanently lost. 100 runs with --jobs 3 take about ten minutes.
 #
 # The last line has the counts of operations, faults and violations. Exits 1 if there are any violations; then schedule,
 # history and logs are in DIRECTORY (chaos-failures), and a line says how to run it again. --result adds a row to a
@@ -45,7 +45,7 @@ case " $* " in *" --network "*)
 esac
 
 build=(swift build --package-path "$root" -c release)
-# Only a build of its own has the switches of the rules.
+# The switches that disable rules need a separate build.
 case " $* " in *" --unsafe-off"*)
     export SHARDKV_ABLATIONS=1
     build+=(--scratch-path "$root/.build/ablations")

@@ -30,6 +30,6 @@ install_missing cc:gcc openssl:openssl
 provide_etcd
 provide_redis_py
 provide_server
-# A relative --result is meant from the caller's directory.
+# A relative --result path starts at the caller's directory.
 cd "$caller"
 PYTHONPATH=$root/Tests/Support exec "$root/.build/python/bin/python" "$root/Tools/Drill" "$@"

@@ -16,7 +16,7 @@ help_if_asked "$@"
 
 server=(swift build --package-path "$root" -c release --product shardkv)
 if [[ " $* " = *" --address-sanitizer "* ]]; then
-    # A build of its own, beside the other one.
+    # A separate build folder keeps the ordinary build intact.
     server+=(--scratch-path "$root/.build-address-sanitizer" --sanitize address)
     # By default the sanitizer keeps hundreds of MiB in each of the nine servers.
     export ASAN_OPTIONS=detect_leaks=0:quarantine_size_mb=16:max_uar_stack_size_log=16

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Remakes the C sources of the files in proto/ with protoc-c, their Swift values, and the description for
+# Regenerates the C sources of the files in proto/ with protoc-c, their Swift values, and the description for
 # gRPC clients that have no stubs.
 #
 #   scripts/generate-proto.sh           writes CKeyValueProto, CGRPCProto, KVWire/Generated and KVGRPC/Resources

@@ -12,7 +12,7 @@ program=$1
 directory=$2
 version=$("$program" --version)
 
-# Lines as they are: nothing in them is a command of man's format.
+# Escapes lines, so that man reads none of them as a formatting command.
 verbatim() { sed -e 's/\\/\\e/g' -e 's/-/\\-/g' -e "s/^[.']/\\\\\&&/"; }
 
 # The names in the list of subcommands that a help text has.

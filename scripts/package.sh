@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds all that a release has, and tries each part in a fresh root (scripts/test-package.sh).
+# Builds all release artifacts, and tests each one in a fresh root (scripts/test-package.sh).
 #
 #   scripts/package.sh [--deb] [DIRECTORY]
 #

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# For other scripts to source: what has to be on the machine before ShardKV can be built.
+# Shared by the other scripts: build options, and functions that install dependencies.
 
 # All debug builds use these options, because SwiftPM rebuilds everything when they change.
 compiler_options=(-debug-info-format none -Xswiftc -warnings-as-errors)
@@ -14,7 +14,7 @@ swift_tests=(env NO_COLOR=1 .build/debug/shardkvPackageTests.xctest --testing-li
 
 slow_test_patterns() { grep '^[^#]' Tests/slow-tests.txt; }
 
-# step NAME says how long the step before took, and begins the next one. Without a name it only ends one.
+# step NAME prints the duration of the previous step, and begins the next one. Without a name it only ends one.
 step() {
     if [ -n "${step_name:-}" ]; then echo "== $step_name: $((SECONDS - step_began)) s" >&2; fi
     step_name=${1:-} step_began=$SECONDS
@@ -22,7 +22,7 @@ step() {
 }
 
 # beside LOG COMMAND… runs a command in the background, with its output in a file. `wait "$job"` gives its exit code.
-# If the script ends first, the command and its children end too.
+# If the script exits first, the command and its children are terminated.
 beside() {
     local log=$1
     shift
@@ -126,7 +126,7 @@ provide_prometheus() {
     provide promtool prometheus
 }
 
-# help_if_asked "$@" prints the comment at the head of the script that calls it, and ends that script, if --help or -h
+# help_if_asked "$@" prints the comment at the head of the script that calls it, and exits, if --help or -h
 # is among the arguments before any --.
 help_if_asked() {
     local argument

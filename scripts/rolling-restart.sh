@@ -4,12 +4,12 @@
 #   scripts/rolling-restart.sh URL|SHARDMAP COMMAND…
 #
 # For each node: waits until all nodes serve their shards and `shardkv node may-stop` agrees. Then it runs COMMAND,
-# which has to end the node's server by SIGTERM and start it again. {} in it is the node's name:
+# which must stop the node's server by SIGTERM and start it again. {} in it is the node's name:
 #
 #   scripts/rolling-restart.sh shardkv://10.0.0.1:9000,10.0.0.2:9000 ssh {} sudo systemctl restart shardkv@{}
 #
-# SIGTERM is all that a server needs: it hands its shards to the other nodes, sends its clients there, and ends. Stops,
-# and says why, if COMMAND fails, or if it has to wait for ten minutes in which no copy gets further.
+# SIGTERM is all that a server needs: it hands its shards to the other nodes, sends its clients there, and exits.
+# Aborts, and says why, if COMMAND fails, or if it has to wait for ten minutes in which no copy makes progress.
 #
 # SHARDKV_BINARY=PROGRAM uses that program instead of the installed one.
 set -euo pipefail
@@ -19,7 +19,7 @@ fail() {
     exit 1
 }
 
-# The package brings this script along, so it needs no other one.
+# The package ships this script alone, so it must not source another one.
 case ${1:-} in
 -h | --help)
     sed -n '2,/^[^#]/s/^# \{0,1\}//p' "$0"

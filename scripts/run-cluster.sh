@@ -3,15 +3,15 @@
 #
 #   scripts/run-cluster.sh SHARDMAP [--release] [--data-dir DIR] [-- SERVER-OPTION…]
 #
-# Keeps nothing: a cluster that is started again is empty. With --data-dir each node has its records on disk, in
+# By default the data is only in memory, and a restart loses it. With --data-dir each node has its records on disk, in
 # DIR/NODE.
 #
 # Each server gets an admin port from 9100 up and a gRPC port from 9200 up, where they are free. If the map has
 # hashTags, it also gets a Redis port from 9300 up.
 #
 # Prints "ready" once every node serves all its shards. Ctrl-C or SIGTERM stops the servers, each after its drain, and
-# exits 0. If a server does not start, says why, stops the others and exits 1. A server that ends later is reported
-# and the others go on: a cluster outlives a node.
+# exits 0. If a server does not start, says why, stops the others and exits 1. A server that exits later is reported
+# and the others keep running.
 #
 # It runs the release build if that is newer than all sources. Otherwise it makes a debug build, which compiles sooner
 # and which scripts/test.sh reuses. --release makes the release build first. .build/bin/shardkv links to the build that
@@ -76,7 +76,7 @@ names=$("$shardkv" shardmap show --nodes "$map")
 [ -n "$names" ] || fail "$map has no nodes"
 logs=$(mktemp -d "${TMPDIR:-/tmp}/shardkv-cluster.XXXXXX")
 
-# Signals only set this; the loops below look at it.
+# The signal handler only sets this flag, which the loops below poll.
 stopping=
 trap 'stopping=1' INT TERM HUP
 
@@ -85,13 +85,13 @@ declare -A servers=()
 
 log_of() { echo "$logs/${1//\//_}.log"; }
 
-# Standard error for what the script itself reports. While servers run, bash's own is shut: it would tell there of each
-# process that a signal ended.
+# The script reports through descriptor 3. While servers run, standard error is silenced, because bash would report each
+# killed process there.
 exec 3>&2
 
-# Why a server ended with CODE: the signal that killed it (code 128 + signal), or what its log says: the last error in
-# it, after which a usage may follow, else its last line.
-last_words() { # NODE CODE
+# Prints why a server exited with CODE: the signal that killed it (code 128 + signal), or else the last error in its
+# log, or else the log's last line.
+exit_reason() { # NODE CODE
     local log
     log=$(log_of "$1")
     if [ "$2" -gt 128 ] && kill -l "$2" >/dev/null 2>&1; then
@@ -101,20 +101,20 @@ last_words() { # NODE CODE
     fi
 }
 
-# A pause that a signal ends.
+# Sleeps, but returns early if a signal arrives.
 pause() {
     sleep "$1" &
     wait $! || true
 }
 
-# Reports the servers that ended, and forgets them; fails if there are any.
+# Reports the servers that have exited, and forgets them; fails if there are any.
 check_servers() {
     local process code status=0
     for process in "${!servers[@]}"; do
         if ! kill -0 "$process" 2>/dev/null; then
             code=0
             wait "$process" || code=$?
-            echo "${servers[$process]} ended with code $code: $(last_words "${servers[$process]}" "$code")" >&3
+            echo "${servers[$process]} exited with code $code: $(exit_reason "${servers[$process]}" "$code")" >&3
             unset "servers[$process]"
             status=1
         fi
@@ -122,7 +122,7 @@ check_servers() {
     return $status
 }
 
-# Waits until all nodes serve; fails, having said why, if a server ends or 30 s pass.
+# Waits until all nodes serve; fails, having said why, if a server exits or 30 s pass.
 await_ready() {
     local waiter
     "$shardkv" status --shardmap "$map" --wait-ready 30 >"$logs/status" 2>&1 &
@@ -147,7 +147,7 @@ stop_servers() {
     # Another signal must not leave servers behind.
     trap '' INT TERM HUP
     for process in "${!servers[@]}"; do
-        # A process that was stopped takes a SIGTERM only when it goes on.
+        # A paused process handles SIGTERM only when it resumes.
         kill -TERM "$process" 2>/dev/null || true
         kill -CONT "$process" 2>/dev/null || true
     done
@@ -203,7 +203,7 @@ while IFS= read -r name; do
         open_port --redis-listen 9300
         addresses+=${address:+  Redis redis://$address}
     fi
-    # In a session of its own, so that Ctrl-C reaches this script alone, which then stops all servers.
+    # setsid lets Ctrl-C reach only this script, which then stops all servers.
     setsid "$shardkv" server --shardmap "$map" --node="$name" ${data:+--data-dir "$data/${name//\//_}"} "${options[@]}" >"$(log_of "$name")" 2>&1 </dev/null &
     servers[$!]=$name
 done <<<"$names"

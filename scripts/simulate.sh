@@ -1,17 +1,17 @@
 #!/usr/bin/env bash
-# Seeded histories of whole simulated clusters under faults, and a check of them.
+# Runs the deterministic simulation of whole clusters under faults, and checks their histories.
 #
 #   scripts/simulate.sh [--histories N] [--seed S] [--jobs J] [--disks] [--result PAGE] [--verbose]
 #   scripts/simulate.sh --each-rule [--histories N]
 #   scripts/simulate.sh --unsafe-off RULE …
 #
 # Each history runs real nodes and the state machines of the client in one thread, on a simulated network, registry and
-# clock: messages are delayed, lost and repeated, links cut, processes stopped, crashed and restarted, maps changed
+# clock: messages are delayed, lost and duplicated, links cut, processes paused, crashed and restarted, maps changed
 # (docs/testing.md). The seed decides all of it: the same one gives the same history, to the last message.
 #
 # --jobs J histories run at a time, --disks gives disks and power cuts to all of them, --verbose tells everything that
-# happens, --unsafe-off RULE makes the servers break a rule. --each-rule leaves out one rule after the other and exits
-# with 1 if the check does not notice it in N histories. It skips the rules that only a story needs.
+# happens, --unsafe-off RULE makes the servers break a rule. --each-rule disables each rule in turn and exits
+# with 1 if the check does not notice it in N histories. It skips the rules that only a scripted test exercises.
 #
 # The last line has the seeds and the counts of operations, faults and violations. A history with a violation prints its
 # seed, and the exit code is 1. --result adds a row to a
@@ -26,7 +26,7 @@ help_if_asked "$@"
 install_missing
 
 build=(swift build --package-path "$root" -c release --product Simulate)
-# Only a build of its own has the switches of the rules.
+# The switches that disable rules need a separate build.
 case " $* " in *" --unsafe-off"* | *" --each-rule "*)
     export SHARDKV_ABLATIONS=1
     build+=(--scratch-path "$root/.build/ablations")

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Tests the gRPC port with other people's programs: grpcio, the C++ stubs of Debian, h2load, and the examples of
+# Tests the gRPC port with third-party programs: grpcio, the C++ stubs of Debian, h2load, and the examples of
 # docs/grpc.md. It also runs `buf lint` on proto/.
 #
 #   scripts/test-grpc.sh [--short | --rest]
@@ -27,7 +27,7 @@ environment=$PWD/.build/tools/grpc-python
     grpcio grpcio-tools grpcio-reflection grpcio-health-checking grpcio-status buf-bin==1.75.0
 "$environment/bin/buf" lint proto
 
-# What a reader of docs/grpc.md makes, too.
+# Generates the stubs as docs/grpc.md describes.
 stubs=.build/tools/grpc-stubs
 mkdir -p "$stubs"
 "$environment/bin/python" -m grpc_tools.protoc -I proto --python_out="$stubs" --grpc_python_out="$stubs" \

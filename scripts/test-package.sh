@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# Tries what scripts/package.sh has built, each part in a fresh root that has only what the part says it needs. A server
+# Tests each artifact of scripts/package.sh in a fresh root that has only its declared dependencies. A server
 # must start there and answer. Also checks the checksums, the systemd unit, the manual and the completions.
 #
 #   scripts/test-package.sh DIRECTORY
 #
-# To change the root of a process takes the rights of root. The servers run in a network of their own.
+# It needs root for chroot. The servers run in their own network namespace.
 set -euo pipefail
 # shellcheck source=scripts/requirements.sh
 source "$(dirname "$0")/requirements.sh"

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Drives the admin port's page in headless Chromium: it moves shards and kills nodes of a real cluster, and checks what
+# Drives the dashboard in headless Chromium: it moves shards and kills nodes of a real cluster, and checks what
 # the dashboard says. It also shows made-up clusters of 3 and 50 nodes.
 #
 #   scripts/test-page.sh          leaves its screenshots, light and dark, in .build/page

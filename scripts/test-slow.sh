@@ -6,7 +6,7 @@
 #   scripts/test-slow.sh [--short]
 #
 # --short is the form for .ci/run. It makes one release build instead of two, so it leaves the simulation and the
-# rules' switches to the stories in scripts/test.sh. It also leaves out the long tests of recovery, valgrind and most of
+# rules' mutations to the scripted Swift tests. It also leaves out the long tests of recovery, valgrind and most of
 # the chaos.
 # docs/testing.md has the commands for still longer runs.
 set -euo pipefail
@@ -37,7 +37,7 @@ if ! $is_short; then
     step "simulation"
     "$switches/Simulate" --histories 3000 --seed 1
 
-    step "each rule left out"
+    step "mutation tests of the rules"
     # Each rule needs only the histories up to its first violation.
     "$switches/Simulate" --each-rule --histories 5000 --seed 1
 fi
@@ -50,7 +50,7 @@ SHARDKV_ABLATIONS=0 swift build -c release --product shardkv
 beside .build/debug-build.log nice -n 19 swift build --build-tests "${debug_options[@]}"
 
 step "instructions per request"
-# A change that is meant to cost more records so: python3 Benchmarks/measure instructions --save
+# To accept a higher count, run: python3 Benchmarks/measure instructions --save
 python3 Benchmarks/measure instructions
 
 step "measuring tool"
@@ -90,7 +90,7 @@ SHARDKV_FAKE_CLUSTER=$PWD/.build/debug/shardkv-fake-cluster scripts/test-python.
 step "small drill"
 scripts/drill.sh --small
 
-step "requests that no client would send"
+step "fuzzing"
 .build/debug/Fuzz --binary "$SHARDKV_BINARY" --seconds "$fuzz_seconds" --seed 1
 
 step "chaos"

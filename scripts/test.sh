@@ -4,7 +4,7 @@
 #
 #   scripts/test.sh [--quick]
 #
-# --quick does what belongs to each edit: lint, generated sources, the build, and the tests that start no processes.
+# --quick is for use after each edit: lint, generated sources, the build, and the tests that start no processes.
 # SHARDKV_FUZZ_ITERATIONS=N makes the fuzz tests longer.
 set -euo pipefail
 # shellcheck source=scripts/requirements.sh

@@ -19,7 +19,7 @@ enum { PIECE_BYTES = 1 << 16, EVENTS = 64 };
 /// A listener, or one of the two sockets of a connection.
 typedef struct End {
     int socket;
-    /// Of a listener: where its connections go.
+    /// For a listener, the port to which its connections are relayed.
     uint16_t target;
     struct End *other;
     /// Its peer has been told that nothing more comes.

@@ -1,4 +1,4 @@
-"""Counts user-space instructions with callgrind: exact where times are noise."""
+"""Counts user-space instructions with callgrind: unlike times, the counts are repeatable."""
 
 from __future__ import annotations
 

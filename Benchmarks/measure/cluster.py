@@ -1,4 +1,4 @@
-"""The clusters that are measured: the reference cluster, and bare ones, to which a figure adds what it is about."""
+"""The clusters that are measured: the reference cluster, and bare ones, to which a benchmark adds one feature."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ class Cluster:
         self._cores, self._load_cores = cores_for(threads) if threads else ([], [])
         self._place = {"network": network, "etcd_members": etcd_members if network else 0}
         self.nodes: dict[str, Server] = {}
-        """Those that run."""
+        """The running nodes."""
 
     def _layout(self) -> dict[str, Any]:
         """The harness's arguments that place the shards."""
@@ -129,7 +129,7 @@ class Cluster:
         self._servers.kill(node)
 
     def restart(self, node: str) -> Server:
-        """Ends a server in order and starts it again; it serves then."""
+        """Shuts a server down cleanly, restarts it, and waits until it serves."""
         self.stop(node)
         self.start(node)
         self.wait_ready()
@@ -147,7 +147,7 @@ class Cluster:
         self._servers.wait_ready()
 
     def wait_settled(self) -> None:
-        """Until each shard's first node is its primary, which takes some seconds longer."""
+        """Waits until each shard's first node is its primary, which takes some seconds longer."""
         for _ in range(200):
             if all(self.view(shard)[1] == nodes[0] for shard, nodes in self.owners.items()):
                 return self.wait_ready()
@@ -175,7 +175,7 @@ class Cluster:
         return replace(self.nodes["n1"], routing=routing)
 
     def keys(self) -> tuple[set[str], set[str]]:
-        """Those that all owners of their shard have, and those of which they do not have the same."""
+        """The keys on which all replicas agree, and the keys on which they differ."""
         same: set[str] = set()
         different: set[str] = set()
         for shard, owners in self.owners.items():

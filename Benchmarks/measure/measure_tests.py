@@ -39,7 +39,7 @@ class GeneratorTests(unittest.TestCase):
             )
 
     def answers(self, server: Server) -> None:
-        """What any server has to answer."""
+        """Runs the loads that every server must answer."""
         load = {"keys": 1000, "value_bytes": "0-3000", "seconds": 0.1, "pid": server.process.id}
         self.expect(server, 0, '"ops":1000,', "load", keys=1000, value_bytes="0-3000", depth=16)
         self.expect(server, 0, '"server_cpu_us":', **load, get_percent=90, distribution="zipf", depth=64)

@@ -1,4 +1,4 @@
-"""What makes servers slower than they are: a proxy before them, or less time to run."""
+"""Slows servers down, by a rate-limiting proxy or by throttling their CPU."""
 
 from __future__ import annotations
 

@@ -16,7 +16,7 @@ from harness import ROOT, TOOLS, HarnessError, call, install
 from harness.results import revision
 
 VERSIONS: dict[str, str] = {}
-"""What the programs that this run used say of themselves."""
+"""The versions of the programs that this run used."""
 
 
 class MeasureError(HarnessError):

@@ -18,7 +18,7 @@ class Report:
     """Markdown: text, pictures, and tables that grow by rows."""
 
     def __init__(self, about: str) -> None:
-        """Begins with what is measured, and how."""
+        """Begins with the title and the method, which `about` has in the form of a docstring."""
         title, _, method = about.partition("\n")
         self._lines: list[str] = []
         self._pictures: dict[str, tuple[str, str]] = {}
@@ -35,7 +35,7 @@ class Report:
         self._write("", text)
 
     def row(self, cells: Mapping[str, object]) -> None:
-        """By column. The first row, and one with other columns, begins a table."""
+        """Adds a row from cells by column name. Different column names begin a new table."""
         if list(cells) != self._columns:
             self.text(markdown(cells))
             self._write(markdown(["---"] * len(cells)))
@@ -43,7 +43,7 @@ class Report:
         self._write(markdown(cells.values()))
 
     def picture(self, name: str, title: str, svg: str) -> None:
-        """Stands behind all tables."""
+        """Adds a picture, which appears after all tables."""
         self._pictures[name] = (title, svg)
 
     def finish(self) -> None:

@@ -1,4 +1,4 @@
-"""Runs that take turns, and what is said of their samples."""
+"""Alternating runs, and statistics of their samples."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ Results = Sequence[Mapping[str, float]]
 
 
 def in_turns(rounds: int, runs: Mapping[str, Callable[[], Mapping[str, float]]]) -> dict[str, Results]:
-    """Each run once a round. What is compared runs in the same second, because a shared machine's speed swings."""
+    """Makes each run once per round. Compared runs alternate, because a shared machine's speed varies."""
     samples = [{name: run() for name, run in runs.items()} for _ in range(rounds)]
     return {name: [sample[name] for sample in samples] for name in runs}
 
@@ -19,10 +19,10 @@ def middle(results: Results, field: str) -> float:
 
 
 def ratios(ours: Results, theirs: Results, field: str) -> list[float]:
-    """Of each pair of runs."""
+    """The ratio of a field in each pair of runs."""
     return [one[field] / other[field] for one, other in zip(ours, theirs)]
 
 
 def spread(values: Sequence[float]) -> str:
-    """The median, and the least and the greatest: 0.45 [0.36–0.52]."""
+    """The median and the range: 0.45 [0.36–0.52]."""
     return f"{median(values):,.2f} [{min(values):,.2f}–{max(values):,.2f}]"

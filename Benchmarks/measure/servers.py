@@ -21,7 +21,7 @@ Result = dict[str, Any]
 
 @dataclass(frozen=True)
 class Server:
-    """What answers on a port of 127.0.0.1; the cores are those of its load."""
+    """A server on a port of 127.0.0.1. Its load generator runs on `cores`."""
 
     process: Process
     protocol: str
@@ -56,7 +56,7 @@ class Server:
         result(self.start(action, **options))
 
     def wait(self) -> None:
-        """Until it answers a request."""
+        """Waits until it answers a request."""
         with self.start("wait", seconds=120) as generator:
             if generator.finish() != 0:
                 raise MeasureError(f"a server does not start: {self.process.output}{self.process.errors}")

@@ -19,7 +19,7 @@ from report import Report
 
 
 class Stress:
-    """A load, which goes on until the `with` has come to its end and its time is over."""
+    """A background load. Leaving the `with` waits until its duration is over."""
 
     def __init__(self, cluster: Cluster, **options: Any) -> None:
         """The options of `shardkv stress`. Some requests catch up after a pause, but never all at once."""
@@ -59,7 +59,7 @@ class Stress:
         self.shares = {node: float(share) for node, share in re.findall(r"(\S+)=([\d.]+)%", reads[1] if reads else "")}
 
     def end(self) -> None:
-        """Before its time is over."""
+        """Stops the load early."""
         self._process.send(signal.SIGINT)
 
     def mark(self, event: str) -> None:

@@ -26,7 +26,7 @@ def ask(server: Server, *words: object) -> str:
 
 
 class Valkeys(Resources):
-    """They serve when this returns. No replica is dropped for falling behind, and no AOF is rewritten."""
+    """Starts them, and waits until they serve. No replica is dropped for falling behind, and no AOF is rewritten."""
 
     def __init__(self, primaries: int = 1, appendfsync: str | None = None, tls: bool = False) -> None:
         """Without `appendfsync` there is no AOF. `tls` is for the load, and for all traffic between the servers."""
@@ -85,7 +85,7 @@ class Valkeys(Resources):
         eventually("Valkey Cluster is up", lambda: all("state:ok" in ask(each, "CLUSTER INFO") for each in servers))
 
     def wait_for_replicas(self) -> None:
-        """Until they have all that their primaries have."""
+        """Waits until the replicas have caught up with their primaries."""
         for primary in self._primaries:
             eventually("Valkey's replicas have caught up", partial(_has_replicated, primary))
 

@@ -58,7 +58,7 @@ def grpc_message(message: bytes) -> bytes:
 
 
 def frame(kind: int, flags: int, stream: int, payload: bytes = b"") -> bytes:
-    """Of HTTP/2."""
+    """Encodes an HTTP/2 frame."""
     return struct.pack(">IBI", len(payload) << 8 | kind, flags, stream) + payload
 
 

@@ -333,7 +333,7 @@ static void open_connections(Load *load) {
     load->connections = calloc(count, sizeof(Connection));
     load->clients = calloc(options->connections, sizeof(Client));
     if (load->connections == NULL || load->clients == NULL) fail("out of memory");
-    // Not the seed: a shard would answer the calls of a second run from its table.
+    // The client id must not come from the seed: a shard would answer the calls of a second run from its table.
     uint64_t random = mix(nanoseconds()) ^ (uint64_t)getpid();
     for (uint32_t index = 0; index < count; index++) {
         Connection *connection = &load->connections[index];
@@ -357,7 +357,7 @@ Load *load_open(const Options *options) {
     for (uint32_t place = 0; place < options->value_sizes.max; place++) pattern[place] = (uint8_t)random_next(&random);
     *load = (Load){
         .options = options, .protocol = options->protocol, .input = input,
-        // Not the keys' sequence: the key would decide the operation, and no Get would read what a Set wrote.
+        // A separate generator: otherwise the key would decide the operation, and no Get would read a written key.
         .random = mix(~random),
         .context = { .pattern = pattern, .ttl_milliseconds = options->ttl_milliseconds,
                      .ttl_spread_milliseconds = options->ttl_spread_milliseconds, .view = options->view,

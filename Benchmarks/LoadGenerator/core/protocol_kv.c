@@ -43,7 +43,7 @@ static uint8_t *append_call(uint8_t *bytes, int field, const CallId *call) {
     return end;
 }
 
-/// 0 = for ever.
+/// The key's TTL; 0 means that it never expires.
 static uint64_t ttl_milliseconds(const RequestContext *context, uint64_t key) {
     if (context->ttl_milliseconds == 0) return 0;
     return context->ttl_milliseconds + mix(key) % (context->ttl_spread_milliseconds + 1);

@@ -1,7 +1,7 @@
 """Counters, locks and watchers, and the Python client beside redis-py.
 
 Every shard has three replicas. CPU of servers is that of all of them, which share one core. Runs that are compared take
-turns, and a ratio is the median of all rounds, with the least and the greatest. The callers are programs of the Python
+turns, and a ratio is the median of all rounds, followed by their range. The callers are programs of the Python
 client with its default options, except where the servers' CPU is measured: there the load generator calls.
 """
 

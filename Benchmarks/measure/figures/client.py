@@ -1,6 +1,6 @@
-"""The Swift client's own CPU, throughput and latency, beside other clients; and what its choice of replicas costs.
+"""The Swift client: CPU, throughput, latency and load balancing.
 
-So many callers at once over one connection to each node, each with one call after the other; 16-byte keys, 32-byte
+Concurrent callers share one connection to each node, and each runs a closed loop; 16-byte keys, 32-byte
 values. The CPU is that of the whole process, the callers' loops included. Clients on one core, servers on another.
 """
 
@@ -60,7 +60,7 @@ def batches(report: Report, options: Namespace) -> None:
 
 
 def balancing(report: Report, options: Namespace) -> None:
-    """Valgrind slows all but the clock, so what timers do counts for more: CPU time stands beside instructions."""
+    """Valgrind does not slow the clock, which inflates the share of timers. So this also reports CPU time."""
     kinds = {name: {"balancing": name} for name in ("round-robin", "random", "least-cost")}
     kinds["hedged"] = {"balancing": "least-cost", "hedging": "true"}
     report.text("A Get at three nodes, 64 callers, and how many times round robin's:")

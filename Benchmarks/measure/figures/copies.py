@@ -1,6 +1,6 @@
-"""A node that pauses is dropped, keeps its records, and catches up by what it lacks.
+"""Incremental catch-up after a pause.
 
-Three nodes have all of six shards. One of them stands still for 2 s under 1,000 Sets a second. The time counts from
+Three nodes have all of six shards. One of them is paused for 2 s under 1,000 Sets a second. The time counts from
 the end of the pause until `shardkv status` finds it a member of all shards again. The copied bytes are keys and values.
 Servers and load share this machine's cores.
 """

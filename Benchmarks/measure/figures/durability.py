@@ -1,7 +1,7 @@
-"""What records on disk cost: a Set, writes that wait for the disk, a restart, and a checkpoint.
+"""The cost of the write-ahead log, restarts and checkpoints.
 
 Values of 32 B, keys of 16 B, one thread, one replica. `logged`: on disk within a second; `durable`: answered after the
-flush. A ratio is that of two runs side by side: the median of all rounds, and the least and the greatest. CPU is that
+flush. A ratio is that of two runs side by side: the median of all rounds, followed by their range. CPU is that
 of all threads.
 """
 

@@ -1,4 +1,4 @@
-"""The experiments: times to live, a move of all shards, two mixes of reads and writes, and a replica that hangs.
+"""Stress experiments: TTLs, a move of all shards, two mixes of reads and writes, and a replica that hangs.
 
 `shardkv stress` checks every answer, at the rates of the experiment (1×) and at 100 times the rates and keys, with up
 to 1,000 requests in flight: where a rate is not reached, latencies are those of the queue; in ms: p50, p99, longest.
@@ -85,7 +85,7 @@ def hang(report: Report, options: Namespace) -> None:
             # The others have dropped n2, so it copies its shards again.
             cluster.wait_ready()
             seconds, different = time.monotonic() - began, cluster.keys()[1]
-        found = f"n2 serves {seconds:.1f} s after it goes on, {len(different)} keys differ on replicas"
+        found = f"n2 serves {seconds:.1f} s after it resumes, {len(different)} keys differ on replicas"
         write(report, "a replica hangs", scale, load, stress, found)
 
 

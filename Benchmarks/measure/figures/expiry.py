@@ -1,4 +1,4 @@
-"""What expiry costs: a Set with a time to live, other requests while many keys expire at once, and an idle server."""
+"""The cost of expiry: Sets with a TTL, mass expiry, and an idle server."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Server CPU per request, µs, as keys, connections, shards and values grow; and latency while shards leave and come.
+"""Scalability: server CPU per request in µs, by keys, connections, shards and value size.
 
 P: requests in flight on each connection.
 """
@@ -21,7 +21,7 @@ OPTIONS = {"rounds": (int, 3, 1, "runs of each point"), "seconds": (float, 1, 0.
 
 
 def curve(name: str, about: str, sizes: dict[int, dict[str, Any]], report: Report, options: Namespace) -> None:
-    """By size, the load; its `shards` are the server's."""
+    """Measures a load for each size. A load's `shards` option configures the server."""
     points: dict[str, chart.Points] = {"Get": [], "Set": []}
     report.text(f"## By {name}\n\n{about}")
     for size, load in list(sizes.items())[: 2 if options.quick else None]:

@@ -1,4 +1,4 @@
-"""The server's instructions per request, which tests hold to those that are recorded.
+"""Instructions per request, which CI checks for regressions.
 
 User-space instructions, counted by callgrind: they do not depend on the machine's speed. 16-byte keys and 32-byte
 values over one connection; P: requests in flight. Fails if a request needs 5 % more than docs/results/instructions.json
@@ -58,7 +58,7 @@ class Counter:
         return {node: total - before[node] for node, total in self._totals().items()}, time.monotonic() - began
 
     def per_request(self, load: Load, requests: int) -> dict[str, int]:
-        """Of each node. The difference of two runs leaves out what happens once, and what idle nodes do meanwhile."""
+        """Counts each node's instructions. Subtracting two runs removes one-time costs and idle work."""
         load(requests // 10)
         idle, idle_seconds = self._during(partial(time.sleep, 0.6))
         few, few_seconds = self._during(partial(load, requests // 4))
@@ -71,7 +71,7 @@ class Counter:
         return {node: round((many[node] - few[node] - idle[node]) / (requests - requests // 4)) for node in many}
 
     def steadily(self, load: Callable[[str], Load], requests: int, at: int = 0) -> list[int]:
-        """Of the primary, then of the others. The load is given the node at this place. A disturbed run is repeated."""
+        """Counts at each node, primary first. The node at this index gets the load. A disturbed run is repeated."""
         for _ in range(5):
             self.cluster.wait_settled()
             view, nodes = self.cluster.view("1")[0], self.cluster.owners["1"]

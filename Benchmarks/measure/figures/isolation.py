@@ -81,7 +81,7 @@ def status(report: Report, options: Namespace) -> None:
 
 
 def tombstones(report: Report, options: Namespace) -> None:
-    """They stay for a minute: the runs must not take longer."""
+    """Tombstones stay for a minute, so the runs must not take longer."""
     with one_node(shards=1) as server:
         server.fill(keys=KEYS + 1_000_000, depth=64)
         server.fill("delete", first=KEYS, keys=1_000_000, depth=64)

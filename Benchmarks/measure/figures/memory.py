@@ -67,7 +67,7 @@ def measure(report: Report, options: Namespace, parts: dict[str, Callable[[int],
 
 
 def settled_bytes(server: Server) -> int:
-    """Once it has not changed for a second, or after 15 s: all of them give memory back a little later."""
+    """The resident memory, once it is stable for a second, or after 15 s. All servers free memory with a delay."""
     samples = list(range(4))
     while len(samples) < 64 and len(set(samples[-4:])) > 1:
         time.sleep(0.25)

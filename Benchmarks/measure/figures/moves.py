@@ -1,4 +1,4 @@
-"""Shards that move under load: what clients see, and how long it takes; and two clients that set the same keys.
+"""Shard migration under load, and concurrent writers.
 
 `shardkv stress` checks every answer. Latencies are ms: p50, p99, longest. Servers and stress share the machine.
 """
@@ -43,7 +43,7 @@ def flips(report: Report, options: Namespace) -> None:
 
 
 def large(report: Report, options: Namespace) -> None:
-    """At the rate at which servers copy by default."""
+    """Moves a large shard at the default copy rate."""
     mebibytes = 16 if options.quick else 1024
     with Cluster(2, {"1": ["n1"]}) as cluster:
         cluster.nodes["n1"].fill(keys=mebibytes * 1024, value_bytes=1024, depth=16)

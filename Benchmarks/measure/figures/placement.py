@@ -47,7 +47,7 @@ class PlannedCluster(Cluster):
         return json.loads(self.command("shardmap", "get"))["shards"]
 
     def members(self) -> list[list[str]]:
-        """Of each shard, the primary first."""
+        """The members of each shard, with the primary first."""
         requests = [messages().GetViewRequest(shard=shard + 1).SerializeToString() for shard in range(self._shards)]
         with Connection(self.ports[next(iter(self.nodes))], GET_VIEW) as connection:
             return [

@@ -1,4 +1,4 @@
-"""What protects a cluster in trouble: three replicas of all shards, one or all of them slow, stopped or overloaded.
+"""Load balancing and overload protection, with three replicas that are slow, paused or overloaded.
 
 Reads only, 2,000 a second where nothing else is said. Latencies are ms: p50, p99, longest. Least cost is the default;
 beside it stand round robin, and clients and servers without any protection.
@@ -42,13 +42,11 @@ def write(report: Report, trouble: str, client: str, stress: Stress) -> None:
 
 
 def slow(capacity: int, report: Report, options: Namespace) -> None:
-    """By callers who always wait for something, and by some that ask for less than the nodes could answer."""
+    """Reads in a closed loop, and in an open loop below the nodes' capacity."""
     loads = {f"{callers} callers": {"get_qps": 200_000, "max_pending": callers} for callers in (32, 64, 256)}
     loads[f"{0.6 * (4000 + capacity):,.0f} a second"] = {"get_qps": 0.6 * (4000 + capacity)}
     parts = ", ".join(f"{100 * each / (4000 + capacity):.1f}" for each in (2000, 2000, capacity))
-    report.text(
-        f"Two nodes can answer 2,000 reads a second, n3 can answer {capacity:,}. Their parts of that, in %: {parts}."
-    )
+    report.text(f"Two nodes can answer 2,000 reads a second, n3 can answer {capacity:,}. Their shares, in %: {parts}.")
     with Cluster(3, all_on(*NODES)) as cluster:
         for load, rate in loads.items():
             for client in ("least cost", "round robin"):

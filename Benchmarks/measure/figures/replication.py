@@ -49,7 +49,7 @@ def with_cpu(servers: list[Process], run: Callable[[], Result]) -> Result:
 
 
 def load_on(cluster: Cluster, options: Namespace, **load: object) -> Callable[[], Result]:
-    """Without a warm-up, whose requests would cost CPU and not be counted."""
+    """Returns a run. It has no warm-up, whose requests would cost CPU and not be counted."""
     return partial(
         with_cpu, cluster.processes, partial(cluster.routed().run, seconds=options.seconds, warmup=0, **load)
     )

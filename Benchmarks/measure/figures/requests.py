@@ -2,7 +2,7 @@
 
 P: requests in flight on each connection; C: connections; T: the server's threads; R: requests a second, at a fixed
 rate; MIX90: 90 % Gets, keys by Zipf's law. A ratio is that of a run of ours and one of a peer beside it: the median of
-all rounds, and the least and the greatest. Below 1, ours needs less CPU. Every reply is checked.
+all rounds, followed by their range. Below 1, ours needs less CPU. Every reply is checked.
 """
 
 from __future__ import annotations
@@ -101,7 +101,7 @@ def speed(results: Results) -> str:
 
 
 def mean(cells: list[list[float]], target: float | None) -> str:
-    """Bold where it misses its target."""
+    """Formats a ratio, in bold if it misses its target."""
     if not cells:
         return "–"
     value, least, most = (geometric_mean(map(of, cells)) for of in (median, min, max))

@@ -1,4 +1,4 @@
-"""Replicas that are dropped without a fault, while the machine has other work.
+"""False failovers on a busy machine.
 
 Five nodes, 20 shards with three replicas, default options; 100 Gets and 100 Sets a second. The servers have no higher
 priority than other programs. Start builds beside this command: the load average shows how busy the machine was. A drop

@@ -1,4 +1,4 @@
-"""The tables alone, without a server: the longest steps of maintenance.
+"""The storage engine's longest maintenance steps, without a server.
 
 CPU time of the thread. Half of the keys are due at once. Nothing interrupts a step.
 """

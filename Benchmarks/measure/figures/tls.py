@@ -2,7 +2,7 @@
 
 CPU: Gets of 32 B on 16 connections, at the two ports of each server, with TLS 1.3 and AES-128-GCM. The echo server only
 receives and sends: its extra cost is the least that OpenSSL allows. Redis stands in for Valkey. A ratio is that
-of two runs side by side: the median of all rounds, and the least and the greatest.
+of two runs side by side: the median of all rounds, followed by their range.
 The scan fails for a protocol before TLS 1.2, and for a cipher without forward secrecy or authenticated encryption.
 """
 
@@ -43,7 +43,7 @@ STRONG = re.compile(r"(TLS_|ECDHE-(ECDSA|RSA)-)(AES_?\d+.GCM|CHACHA20.POLY1305).
 
 @contextmanager
 def certificate() -> Iterator[tuple[str, str]]:
-    """Its file, and that of its key."""
+    """Returns the paths of a certificate and of its key."""
     install("openssl:openssl")
     with tempfile.TemporaryDirectory(prefix="shardkv-measure.") as folder:
         make_certificates(Path(folder), "n1@127.0.0.1", program=shardkv())

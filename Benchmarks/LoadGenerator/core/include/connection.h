@@ -27,7 +27,7 @@ typedef struct {
     /// When it was sent (closed loop) or due (open loop), in monotonic nanoseconds.
     uint64_t started;
     uint64_t key;
-    /// Of a write.
+    /// Only a write uses this.
     CallSeries *series;
     uint64_t call_number, lane;
     uint32_t value_bytes;
@@ -54,7 +54,7 @@ typedef struct {
     Buffer output, partial;
 } Connection;
 
-/// Connects, queues the protocol's preface, and shows the token. Ends the process with status 2 on failure.
+/// Connects, queues the protocol's preface, and shows the token. Exits with status 2 on failure.
 Connection connection_open(const Options *options, uint16_t port);
 
 /// Takes what has arrived; returns its length, or -1 if the connection has ended.

@@ -8,7 +8,7 @@ enum { HISTOGRAM_SUBBUCKET_BITS = 6, HISTOGRAM_BUCKETS = (64 - HISTOGRAM_SUBBUCK
 typedef struct {
     uint64_t counts[HISTOGRAM_BUCKETS];
     uint64_t total;
-    /// Exact.
+    /// This value is exact, and not rounded to a bucket.
     uint64_t max;
 } Histogram;
 

@@ -21,10 +21,10 @@ typedef struct {
 
 typedef struct Load Load;
 
-/// Connects the clients. Ends the process with status 2 if a connection fails.
+/// Connects the clients. Exits with status 2 if a connection fails.
 Load *load_open(const Options *options);
 
-/// Runs to the end, and leaves the clients connected. Ends the process with status 2 if a connection fails.
+/// Runs to the end, and leaves the clients connected. Exits with status 2 if a connection fails.
 void load_run(Load *load, Result *result);
 
 /// One line of JSON on stdout.

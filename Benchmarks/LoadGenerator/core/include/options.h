@@ -1,4 +1,4 @@
-// What one run shall do, as the command line says it.
+// The command-line options of one run.
 #pragma once
 
 #include <stdbool.h>
@@ -50,5 +50,5 @@ typedef struct {
     int time_limit;
 } Options;
 
-/// Ends the process with status 2 and one line on a wrong command line, with 0 after --help.
+/// Exits with status 2 and one line on a wrong command line, with 0 after --help.
 Options options_parse(int count, char **arguments);

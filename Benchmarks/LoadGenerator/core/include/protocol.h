@@ -28,7 +28,7 @@ typedef struct {
     CallId call;
 } Request;
 
-/// What all requests of a run share.
+/// The settings that all requests of a run share.
 typedef struct {
     const uint8_t *pattern;
     /// 0 = never expires.
@@ -66,7 +66,7 @@ typedef struct {
 
 typedef struct {
     const char *name;
-    /// What a connection starts with.
+    /// The bytes that a client sends first.
     const uint8_t *preface;
     size_t preface_bytes;
     /// Replies carry the request's id and may come in any order; otherwise they come in the requests' order.

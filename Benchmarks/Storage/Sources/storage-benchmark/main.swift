@@ -1,7 +1,7 @@
 import Glibc
 import KVStorage
 
-/// A line of output, at once: a run takes minutes.
+/// Prints a line without buffering, because a run takes minutes.
 func emit(_ line: String) {
     print(line)
     fflush(nil)
