@@ -60,6 +60,7 @@ final class Client {
     }
 
     func requireToken() throws(ErrorReply) {
+        reviewAccess()
         if isKnown { return }
         recordRefusal()
         throw ErrorReply("NOAUTH Authentication required.")
