@@ -45,8 +45,13 @@ enum CollectionCommands {
         for item in items {
             call.reply.bulk(item.name)
             if type == .hash { call.reply.bulk(item.value) }
-            if type == .zset { call.reply.bulk(item.score.redisText) }
+            if type == .zset { call.reply.bulk(scanText(of: item.score)) }
         }
+    }
+
+    /// Unlike its other commands, Redis' ZSCAN prints large whole numbers without an exponent.
+    private static func scanText(of score: Double) -> String {
+        score.magnitude <= 0x1p62 && score == score.rounded() ? String(Int(score)) : score.redisText
     }
 
     private static func scanPattern(_ call: Call) throws -> Bytes? {
