@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs Redis' own Tcl suite and the tests of redis-py against the Redis port of a three-node cluster.
 #
-#   scripts/test-redis-suites.sh [tcl | redis-py]
+#   scripts/test-redis-suites.sh [tcl | redis-py | FILE…]     (FILE as in type/hash or test_lock)
 #
 # The suites come from Debian 12's source package and from PyPI. Tests/Process/Redis/suites/skipped.toml gives the reason
 # for each case that does not apply. Logs, and the outcome of every case, go to .build/redis-suites.
@@ -42,4 +42,5 @@ if [ ! -d "$folder/redis-py" ]; then (
     mv redis-8.2.1 redis-py
 ) fi
 
-PYTHONPATH=Tests/Support "$folder/python/bin/python" Tests/Process/Redis/suites/run.py "$folder" "$@"
+PYTHONPATH=Tests/Support:$folder/redis-py \
+    "$folder/python/bin/python" Tests/Process/Redis/suites/run.py "$folder" "$@"
