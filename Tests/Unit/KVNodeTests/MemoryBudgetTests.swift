@@ -1,3 +1,4 @@
+import KVStatus
 import KVCore
 import KVStorage
 import KVWire
