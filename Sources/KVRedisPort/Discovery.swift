@@ -69,16 +69,12 @@ final class Discovery: Sendable {
         let name = arguments[2].text
         remember(name)
         let topology = topology(ofMaster: name)
-        let servers = try servers(in: topology)
-        let master = servers[0].address
+        let master = try servers(in: topology)[0].address
         switch arguments[1] {
         case "get-master-addr-by-name": return [.text(master.host), "\(master.port)"]
         case "master": return try describeMaster(name)
-        case "replicas", "slaves":
-            let link: [(String, Reply)] = [
-                ("master-link-status", "ok"), ("master-host", .text(master.host)), ("master-port", "\(master.port)"),
-            ]
-            return .array(servers.dropFirst().map { .map(fields(of: $0, name: "\($0.address)", role: "slave") + link) })
+        // Clients such as Predis fail if a replica's ROLE is master. Without replicas, they read at the master.
+        case "replicas", "slaves": return []
         case "sentinels":
             let others = topology.addresses.filter { $0.key != topology.node }.map(Server.init)
             return .array(
@@ -101,7 +97,7 @@ final class Discovery: Sendable {
         let topology = topology(ofMaster: name)
         let servers = try servers(in: topology)
         let counts: [(String, Reply)] = [
-            ("num-slaves", "\(servers.count - 1)"), ("num-other-sentinels", "\(topology.addresses.count - 1)"),
+            ("num-slaves", "0"), ("num-other-sentinels", "\(topology.addresses.count - 1)"),
             ("quorum", "1"),
         ]
         return .map(fields(of: servers[0], name: name, role: "master") + counts)

@@ -2,8 +2,8 @@ import KVStorage
 
 /// The form of a `ScanToken` for Redis' SCAN: a number of 53 bits, which a double can hold. 0 is the start.
 ///
-/// From the top it has 16 bits that identify the table, 6 for the stripe, and 31 for the shard and the upper bits of the
-/// position. As a page token it is 8 bytes in little-endian order, whose highest bit is `isForwarded`.
+/// From the top it has 16 bits that identify the table, 6 for the stripe, and 31 for the shard and the upper bits of
+/// the position. As a page token it is 8 bytes in little-endian order, whose highest bit is `isForwarded`.
 struct NumericCursor {
     private let firstShard: Int
     private let positionBits: Int

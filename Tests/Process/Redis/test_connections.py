@@ -70,13 +70,13 @@ def test_malformed_input_ends_only_its_connection(wire: Wire, client: redis.Redi
 @pytest.mark.long
 def test_a_client_that_never_reads_is_closed_at_the_memory_budget() -> None:
     options = {"max_connection_memory": "8MiB", "max_value_bytes": "1MiB"}
-    with Cluster(1, shard_map=[["n1"]], redis=True, etcd_members=0, options=options) as own:
-        with Wire(own) as greedy, Wire(own) as modest:
-            with pytest.raises((ConnectionError, ssl.SSLError)):
-                greedy.send(*["ECHO " + "x" * 100_000] * 500)
-            assert modest.ask("SET a 1") == ["+OK"]
-            too_long = "x" * ((1 << 20) + 1)
-            assert modest.ask("INCR a", f"SET a {too_long}", "INCR a") == [":2", "-ERR", ":3"]
+    own = Cluster(1, shard_map=[["n1"]], redis=True, etcd_members=0, options=options)
+    with own, Wire(own) as greedy, Wire(own) as modest:
+        with pytest.raises((ConnectionError, ssl.SSLError)):
+            greedy.send(*["ECHO " + "x" * 100_000] * 500)
+        assert modest.ask("SET a 1") == ["+OK"]
+        too_long = "x" * ((1 << 20) + 1)
+        assert modest.ask("INCR a", f"SET a {too_long}", "INCR a") == [":2", "-ERR", ":3"]
 
 
 def test_hello_and_reset(wire: Wire) -> None:

@@ -34,7 +34,8 @@ def own() -> Iterator[Cluster]:
 def test_sentinel_and_cluster_clients(cluster: Cluster, client: redis.Redis, protocol: int) -> None:
     sentinels = sentinel(cluster, protocol=protocol)
     assert sentinels.master_for("mymaster").set("a", 1)
-    assert len(sentinels.discover_slaves("db0")) == 2
+    assert sentinels.discover_slaves("db0") == []
+    assert sentinels.slave_for("db0").get("a") == b"1"
     assert len({sentinels.discover_master(f"db{number}") for number in range(16)}) > 1
     seed = cluster.nodes["n2"]
     with redis.RedisCluster(seed.host, seed.redis_port, protocol=protocol, **client_options(cluster)) as clustered:
