@@ -216,14 +216,14 @@ fi
 
 # The registry outlives a run, so the cluster keeps the level of an earlier run that had no disks.
 if [ -n "$data" ] && [[ " $* " != *" --durability"[\ =]* ]] &&
-    "$shardkv" settings --shardmap "$map" --json | grep -q '"durability": "memory"'; then
+    "$shardkv" settings --shardmap "$map" --json | grep -q '"durability":"memory"'; then
     "$shardkv" settings --shardmap "$map" --durability durable >/dev/null || true
 fi
 
 kept="Its data is lost then; --data-dir DIR would keep it."
 [ -z "$data" ] || kept="Its data stays in $data."
-if grep -q "began empty" "$logs/status"; then
-    kept+=$'\n'"The data of the last run is gone, so shardkv status reports a loss for ten minutes."
+if [[ $("$shardkv" status --shardmap "$map" --json) == *'"kind":"records_lost"'* ]]; then
+    kept+=$'\n'"Data of the last run is gone, so shardkv status reports a loss for ten minutes."
 fi
 cat <<END
 ready

@@ -1,4 +1,5 @@
 import ArgumentParser
+import KVStatus
 import KVWire
 import ShardKV
 

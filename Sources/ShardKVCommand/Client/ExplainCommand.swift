@@ -2,6 +2,7 @@ import ArgumentParser
 import KVClient
 import KVCore
 import KVSharding
+import KVStatus
 import KVWire
 import ShardKV
 

@@ -91,7 +91,7 @@ struct RecoverCommand: AsyncParsableCommand {
         defer { Task { await servers.close() } }
         var report = RecoverOutput()
         // Print the report even after a failure, so that a script learns which shards were changed.
-        defer { if json { try? StandardStream.output.write("\(report.json)\n") } }
+        defer { if json { try? StandardStream.output.write(report.document.jsonText) } }
         if acknowledge { return try await acknowledgeLosses(in: status, servers, &report) }
         try await recover(waiting, in: status, servers, &report)
     }

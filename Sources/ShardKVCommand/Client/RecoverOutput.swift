@@ -1,5 +1,4 @@
 import KVSharding
-import KVStatus
 import KVWire
 
 /// What `shardkv recover` will do to each shard, and to which shards it has done that.
@@ -25,14 +24,23 @@ struct RecoverOutput {
     }
 
     /// `{"shards": [{"shard": 1, "outcome": "older_copy", "message": "…", "applied": true}]}`.
-    var json: JSON {
+    var document: some Encodable {
         let shards = answers.map { shard, answer in
-            JSON.object([
-                ("shard", .count(shard)), ("outcome", .string(Self.name(of: answer.outcome))),
-                ("message", .string(answer.text)), ("applied", .boolean(applied.contains(shard))),
-            ])
+            ShardDocument(
+                shard: shard,
+                outcome: Self.name(of: answer.outcome),
+                message: answer.text,
+                applied: applied.contains(shard)
+            )
         }
-        return .object([("shards", .array(shards))])
+        return ["shards": shards]
+    }
+
+    private struct ShardDocument: Encodable {
+        let shard: Int
+        let outcome: String
+        let message: String
+        let applied: Bool
     }
 
     private static func name(of outcome: RecoveryOutcome) -> String {

@@ -56,7 +56,7 @@ struct StatusCommand: AsyncParsableCommand {
             if watch { return try await show(&reader) }
             let status = await ask(&reader, untilReadyOr: deadline)
             let report = StatusReport(status, showsAll: all)
-            try StandardStream.output.write(json ? "\(status.json)\n" : report.text)
+            try StandardStream.output.write(json ? status.document.jsonText : report.text)
             if let failure = waitReady == nil ? report.failure : report.readinessFailure { throw failure }
         }
     }
@@ -89,7 +89,7 @@ struct StatusCommand: AsyncParsableCommand {
             var status = await reader.ask()
             if let last { status.differing = status.differing(since: last) }
             last = status
-            let text = json ? "\(status.json)\n" : StatusReport(status, showsAll: all).text
+            let text = json ? status.document.jsonText : StatusReport(status, showsAll: all).text
             // On a terminal, clear the screen so that only the newest status is visible.
             try StandardStream.output.write(StandardStream.output.isTerminal ? "\u{1b}[H\u{1b}[2J\(text)" : text + "\n")
             try? await Task.sleep(for: Self.settlingTime)

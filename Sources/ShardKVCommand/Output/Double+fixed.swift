@@ -1,5 +1,3 @@
-import KVStatus
-
 extension Double {
     /// Formats the number with a fixed number of decimals, rounded half away from zero: `99.5.fixed(decimals: 2)` is
     /// `99.50`. The number must be finite and below 10^12.
@@ -11,8 +9,4 @@ extension Double {
         let zeros = String(repeating: "0", count: decimals - fraction.count)
         return (self < 0 && scaled > 0 ? "-" : "") + "\(scaled / scale).\(zeros)\(fraction)"
     }
-}
-
-extension JSON {
-    static func number(_ number: Double) -> JSON { .decimal(number.fixed(decimals: 6)) }
 }

@@ -39,7 +39,7 @@ struct SettingsCommand: AsyncParsableCommand {
                 throw CommandFailure(error.description)
             }
         }
-        try StandardStream.output.write(json ? "\(settings.json)\n" : settings.table)
+        try StandardStream.output.write(json ? settings.document.jsonText : settings.table)
     }
 
     private func ask(_ client: ShardKVClient) async throws(CommandFailure) -> SettingsReport {

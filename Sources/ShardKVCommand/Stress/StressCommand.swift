@@ -163,7 +163,7 @@ struct StressCommand: AsyncParsableCommand {
                 let shares = summary.gets.succeeded > 0 ? Self.shares(client.readsByNode) : ""
                 try StandardStream.output.write(summary.text + shares)
             } catch { fault = fault ?? error }
-            if let json { try write("\(summary.json)\n", to: json) }
+            if let json { try write(summary.document.jsonText, to: json) }
             if let fault { throw fault }
         }
     }

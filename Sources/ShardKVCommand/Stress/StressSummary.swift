@@ -58,19 +58,8 @@ struct StressSummary {
         return lines.map { $0 + "\n" }.joined()
     }
 
-    var json: JSON {
-        .object([
-            ("elapsed_seconds", .number(elapsedSeconds)),
-            ("total_requests", .count(total)),
-            ("qps", .number(queriesPerSecond)),
-            ("get", Self.json(gets)),
-            ("set", Self.json(sets)),
-            ("checked_responses", wrongAnswers == nil ? .null : .count(gets.succeeded)),
-            ("wrong_responses", wrongAnswers.map(JSON.count) ?? .null),
-            ("held_back", .count(heldBack)),
-            ("failures", .object(sortedFailures.map { ($0.key, .count($0.value)) })),
-        ])
-    }
+    /// The final report for `--json`.
+    var document: some Encodable { Document(self) }
 
     private var sortedFailures: [(key: String, value: Int)] { failures.sorted { $0.key < $1.key } }
 
@@ -86,16 +75,39 @@ struct StressSummary {
         } + [("max", result.latencies.maxRecorded)]
     }
 
-    private static func json(_ result: OperationResult) -> JSON {
-        .object([
-            ("succeeded", .count(result.succeeded)),
-            ("failed", .count(result.failed)),
-            (
-                "latency_microseconds",
-                result.succeeded == 0
-                    ? .null
-                    : .object(percentiles(result).map { ($0.name, .integer($0.microseconds)) })
-            ),
-        ])
+    private struct Document: Encodable {
+        let elapsedSeconds: Double
+        let totalRequests: Int
+        let qps: Double
+        let get: OperationDocument
+        let set: OperationDocument
+        let heldBack: Int
+        let failures: [String: Int]
+        @Nullable var checkedResponses: Int?
+        @Nullable var wrongResponses: Int?
+
+        init(_ summary: StressSummary) {
+            elapsedSeconds = summary.elapsedSeconds
+            totalRequests = summary.total
+            qps = summary.queriesPerSecond
+            get = OperationDocument(summary.gets)
+            set = OperationDocument(summary.sets)
+            heldBack = summary.heldBack
+            failures = summary.failures
+            checkedResponses = summary.wrongAnswers == nil ? nil : summary.gets.succeeded
+            wrongResponses = summary.wrongAnswers
+        }
+    }
+
+    private struct OperationDocument: Encodable {
+        let succeeded: Int
+        let failed: Int
+        @Nullable var latencyMicroseconds: [String: UInt64]?
+
+        init(_ result: OperationResult) {
+            succeeded = result.succeeded
+            failed = result.failed
+            latencyMicroseconds = succeeded == 0 ? nil : Dictionary(uniqueKeysWithValues: percentiles(result))
+        }
     }
 }

@@ -133,7 +133,7 @@ package final class AdminServer: Sendable {
             return Response(status: .ok, body: reading.metrics(problems: problems, tolerance: cluster?.faultTolerance))
         default:
             guard let cluster = source.cluster(false) else { return starting }
-            return Response(status: .ok, body: "\(cluster.json)\n", contentType: "application/json")
+            return Response(status: .ok, body: cluster.document.jsonText, contentType: "application/json")
         }
     }
 }

@@ -33,7 +33,7 @@ extension ProcessTests {
             #expect(
                 page.contains("Content-Type: text/html") && page.contains("Content-Security-Policy: default-src 'none'")
             )
-            #expect(try ask(port, "GET /status.json").contains(#"{"ready": true, "problems": [], "#))
+            #expect(try ask(port, "GET /status.json").contains(#""problems":[],"ready":true,"#))
             #expect(try ask(port, "GET /keys").hasPrefix("HTTP/1.1 404 "))
             #expect(try ask(port, "DELETE /metrics").hasPrefix("HTTP/1.1 405 "))
             #expect(try ask(port, "nonsense").hasPrefix("HTTP/1.1 400 "))

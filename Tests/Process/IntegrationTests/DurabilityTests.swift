@@ -246,8 +246,11 @@ extension ProcessTests {
             try await eventually("the shards wait") { try await cluster.status().contains("shardkv recover") }
             #expect(try await cluster.run("status").exitCode == 3)
             let preview = try await cluster.run("recover", "--without", "n1", "--json")
-            #expect(preview.exitCode == 2 && preview.text.hasSuffix("\"applied\": false}]}\n"), "\(preview)")
-            #expect(preview.text.hasPrefix(#"{"shards": [{"shard": 1, "outcome": "older_copy", "#), "\(preview)")
+            #expect(
+                preview.exitCode == 2 && preview.text.hasSuffix(#""outcome":"older_copy","shard":1}]}\#n"#),
+                "\(preview)"
+            )
+            #expect(preview.text.hasPrefix(#"{"shards":[{"applied":false,"#), "\(preview)")
             let words = ["recover", "--without", "n1", "--yes", "--shardmap", cluster.mapPath]
             let done = try await RunningProcess(words, environment: cluster.environment).finish()
             #expect(done.text.hasSuffix("\nshards 1, 2 go on without n1\n"), "\(done)")

@@ -100,7 +100,7 @@ extension ProcessTests {
             _ = try await cluster.server("n2").finish()
             let port = try freePorts(1)[0]
             try cluster.start("n2", options: ["--admin-listen", "127.0.0.1:\(port)"])
-            try await eventually("n2 copies") { try await cluster.status().contains(#""source": "n1""#) }
+            try await eventually("n2 copies") { try await cluster.status().contains(#""source":"n1""#) }
             let answer = get("/readyz", port)
             #expect(answer.hasPrefix("HTTP/1.1 503 ") && answer.contains("still copies shard 1"), "\(answer)")
         }

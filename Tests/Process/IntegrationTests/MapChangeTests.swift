@@ -111,7 +111,7 @@ extension ProcessTests {
                 try Data(text.utf8).write(to: URL(fileURLWithPath: cluster.mapPath), options: .atomic)
                 try await eventually("n1 reports that it refuses \(text.debugDescription)") {
                     let status = try await shardkv("status", "--shardmap", good, "--json")
-                    return status.text.contains("\"map_error\": \"") && !status.text.contains("\"map_error\": \"\"")
+                    return status.text.contains("\"map_error\":\"") && !status.text.contains("\"map_error\":\"\"")
                 }
                 #expect(try await shardkv("get", "k", "--shardmap", good).text == "v")
             }

@@ -103,8 +103,8 @@ import Testing
         )
         #expect(status.obstacles.contains("n2: UNAVAILABLE: refused"))
         #expect(
-            status.json.description.contains(
-                #"{"node": "n2", "address": "127.0.0.1:9002", "zone": "127.0.0.1", "error": "UNAVAILABLE: refused"}"#
+            status.document.jsonText.contains(
+                #"{"address":"127.0.0.1:9002","error":"UNAVAILABLE: refused","node":"n2","zone":"127.0.0.1"}"#
             )
         )
     }

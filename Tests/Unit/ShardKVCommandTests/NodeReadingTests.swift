@@ -40,9 +40,9 @@ import Testing
         #expect(metrics.contains("\nshardkv_problem{kind=\"link_down\",severity=\"warning\",nodes=\"n1\"} 1\n"))
         #expect(metrics.contains("\nshardkv_problems 1\n"))
         #expect(
-            cluster.status.json.description.contains(
-                #"{"kind": "link_down", "severity": "warning", "nodes": ["n1"], "shards": [], "#
-                    + #""summary": "\#(problem.summary)", "remedy": "\#(problem.remedy)"}"#
+            cluster.status.document.jsonText.contains(
+                #"{"kind":"link_down","nodes":["n1"],"remedy":"\#(problem.remedy)","#
+                    + #""severity":"warning","shards":[],"summary":"\#(problem.summary)"}"#
             )
         )
     }

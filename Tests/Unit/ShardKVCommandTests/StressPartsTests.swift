@@ -1,8 +1,8 @@
 import KVSharding
-import KVStatus
 import ShardKVServer
 import Testing
 
+@testable import KVStatus
 @testable import ShardKVCommand
 
 @Suite struct StressValueTests {
@@ -107,19 +107,17 @@ import Testing
     }
 
     @Test func writesJSON() {
-        let json = summary().json.description
-        #expect(
-            json.hasPrefix(
-                #"{"elapsed_seconds": 2.000000, "total_requests": 5, "qps": 2.500000, "get": {"succeeded": 3, "#
-            )
-        )
-        #expect(json.contains(#""checked_responses": 3, "wrong_responses": 1"#))
-        #expect(StressSummary().json.description.contains(#""wrong_responses": null"#))
+        let json = summary().document.jsonText
+        #expect(json.hasPrefix(#"{"checked_responses":3,"elapsed_seconds":2,"#))
+        #expect(json.contains(#""succeeded":3},"held_back":"#) && json.contains(#""qps":2.5,"#))
+        #expect(json.hasSuffix(#""total_requests":5,"wrong_responses":1}\#n"#))
+        #expect(StressSummary().document.jsonText.contains(#""wrong_responses":null"#))
+        #expect(StressSummary(failures: ["NOT_FOUND": 1]).document.jsonText.contains(#"{"NOT_FOUND":1}"#))
     }
 
-    @Test func jsonEscapes() {
-        #expect(JSON.string("a\"\\\n\u{1}é").description == #""a\"\\\n\u0001é""#)
-        #expect(JSON.array([.null, .boolean(true), .count(3)]).description == "[null, true, 3]")
+    @Test func jsonKeepsTextAndLargeNumbersIntact() {
+        #expect(["a\"\\\n\u{1}é"].jsonText == #"["a\"\\\n\u0001é"]\#n"#)
+        #expect([ExactInteger(3), ExactInteger(1 << 53)].jsonText == #"[3,"9007199254740992"]\#n"#)
     }
 }
 
