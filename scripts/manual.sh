@@ -16,7 +16,7 @@ version=$("$program" --version)
 verbatim() { sed -e 's/\\/\\e/g' -e 's/-/\\-/g' -e "s/^[.']/\\\\\&&/"; }
 
 # The names in the list of subcommands that a help text has.
-subcommands() { sed -n '/^SUBCOMMANDS:/,/^$/s/^  \([a-z][a-z-]*\)\( .*\)\{0,1\}$/\1/p'; }
+subcommands() { sed -n '/^[A-Z ]*SUBCOMMANDS:/,/^$/s/^  \([a-z][a-z-]*\)\( .*\)\{0,1\}$/\1/p'; }
 
 section() { # TITLE COMMAND…
     printf '.SH "%s"\n.nf\n' "$1"

@@ -22,17 +22,30 @@ struct RootCommand: AsyncParsableCommand {
               0 found or done · 1 not found · 2 and above an error, reported on standard error
             """,
         version: "shardkv \(Version.ofThisBuild)",
-        subcommands: [
-            SetupCommand.self, ServerCommand.self, InitCommand.self, NodeCommand.self, PlanCommand.self,
-            PolicyCommand.self,
-            SettingsCommand.self, RedisCommand.self,
-            GetCommand.self, SetCommand.self, DeleteCommand.self, IncrementCommand.self, TouchCommand.self,
-            TTLCommand.self, KeysCommand.self, WatchCommand.self, TransactCommand.self, LockCommand.self,
-            ShellCommand.self,
-            ContentsCommand.self,
-            StatusCommand.self, ExplainCommand.self, RecoverCommand.self, StressCommand.self, ShardMapCommand.self,
-            LogCommand.self, BackupCommand.self, RestoreCommand.self,
-            TokenCommand.self, TopCommand.self,
+        groupedSubcommands: [
+            CommandGroup(
+                name: "Key",
+                subcommands: [
+                    GetCommand.self, SetCommand.self, DeleteCommand.self, IncrementCommand.self, TouchCommand.self,
+                    TTLCommand.self, KeysCommand.self, WatchCommand.self, TransactCommand.self, LockCommand.self,
+                    ShellCommand.self,
+                ]
+            ),
+            CommandGroup(
+                name: "Cluster",
+                subcommands: [
+                    SetupCommand.self, InitCommand.self, ServerCommand.self, StatusCommand.self, TopCommand.self,
+                    NodeCommand.self, PlanCommand.self, PolicyCommand.self, SettingsCommand.self, TokenCommand.self,
+                    RedisCommand.self,
+                ]
+            ),
+            CommandGroup(
+                name: "Data",
+                subcommands: [
+                    BackupCommand.self, RestoreCommand.self, RecoverCommand.self, ContentsCommand.self, LogCommand.self,
+                ]
+            ),
+            CommandGroup(name: "Tool", subcommands: [ExplainCommand.self, ShardMapCommand.self, StressCommand.self]),
         ]
     )
 
