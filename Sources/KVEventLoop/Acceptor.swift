@@ -5,7 +5,7 @@ internal import KVWire
 internal import Logging
 internal import Synchronization
 
-/// Takes new connections and hands them out to the loops in turn. Owned by the first loop.
+/// Accepts new connections, and assigns them to the event loops round-robin. The first loop owns it.
 struct Acceptor {
     private let configuration: ServerConfiguration
     private let gauges: ServerGauges
@@ -14,13 +14,13 @@ struct Acceptor {
     private let loops: [LoopMailbox]
     private var nextLoop = 0
     private var lastNumber: UInt64 = 0
-    /// When accepting resumes after a shortage of files or memory, on the monotonic clock. Nil = it is not paused.
+    /// When accepting resumes after a shortage of files or memory, on the monotonic clock. Nil if it is not paused.
     private(set) var resumesAt: LoopTime?
 
     /// No further warning about the shortage is logged before this time.
     private var nextWarning = LoopTime.zero
 
-    /// How many connections it takes at once, before the loop looks at those that it has.
+    /// The most connections that are accepted at once, before the loop returns to its existing ones.
     private static let burst = 64
     private static let pauseMilliseconds: UInt64 = 200
     private static let warningMilliseconds: UInt64 = 60_000
@@ -124,7 +124,7 @@ struct Acceptor {
     }
 
     private enum Outcome {
-        /// A client; its socket does not block.
+        /// A client's non-blocking socket.
         case connection(Int32)
         case nobodyWaits
         /// The system is out of files or memory.
@@ -148,7 +148,7 @@ struct Acceptor {
         }
     }
 
-    /// A number that no connection of this server had.
+    /// Returns a connection number that is unique within this server.
     private mutating func makeNumber() -> UInt64 {
         lastNumber += 1
         return lastNumber

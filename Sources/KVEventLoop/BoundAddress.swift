@@ -1,12 +1,12 @@
 internal import CLinux
 internal import Glibc
 
-/// Where a server really listens.
+/// The numeric address and port of one end of a socket.
 package struct BoundAddress: Sendable, Hashable, CustomStringConvertible {
     /// A numeric address.
     package let host: String
     package let port: UInt16
-    /// Only this machine reaches it.
+    /// Whether the address is reachable only from this machine.
     package let isLoopback: Bool
 
     package var description: String { host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)" }

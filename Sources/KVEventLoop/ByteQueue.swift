@@ -1,8 +1,7 @@
 internal import Glibc
 internal import KVWire
 
-/// Raw bytes that a connection keeps between two passes of its loop: in at the end, out at the front. It has no
-/// memory while it is empty.
+/// A FIFO buffer for a connection's unhandled input or unsent output. It allocates no memory while it is empty.
 package struct ByteQueue: ~Copyable {
     private var base: UnsafeMutableRawPointer?
     private var start = 0
@@ -15,14 +14,14 @@ package struct ByteQueue: ~Copyable {
     deinit { free(base) }
 
     package var isEmpty: Bool { count == 0 }
-    /// Memory that was written to, up to the last byte.
+    /// The part of the allocation that has been written to, including bytes that were already consumed.
     var usedBytes: Int { start + count }
 
     package var bytes: UnsafeRawBufferPointer {
         UnsafeRawBufferPointer(start: base.map { UnsafeRawPointer($0 + start) }, count: count)
     }
 
-    /// The memory behind the last byte; `commit` what was written there.
+    /// The free space after the last byte. Call `commit` after writing to it.
     package var room: UnsafeMutableRawBufferPointer {
         UnsafeMutableRawBufferPointer(start: base.map { $0 + start + count }, count: capacity - start - count)
     }
@@ -39,7 +38,7 @@ package struct ByteQueue: ~Copyable {
         commit(bytes.count)
     }
 
-    /// Forgets the content; takes over a copy of `bytes`, which may not be its own.
+    /// Replaces the content with a copy of `bytes`, which must not point into this queue.
     mutating func replace(with bytes: UnsafeRawBufferPointer) {
         count = 0
         start = 0
@@ -61,7 +60,7 @@ package struct ByteQueue: ~Copyable {
 
     private static let worthTakingBytes = 256 << 10
 
-    /// Makes the memory at least `byteCount` bytes, content included.
+    /// Grows the allocation to at least `byteCount` bytes, including the content.
     package mutating func reserve(_ byteCount: Int) {
         if start > 0, let base {
             memmove(base, base + start, count)

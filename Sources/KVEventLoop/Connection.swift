@@ -8,9 +8,9 @@ struct Connection: ~Copyable {
 
     enum Phase {
         case open
-        /// A last frame is on its way out.
+        /// No more requests are handled, and the remaining output is being sent.
         case closing
-        /// Everything is sent; what still arrives is thrown away, so that the client can read the last frame.
+        /// All output was sent. Input is read and discarded, so that a TCP reset cannot destroy the last frame.
         case lingering
     }
 
@@ -22,59 +22,59 @@ struct Connection: ~Copyable {
         case greeted
         /// The client has sent a token. If that gives it no slot, the next request decides.
         case proved
-        /// It has asked for something.
+        /// The client's first request was handled, and the loop must now decide whether it stays.
         case served
         /// The client has asked for the status. It stays until another client needs its slot.
         case guest
     }
 
     let socket: Int32
-    /// Nil = the connection is not encrypted.
+    /// Nil if the connection is not encrypted.
     var tls: TLSLayer?
     /// The port of another protocol. It is set until the loop has made the session.
     var port: (any Port)?
-    /// Nil = it speaks ShardKV's own protocol, or it is not open any more.
+    /// Translates gRPC or Redis. It is nil for ShardKV's own protocol, and once the connection is closing.
     var session: (any PortSession)?
     /// The session has more to write, or more requests.
     var hasSessionWork = false
-    /// When the session looks for slow calls, on the monotonic clock.
+    /// When the session should next check for stalled calls.
     var nextStallCheck = LoopTime.zero
-    /// What is booked for the libraries of a session that stays anonymous.
+    /// An extra memory charge for a session that stays unauthenticated, for the buffers of TLS and HTTP/2.
     var anonymousBytes = 0
-    /// It is in its handshake, or has not shown the token that the server wants.
+    /// The client has not finished its TLS handshake, or has not presented a required token.
     var isAnonymous = true
-    /// By the monotonic clock.
+    /// When the connection was accepted, or its token revoked. The authentication timeout starts here.
     var acceptedAt = LoopTime.zero
     var protocolState: ServerConnection
     var phase = Phase.open
-    /// What arrived and is not handled yet: an incomplete frame, or whole ones that wait for `output` to drain.
+    /// Unhandled input: an incomplete frame, or complete frames that wait for `output` to drain.
     var input = ByteQueue()
-    /// How many bytes the incomplete frame at the start of `input` needs in all; 0 = whole frames wait.
+    /// How many bytes the incomplete frame at the start of `input` needs in all, or 0 if whole frames wait.
     var bytesNeeded = 0
     /// The time of the last read, in the loop's busy time.
     var readAt = BusyTime.zero
     var output = ByteQueue()
-    /// `input` begins with a request that is not short, or one is answered in part.
+    /// The next request is a long one, such as a Scan, and must wait in the loop's `TurnQueue`.
     var awaitsTurn = false
-    /// It is in its loop's `turns`.
+    /// Whether the connection is in the loop's `TurnQueue`.
     var isQueued = false
     /// The remaining work of a long answer, and its output so far.
     var longAnswer: (any LongAnswer)?
     var partialAnswer: OutputBuffer?
-    /// Its requests show that the peer is another node of the cluster.
+    /// The peer has proved that it is another node of the cluster.
     var isOfNode = false
     var debts = Debts()
-    /// The client sends no more, and waits for answers.
+    /// The client has half-closed the connection, and still waits for responses.
     var hasEnded = false
-    /// It was told that the server is draining.
+    /// The client has been sent GOAWAY because the server is draining.
     var knowsDraining = false
     /// The epoll events that it is registered for.
     var interest: UInt32
-    /// When it is closed unless something happens before; `.zero` = never.
+    /// When the connection is closed unless it makes progress. `.zero` means never.
     var deadline: LoopTime
-    /// Its place in its loop's list.
+    /// The connection's position in its loop's `ConnectionTable`.
     var index = 0
-    /// Its share of the memory budget of all connections.
+    /// The bytes that are currently charged to the `ConnectionBudget` for this connection.
     var chargedBytes = 0
     /// Another loop was asked to free memory for this connection.
     var isSpared = false
@@ -105,7 +105,7 @@ struct Connection: ~Copyable {
         return inputBytes + sessionBytes + output.usedBytes + (partialAnswer?.count ?? 0) + (tls?.heldBytes ?? 0)
     }
 
-    /// Reading is paused until late answers have come. A single large request does not pause it.
+    /// Backpressure: reading pauses while too many responses are pending. A single large request does not pause it.
     var isPaused: Bool {
         hasEnded || debts.bytes >= ServerConfiguration.owedLimitBytes && debts.count > 1
     }

@@ -12,12 +12,12 @@ struct CrossConnectionBatch: ~Copyable {
     }
 
     private(set) var count = 0
-    /// The memory that their bytes take, from its beginning on.
+    /// How many bytes the requests occupy at the start of the read buffer.
     private(set) var byteCount = 0
     private let arrivals = UnsafeMutablePointer<Arrival>.allocate(capacity: Self.capacity)
     private let frames = UnsafeMutablePointer<RequestFrame>.allocate(capacity: Self.capacity)
 
-    /// Enough to hide the memory's latency, few enough that the first one hardly waits.
+    /// Large enough to hide cache misses, and small enough that the first request hardly waits.
     private static let capacity = 16
     /// A larger request costs more than the memory latency that the batch hides.
     private static let longestBytes = 4096
@@ -30,21 +30,21 @@ struct CrossConnectionBatch: ~Copyable {
 
     var isFull: Bool { count == Self.capacity }
 
-    /// In the order in which they are answered.
+    /// The requests, in the order in which they are answered.
     var requests: UnsafeBufferPointer<RequestFrame> { UnsafeBufferPointer(start: frames + first, count: count) }
 
-    /// - Parameter index: of the request.
+    /// The connection and the bytes of `requests[index]`.
     subscript(index: Int) -> Arrival { arrivals[first + index] }
 
-    /// A request of this connection is among them.
+    /// Whether the batch has a request of this connection.
     func contains(_ connection: Connection.Pointer) -> Bool {
         (0..<count).contains { self[$0].connection == connection }
     }
 
     private var first: Int { Self.capacity - count }
 
-    /// Takes `bytes`, which lie behind those of the others, if they are nothing but a small request. There must be
-    /// room.
+    /// Adds `bytes` if they are exactly one small request. They must follow the earlier requests in the read buffer,
+    /// and the batch must not be full.
     mutating func take(_ bytes: UnsafeRawBufferPointer, of connection: Connection.Pointer) -> Bool {
         guard bytes.count <= Self.longestBytes, let frame = connection.pointee.protocolState.loneRequest(bytes) else {
             return false

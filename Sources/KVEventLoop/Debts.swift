@@ -1,18 +1,18 @@
-/// The sizes of a connection's requests that wait for late answers. They decide only when reading pauses: the handler
-/// counts and bounds the memory itself.
+/// Estimates the size of a connection's requests whose responses are pending. The estimate only drives backpressure:
+/// the handler counts and bounds the memory itself.
 ///
-/// An answer does not say how large its request was, so it settles the largest debt. The sum is then never too high,
+/// A response does not say how large its request was, so it cancels the largest entry. The sum is then never too high,
 /// and no connection is paused for requests that were answered long ago.
 struct Debts {
-    /// What each request counts at least.
+    /// The minimum size that is counted for a request.
     private static let leastBytes = 512
 
     private(set) var count = 0
     private(set) var bytes = 0
-    /// Those above `leastBytes`, in ascending order.
+    /// The request sizes above `leastBytes`, in ascending order.
     private var large: [Int] = []
 
-    /// - Parameter total: of all these requests.
+    /// - Parameter total: the combined size of the added requests.
     mutating func add(count added: Int, bytes total: Int) {
         let each = max(Self.leastBytes, total / added)
         (count, bytes) = (count + added, bytes + added * each)

@@ -5,7 +5,7 @@ internal import Glibc
 struct Epoll: Sendable {
     let descriptor: Int32
 
-    /// Reports only that the peer is gone.
+    /// No interest in reading or writing. Errors and hang-ups are still reported.
     static let none: UInt32 = 0
     static let readable = EPOLLIN.rawValue
     static let writable = EPOLLOUT.rawValue

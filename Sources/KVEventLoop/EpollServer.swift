@@ -24,9 +24,9 @@ package final class EpollServer: Sendable {
     /// Runs a loop on the thread that calls it, until the server stops.
     private let runLoop: @Sendable (_ loop: Int, consuming ServerLoop) -> Void
 
-    /// - Parameter dialer: its connections to other nodes live in this server's loops.
+    /// - Parameter dialer: sends requests to other nodes, on connections in this server's loops.
     /// - Parameter makeHandler: is called once on each loop's thread, which is the only one to use that handler. Its
-    ///   second argument takes late answers to the loop's connections.
+    ///   second argument delivers responses that become ready after the handler has returned.
     package init<Handler: RequestHandler>(
         configuration: ServerConfiguration,
         logger: Logger,
@@ -52,7 +52,7 @@ package final class EpollServer: Sendable {
     /// How many connections ended because they sent a request or read an answer too slowly.
     package var slowConnectionCount: Int { gauges.endedForRate.load(ordering: .relaxed) }
 
-    /// What the connections hold, and may hold.
+    /// The number of connections and their memory, with the limits of both.
     package var usage: ConnectionUsage {
         var usage = ConnectionUsage()
         usage.count = connectionCount
@@ -125,7 +125,7 @@ package final class EpollServer: Sendable {
         for loop in loops { loop.ring() }
     }
 
-    /// While it drains: it has taken requests whose answers are still to come.
+    /// Whether responses are still pending. It is kept up to date only while the server drains.
     package var owesAnswers: Bool { loops.contains { $0.owesAnswers.load(ordering: .relaxed) } }
 
     private var loops: [LoopMailbox] {

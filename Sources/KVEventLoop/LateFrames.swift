@@ -1,8 +1,9 @@
 internal import KVWire
 
-/// The late answers of one pass, until the loop writes them. Only the loop's thread uses it.
+/// Collects responses that became ready after their requests were handled, such as those of replicated writes. The
+/// event loop sends them at the end of its iteration. Only the loop's thread uses this type.
 final class LateFrames {
-    /// RESPONSEs for one connection that lie side by side in `bytes`.
+    /// Consecutive response frames in `bytes` that belong to one connection.
     struct Run {
         let connection: UInt64
         let start: Int
@@ -25,7 +26,7 @@ final class LateFrames {
         }
     }
 
-    /// Brings the runs of each connection together, in the order in which they came.
+    /// Groups the runs by connection, keeping their order within each connection.
     func sort() { if runs.count > 2 { runs.sort { $0.connection < $1.connection } } }
 
     func removeAll() {

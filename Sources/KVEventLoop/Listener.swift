@@ -2,18 +2,18 @@ internal import CLinux
 internal import Glibc
 internal import KVSecurity
 
-/// The socket that takes new connections. Not blocking.
+/// A non-blocking listening socket.
 struct Listener: Sendable {
     let socket: Int32
     let address: BoundAddress
-    /// Nil = connections are not encrypted.
+    /// Nil if connections are not encrypted.
     let credentials: TLSCredentials?
     private let acceptsPlain: Bool
 
-    /// Nil = ShardKV's own protocol.
+    /// The listener's protocol, or nil for ShardKV's own.
     let port: (any Port)?
 
-    /// For a new connection, with the certificates that are there now.
+    /// Creates the TLS state of a new connection, with the current certificates.
     func makeTLS() -> TLSLayer? {
         credentials.map { TLSLayer($0.context, acceptsPlain: acceptsPlain, port: port) }
     }
@@ -61,7 +61,7 @@ struct Listener: Sendable {
         guard socket >= 0 else { throw Self.error(errno, name) }
         Self.set(socket, SOL_SOCKET, SO_REUSEADDR, 1)
         if candidate.ai_family == AF_INET6 { Self.set(socket, Int32(IPPROTO_IPV6), IPV6_V6ONLY, 1) }
-        // Accepted sockets inherit them.
+        // Accepted sockets inherit these options from the listener.
         Self.setConnectionOptions(socket)
         guard bind(socket, candidate.ai_addr, candidate.ai_addrlen) == 0, let address = BoundAddress(of: socket) else {
             let failure = errno
@@ -84,7 +84,7 @@ struct Listener: Sendable {
         port = configuration.translator
     }
 
-    /// Small writes leave at once, and a peer that vanished is noticed after two minutes.
+    /// Disables Nagle's algorithm, and enables keepalive so that a dead peer is detected after two minutes.
     static func setConnectionOptions(_ socket: Int32) {
         set(socket, Int32(IPPROTO_TCP), TCP_NODELAY, 1)
         set(socket, SOL_SOCKET, SO_KEEPALIVE, 1)

@@ -14,7 +14,7 @@ struct LoadShedder {
     static let intervalMilliseconds: UInt64 = 100
     private static let timeoutFactor: UInt64 = 4
 
-    /// The longest wait while the loop is overloaded. 0 = nothing is shed.
+    /// The longest wait while the loop is overloaded. With 0, nothing is shed.
     let maxWaitMilliseconds: UInt64
     private var lateSince = BusyTime.zero
     private var lateAt = BusyTime.zero

@@ -18,7 +18,7 @@ struct BusyTime: Instant {
 
 /// The clocks of a loop.
 struct LoopClock {
-    /// When the pass began.
+    /// When the current iteration (pass) of the event loop began.
     private(set) var passStart = LoopTime.now
     /// For how many milliseconds the loop was idle while connections waited.
     private var idle: UInt64 = 0

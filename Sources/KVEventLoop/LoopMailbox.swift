@@ -3,7 +3,8 @@ internal import Glibc
 internal import KVWire
 internal import Synchronization
 
-/// The parts of a loop that other threads use: its epoll, its alarm, new connections, and late answers.
+/// The thread-safe side of an event loop. Other threads use it to hand over new connections and finished responses, and
+/// to wake the loop through an eventfd, the `alarm`.
 final class LoopMailbox: Sendable, LateAnswers {
     private struct Handover: @unchecked Sendable {
         let connection: Connection.Pointer
@@ -19,7 +20,7 @@ final class LoopMailbox: Sendable, LateAnswers {
     private let isRung = Atomic(false)
     /// The loop's thread.
     private let thread = Atomic<pthread_t>(0)
-    /// While the server drains: a connection of this loop waits for a late answer.
+    /// Whether a connection of this loop waits for a response. It is kept up to date only while the server drains.
     let owesAnswers = Atomic(false)
     /// Only the loop's thread uses these two.
     nonisolated(unsafe) let lateFrames = LateFrames()
@@ -46,10 +47,10 @@ final class LoopMailbox: Sendable, LateAnswers {
         epoll.close()
     }
 
-    /// The calling thread is the loop's.
+    /// Records the calling thread as the loop's thread.
     func claim() { thread.store(pthread_self(), ordering: .relaxed) }
 
-    /// The loop's own thread needs no system call for it, and other threads need one for all of them.
+    /// Requests another iteration of the loop. Wake-ups are coalesced, and the loop's own thread needs no system call.
     func wake() {
         if thread.load(ordering: .relaxed) == pthread_self() {
             wantsPass = true
@@ -58,7 +59,7 @@ final class LoopMailbox: Sendable, LateAnswers {
         }
     }
 
-    /// Makes the loop begin a new pass.
+    /// Wakes the loop unconditionally, by writing to the eventfd.
     func ring() {
         var one: UInt64 = 1
         _ = write(alarm, &one, MemoryLayout<UInt64>.size)
@@ -80,7 +81,7 @@ final class LoopMailbox: Sendable, LateAnswers {
         epoll.add(socket, events: interest, token: UInt64(UInt(bitPattern: connection)))
     }
 
-    /// The loop is woken for the first of several.
+    /// Queues a response from any thread. Only the first response in the queue wakes the loop.
     func send(_ answer: LateAnswer) {
         lateAnswers.withLock { $0.append(answer) }
         if !hasLate.exchange(true, ordering: .acquiringAndReleasing) { wake() }
@@ -93,7 +94,7 @@ final class LoopMailbox: Sendable, LateAnswers {
     var hasLateAnswers: Bool { hasLate.load(ordering: .relaxed) }
 
     func takeLateAnswers() -> [LateAnswer] {
-        // Before the list is looked at: a thread that adds to it later wakes the loop again.
+        // Clear the flag before taking the list, so that a thread that appends afterwards wakes the loop again.
         hasLate.store(false, ordering: .sequentiallyConsistent)
         return lateAnswers.withLock { list in
             defer { list = [] }
@@ -103,7 +104,7 @@ final class LoopMailbox: Sendable, LateAnswers {
 
     var hasHandovers: Bool { handoverCount.load(ordering: .acquiring) > 0 }
 
-    /// Takes what was handed over since the last time.
+    /// Passes each connection that was handed over since the last call to `body`.
     func takeHandovers(_ body: (Connection.Pointer) -> Void) {
         let taken = handovers.withLock { list in
             defer { list.removeAll(keepingCapacity: true) }

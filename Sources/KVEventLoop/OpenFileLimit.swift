@@ -1,6 +1,6 @@
 internal import Glibc
 
-/// The process's limit on open files, which is the one on its connections.
+/// The process's limit on open files (RLIMIT_NOFILE), which also bounds its connections.
 package enum OpenFileLimit {
     package static var current: Int {
         var limit = rlimit()

@@ -1,7 +1,7 @@
 package import KVCore
 package import KVWire
 
-/// Where a server listens, with how many threads, and what it spends at most on its connections.
+/// A server's listeners and threads, and the limits and timeouts of its connections.
 package struct ServerConfiguration: Sendable {
     package var listeners: [ListenerConfiguration]
     /// Each thread runs a loop of its own; a connection stays with one of them.
@@ -19,16 +19,16 @@ package struct ServerConfiguration: Sendable {
     package var leastBytesPerSecond = Self.defaultLeastBytesPerSecond
     /// How many requests of a connection are answered before others have their turn.
     package var maxRequestsPerTurn = 1024
-    /// The longest wait of a request in an overloaded server. After that it is shed. 0 = nothing is shed.
+    /// The longest wait of a request in an overloaded server. After that it is shed. With 0, nothing is shed.
     package var maxWaitMilliseconds: UInt64 = 100
-    /// nil = what the limit on open files leaves room for.
+    /// The connection limit. If nil, it is derived from the limit on open files.
     package var maxConnections: Int?
-    /// How many connections are reserved for other nodes and operators. Nil = a quarter, but at most 64.
+    /// How many connections are reserved for other nodes and operators. The default is a quarter, but at most 64.
     package var reservedConnections: Int?
 
     /// How long a new client may take to send the preface, and its token.
     package var prefaceTimeoutMilliseconds: UInt64 = 10_000
-    /// How long a client has to show that it may stay, while other clients are refused.
+    /// How long a new client has to authenticate while the server is near its connection limit.
     package var trialMilliseconds: UInt64 = 1_000
     /// How long a frame may rest incomplete without enough bytes arriving.
     package var frameTimeoutMilliseconds: UInt64 = 30_000
@@ -40,9 +40,9 @@ package struct ServerConfiguration: Sendable {
     package static let defaultMemoryBudgetBytes = 512 << 20
     package static let defaultLeastBytesPerSecond = 16 << 10
 
-    /// What a connection may hold of an incomplete frame even when others have used up the budget.
+    /// An incomplete frame up to this size is not charged to the memory budget.
     static let freeInputBytes = 4096
-    /// Reading pauses while a connection's requests that wait for late answers take so much.
+    /// Reading from a connection pauses while its requests with pending responses take this many bytes.
     static let owedLimitBytes = 16 << 20
 
     var connectionLimit: Int { maxConnections ?? OpenFileLimit.maxConnections }

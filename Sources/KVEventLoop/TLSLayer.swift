@@ -4,14 +4,14 @@ internal import KVWire
 
 /// TLS between a connection's bytes and its socket. One thread owns it.
 final class TLSLayer {
-    /// Room that a read needs beyond what is asked for: records arrive whole.
+    /// The extra buffer space that a read needs, because TLS records are decrypted whole.
     static let slackBytes = 2 * TLSSession.recordBytes
     /// How far a read goes beyond the end of the current record. What follows may be many tiny records.
     private static let aheadBytes = 4096
     static let maxReadBytes = TLSSession.recordBytes + aheadBytes
-    /// After so many records a turn reads no more.
+    /// The most TLS records that are read from one connection before the others get their turn.
     private static let maxRecords = 128
-    /// How much is encrypted before the socket has taken it: a client that does not read holds no more.
+    /// The most plaintext that is encrypted ahead of the socket. This bounds the memory of a client that does not read.
     private static let chunkBytes = 256 << 10
 
     @exclusivity(unchecked) var session: TLSSession
@@ -32,8 +32,8 @@ final class TLSLayer {
         isPlainStart = port == nil ? { $0 == Preface.bytes.first } : { !(20...23).contains($0) }
     }
 
-    /// For the side that dials.
-    /// - Parameter expectedName: the name that the server's certificate must be for.
+    /// Creates the client side of a connection.
+    /// - Parameter expectedName: the name that the server's certificate must have.
     init(_ context: TLSContext, expectedName: String) {
         session = TLSSession(context, expectedName: expectedName)
         acceptsPlain = false
@@ -46,23 +46,23 @@ final class TLSLayer {
         case plain(isAccepted: Bool)
     }
 
-    /// What a client speaks, by the first bytes that have arrived.
+    /// Tells from a client's first bytes whether it speaks TLS.
     func greeting(_ arrived: UnsafeRawBufferPointer) -> Greeting {
         if session.isEstablished || session.heldBytes > 0 || arrived.first.map(isPlainStart) != true { return .secure }
         return .plain(isAccepted: acceptsPlain)
     }
 
-    /// Where the next ciphertext is read, if `roomBytes` are free for what it holds. Empty = the room is too small.
+    /// Returns a buffer for as much ciphertext as decrypts into `roomBytes`. It is empty if that room is too small.
     func readBuffer(in workspace: TLSWorkspace, for roomBytes: Int) -> UnsafeMutableRawBufferPointer {
         let count = min(session.missingBytes + Self.aheadBytes, roomBytes - session.heldBytes, workspace.input.count)
         return UnsafeMutableRawBufferPointer(rebasing: workspace.input[..<max(0, count)])
     }
 
-    /// Decrypts what has arrived in `readBuffer`. Reads on while the socket has more, until a turn's work is done.
-    /// What TLS itself has to say is in the workspace's output afterwards.
-    /// - Parameter isFull: the read has filled its buffer.
-    /// - Parameter receive: as `recv` of the system. A failure shows again in the next turn.
-    /// - Returns: how many bytes are in `room` now.
+    /// Decrypts the bytes in `readBuffer`, and keeps reading while the socket has more, up to `maxRecords`. Handshake
+    /// messages and alerts for the peer are left in the workspace's output.
+    /// - Parameter isFull: whether the read filled its buffer.
+    /// - Parameter receive: behaves like `recv`. Its errors are left for the next read to report.
+    /// - Returns: the number of plaintext bytes in `room`.
     func decrypt(
         _ arrived: UnsafeRawBufferPointer,
         isFull: Bool,
@@ -83,13 +83,13 @@ final class TLSLayer {
         return count
     }
 
-    /// The memory of what waits here, in bytes.
+    /// The memory of the unsent ciphertext, in bytes.
     var heldBytes: Int { unsent.capacity }
 
-    /// Encrypts and sends, as `send` of the system would without TLS.
-    /// - Parameter bytes: begin where the last call's ended.
-    /// - Parameter send: sends to the socket; negative = it takes nothing now, or is broken.
-    /// - Returns: how many of the bytes are done with, which is all of them or too few; negative as `send`.
+    /// Encrypts and sends, with the semantics of the system's `send`.
+    /// - Parameter bytes: must begin with the first byte that the previous call did not confirm.
+    /// - Parameter send: writes to the socket, and returns a negative number if that is full or broken.
+    /// - Returns: the number of plaintext bytes that are confirmed as sent, or a negative number like `send`.
     func send(
         _ bytes: UnsafeRawBufferPointer,
         by buffer: CipherBuffer,

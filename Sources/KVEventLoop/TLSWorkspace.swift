@@ -1,19 +1,19 @@
 internal import KVCore
 internal import KVSecurity
 
-/// What all encrypted connections of a loop share: buffers, and the time and the memory for handshakes.
+/// The TLS buffers that all connections of an event loop share, and the loop's CPU and memory limits for handshakes.
 final class TLSWorkspace {
-    /// How much earlier than a new handshake one that has begun may go on, so that it ends soon.
+    /// A handshake in progress may continue this much earlier than a new one may start, which gives it priority.
     private static let headStartNanoseconds: UInt64 = 1_000_000
-    /// A step that seems longer was interrupted.
+    /// The most time that is charged for one handshake step. A longer one means that the thread was preempted.
     private static let longestStepNanoseconds: UInt64 = 50_000_000
-    /// What unfinished handshakes may take, however small the budget: enough for a thousand clients at once.
+    /// The minimum memory limit for unfinished handshakes. It suffices for a thousand clients at once.
     private static let leastHandshakeBytes = 64 << 20
     private static let warningMilliseconds: UInt64 = 60_000
 
-    /// Where ciphertext is read.
+    /// The buffer for incoming ciphertext.
     let input = UnsafeMutableRawBufferPointer.allocate(byteCount: TLSLayer.maxReadBytes, alignment: 64)
-    /// Where it is written.
+    /// The buffer for outgoing ciphertext.
     let output = CipherBuffer()
     /// When the last step of a handshake began, and when the next one may.
     private var stepBegan = StopwatchTime.zero
@@ -25,7 +25,7 @@ final class TLSWorkspace {
     /// When each kind of failure may be logged again.
     private var warnings: [TLSError: LoopTime] = [:]
 
-    /// - Parameter budgetBytes: what the connections of all loops may hold. Handshakes may take a quarter as much.
+    /// - Parameter budgetBytes: the memory budget of all connections. Handshakes may take a quarter as much.
     init(budgetBytes: Int, loopCount: Int) {
         maxHandshakeBytes = max(Self.leastHandshakeBytes, budgetBytes / 4) / loopCount
     }
@@ -39,8 +39,8 @@ final class TLSWorkspace {
         return now.later(byNanoseconds: handshakes[connection] == nil ? 0 : Self.headStartNanoseconds) >= nextStep
     }
 
-    /// Books a step of a handshake.
-    /// - Returns: the connections that have to end, so that the handshakes fit: the oldest others.
+    /// Charges the time and the memory of a handshake step.
+    /// - Returns: the connections with the oldest handshakes, which must be closed to stay within the memory limit.
     func didStep(_ connection: UInt64, of session: borrowing TLSSession) -> [UInt64] {
         endStep(of: connection)
         if session.isEstablished { return [] }
@@ -54,19 +54,19 @@ final class TLSWorkspace {
         return ended
     }
 
-    /// Books the time of a step, and forgets its handshake.
+    /// Charges the time of a handshake step, and releases the handshake's memory charge.
     func endStep(of connection: UInt64, at now: StopwatchTime = SteadyClock.stopwatch) {
         let duration = min(now.nanoseconds(since: stepBegan), Self.longestStepNanoseconds)
         nextStep = max(nextStep, stepBegan).later(byNanoseconds: duration * 3 / 2)
         endHandshake(of: connection)
     }
 
-    /// The connection is gone.
+    /// Releases the memory charge of a connection's handshake.
     func endHandshake(of connection: UInt64) {
         handshakeBytes -= handshakes.removeValue(forKey: connection) ?? 0
     }
 
-    /// Once a minute for each kind of failure.
+    /// Limits warnings to one a minute for each kind of failure.
     func isWorthWarning(_ error: TLSError, at now: LoopTime) -> Bool {
         if let next = warnings[error], now < next { return false }
         warnings[error] = now + Self.warningMilliseconds

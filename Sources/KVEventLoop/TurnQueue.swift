@@ -1,5 +1,5 @@
-/// The connections whose next request is not short, or is answered in part. Each gets one turn at a time. Other nodes
-/// and clients alternate, so that copies and moves go on however much clients want.
+/// A round-robin queue of connections with long requests, such as scans. Other nodes and clients alternate, so that
+/// clients cannot starve the copying of shards.
 struct TurnQueue {
     private var nodes: [Connection.Pointer] = []
     private var clients: [Connection.Pointer] = []
@@ -15,7 +15,7 @@ struct TurnQueue {
         if connection.pointee.isOfNode { nodes.append(connection) } else { clients.append(connection) }
     }
 
-    /// Takes the one out that has waited longest.
+    /// Removes and returns the connection whose turn is next.
     mutating func next() -> Connection.Pointer? {
         if isEmpty { return nil }
         wasNode = clients.isEmpty || !wasNode && !nodes.isEmpty

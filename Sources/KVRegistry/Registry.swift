@@ -14,7 +14,7 @@ package struct RegistryEntry: Sendable, Hashable {
 /// A compare-and-set of one key.
 package struct RegistryChange: Sendable, Hashable {
     package var key: String
-    /// The revision of the value to replace; 0 = the key must not exist.
+    /// The revision of the value to replace, or 0 if the key must not exist.
     package var expected: UInt64
     package var value: [UInt8]
 
@@ -27,8 +27,8 @@ package struct RegistryChange: Sendable, Hashable {
 
 package enum RegistryOutcome: Sendable, Hashable {
     case written(revision: UInt64)
-    /// The key has another revision; with what is there. With etcd, the change may have been written and replaced
-    /// since.
+    /// The key does not have the expected revision; the payload is its current entry. With etcd, the change may also
+    /// have been written and then overwritten.
     case conflict(RegistryEntry?)
 }
 
@@ -47,10 +47,10 @@ package struct RegistrySnapshot: Sendable, Hashable {
 ///
 /// Its revision grows with each write. Keys that were written together have the same revision. No key is ever removed.
 package protocol Registry: Sendable {
-    /// For log and status: a directory's path, or etcd's addresses.
+    /// The directory's path or etcd's addresses, for logs and the status.
     var location: String { get }
 
-    /// All entries, as of a moment after the call began.
+    /// Reads all entries. The read is linearizable.
     func read() async throws(RegistryError) -> RegistrySnapshot
 
     /// Finds out whether the registry takes writes, and changes nothing. The result may be up to 3 seconds old.
@@ -58,24 +58,22 @@ package protocol Registry: Sendable {
     /// - Throws: what a write would throw.
     func check() async throws(RegistryError)
 
-    /// Each change stands alone: it is written, or is in conflict, whatever becomes of the others. One write for all
-    /// of them; etcd needs one for every hundred.
+    /// Applies a compare-and-set for each change. Each succeeds or conflicts independently of the others. They share
+    /// one write, or with etcd one for every hundred.
     ///
-    /// - Returns: what became of each change, in their order.
+    /// - Returns: the outcome of each change, in the same order.
     func replace(_ changes: [RegistryChange]) async throws(RegistryError) -> [RegistryOutcome]
 
-    /// What changed after a revision, by ascending revision. May skip values that were replaced soon, never a key's
-    /// last one. Ends only when the task is cancelled: it outlives lost connections and a registry that is away for a
-    /// time.
+    /// Watches for changes after a revision, in ascending order. Intermediate values may be skipped, but never a key's
+    /// latest one. The stream survives outages of the registry, and ends only when the task is cancelled.
     func changes(since revision: UInt64) -> AsyncStream<RegistrySnapshot>
 
-    /// Of these process numbers, those that have ended for certain. Only the registry of one machine knows; etcd says
+    /// Returns those of the processes that have certainly exited. Only the directory registry can tell; etcd returns
     /// none.
     func ended(_ processes: [UInt64]) async -> Set<UInt64>
 
-    /// This process lives, under this number, until the kernel ends it. Call once, before anything is registered for
-    /// the process.
+    /// Marks this process as alive until it exits. Call it once, before anything is registered for the process.
     ///
-    /// - Throws: `nodeIsRunning` if another living process has begun under the same node name.
+    /// - Throws: `nodeIsRunning` if another live process has the same node name.
     func begin(process: UInt64, node: String) async throws(RegistryError)
 }

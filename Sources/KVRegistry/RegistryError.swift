@@ -1,9 +1,10 @@
-/// Why the registry did not do what it was asked, in words for the user.
+/// A failed registry operation, with a message for the user.
 package struct RegistryError: Error, Sendable, Hashable, CustomStringConvertible {
     package enum Reason: Sendable, Hashable {
-        /// It cannot be reached or written now.
+        /// The registry cannot be reached or written at the moment.
         case unavailable
-        /// It was restored from a backup, and its values are older than what was read before.
+        /// The registry was rolled back, for example from a backup: its values are older than ones that were read
+        /// before.
         case wentBack
         /// Another living process has the same node name.
         case nodeIsRunning

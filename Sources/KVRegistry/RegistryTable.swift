@@ -1,25 +1,24 @@
-/// The rules of the registry without I/O: the directory follows them, and so does the registry of simulated clusters.
+/// An in-memory registry without I/O. The directory registry, the cache of etcd and the simulation build on it.
 package struct RegistryTable: Sendable {
     /// The revision of the last write; 0 before the first.
     package private(set) var revision: UInt64 = 0
 
     private var entries: [String: RegistryEntry] = [:]
-    /// Each key at the position of its last write, by ascending revision. Positions of earlier writes stay until they
-    /// are the majority.
+    /// An index of the keys by ascending revision. Superseded items are removed once they are the majority.
     private var order: [(revision: UInt64, key: String)] = []
 
     package init() {}
 
-    /// Writes those changes that meet the revisions that they expect, all with one revision, one above the last.
+    /// Writes the changes whose expected revisions match. They all get the same new revision.
     ///
-    /// - Returns: what became of each change, in their order.
+    /// - Returns: the outcome of each change, in the same order.
     package mutating func replace(_ changes: [RegistryChange]) -> [RegistryOutcome] {
         let (outcomes, write) = judge(changes)
         apply(write)
         return outcomes
     }
 
-    /// What `replace` would answer, and write. Of several changes of one key the first that can be written wins.
+    /// A dry run of `replace`. Of several changes to one key, the first that matches wins.
     package func judge(_ changes: [RegistryChange]) -> (outcomes: [RegistryOutcome], write: RegistrySnapshot) {
         let next = revision + 1
         var written: [String: RegistryEntry] = [:]
@@ -44,7 +43,7 @@ package struct RegistryTable: Sendable {
         revision = max(known, snapshot.revision)
     }
 
-    /// What was written after a revision, by ascending revision; 0 = all.
+    /// Returns the entries that were written after a revision, in ascending order. Pass 0 for all entries.
     package func entries(since revision: UInt64) -> [RegistryEntry] {
         var low = 0
         var high = order.count

@@ -30,7 +30,7 @@ struct Advice {
         }
     }
 
-    /// Nil = the problem's own remedy stands.
+    /// Returns a more cautious remedy, or nil if the problem's own remedy is safe.
     private func replacedRemedy(of problem: Problem) -> String? {
         let keepsNodes = forbidsChanges || !indispensable.isDisjoint(with: problem.nodes)
         switch problem.kind {

@@ -1,10 +1,10 @@
 import KVSharding
 import KVWire
 
-/// Explains the failing links between nodes that run with as few nodes as possible: if n2 and n3 both miss n1, and
-/// reach each other, the fault is at n1.
+/// Attributes failing links to as few nodes as possible. If n2 and n3 reach each other, but neither reaches n1, the
+/// fault is at n1.
 extension ClusterStatus {
-    /// One node's requests to another.
+    /// The connection from one node to another, in that direction.
     private struct Link: Hashable {
         let from: String
         let to: String
@@ -12,7 +12,7 @@ extension ClusterStatus {
         var reversed: Link { Link(from: to, to: from) }
     }
 
-    /// - Parameter absent: nodes from which nobody hears. Their links say nothing of the network.
+    /// - Parameter absent: the nodes that nobody reaches. Their links are ignored, since they may simply be down.
     func linkProblems(without absent: Set<String>) -> [Problem] {
         let running = map.nodeNames.filter { !absent.contains($0) }
         let isRunning = Set(running).contains
@@ -51,7 +51,7 @@ extension ClusterStatus {
         return problems
     }
 
-    /// Covers the links with nodes: first the node that has most of them, each with the other ends of its links.
+    /// A greedy vertex cover: repeatedly picks the node with the most links, and returns it with their other ends.
     private static func stars(of links: Set<Link>, among names: [String]) -> [(node: String, others: [String])] {
         var ends: [String: Set<String>] = [:]
         for link in links {

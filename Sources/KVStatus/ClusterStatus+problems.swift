@@ -1,9 +1,9 @@
 import KVSharding
 import KVWire
 
-/// Puts together what all nodes see. A node counts as down only if nobody hears from it: not the caller, and no node.
+/// Combines the observations of all nodes. A node counts as down only if neither the caller nor any node reaches it.
 extension ClusterStatus {
-    /// Causes come first, then their consequences, then the notices.
+    /// All problems of the cluster: causes first, then their consequences, then the notices.
     package var problems: [Problem] {
         let absent = absentNodes
         let doubtful = absent.filter { !hasEnded($0) }
@@ -34,7 +34,7 @@ extension ClusterStatus {
         return Advice(for: problems, ended: Set(absent.filter(hasEnded) + ended)).reconciled.merged
     }
 
-    /// Why `shardkv recover` must not give up a node's copy of a shard; nil = it may.
+    /// Why `shardkv recover` must not give up a node's copy of a shard, or nil if it may.
     package func objection(toRecovering shard: Int, without name: String) -> String? {
         if nodes.contains(where: { $0.name == name && $0.status != nil }) { return "\(name) is running and answers" }
         if let witness = witness(of: name) { return "\(name) runs: \(witness) hears from it" }
@@ -57,12 +57,12 @@ extension ClusterStatus {
         }
     }
 
-    /// A node that exchanges heartbeats with this one, in at least one direction.
+    /// Returns a node that exchanges heartbeats with the named one in at least one direction, which proves it alive.
     func witness(of name: String) -> String? {
         nodes.first { $0.status?.peers.contains { $0.node == name && ($0.isReached || $0.isHeard) } == true }?.name
     }
 
-    /// All nodes that observe it have evidence that its process has ended. Silence is no evidence.
+    /// Whether all peers have evidence that the node's process has exited. A timeout is no evidence.
     private func hasEnded(_ name: String) -> Bool {
         let observations = statuses.flatMap { $0.peers.filter { $0.node == name } }
         return !observations.isEmpty && observations.allSatisfy(\.hasEnded)
@@ -70,7 +70,7 @@ extension ClusterStatus {
 
     // MARK: Shards
 
-    /// A node knows only that it waits. If nobody reaches the nodes that it waits for, the shards wait for good.
+    /// Escalates a node's report that shards are waiting, if nobody reaches the nodes that they wait for.
     private func judged(_ problem: Problem, absent: Set<String>) -> Problem {
         guard problem.kind == .shardsWait, isComplete, problem.nodes.count > 1 else { return problem }
         let awaited = Array(problem.nodes.dropFirst())
@@ -100,7 +100,7 @@ extension ClusterStatus {
         }
     }
 
-    /// Shards whose primaries refuse all request ids for long.
+    /// Reports shards that will refuse request ids for a long time, which indicates a wrong clock.
     private var shardsAheadOfTheClock: [Problem] {
         let ahead = statuses.flatMap { status in
             status.shards.filter {
@@ -129,7 +129,8 @@ extension ClusterStatus {
 }
 
 extension Problem {
-    /// What another process has worded can then neither add lines nor steer a terminal.
+    /// The problem without control characters, so that text from another process cannot inject lines or terminal
+    /// escapes.
     fileprivate var onOneLine: Problem {
         var problem = self
         (problem.summary, problem.remedy) = (summary.onOneLine, remedy.onOneLine)

@@ -1,7 +1,8 @@
 package import KVSharding
 package import KVWire
 
-/// What the nodes of a shard map said when they were asked. `shardkv status`, the metrics and the page show it.
+/// The nodes' responses to GetStatus, and the diagnosis that follows from them. `shardkv status`, the metrics and the
+/// dashboard show it.
 package struct ClusterStatus: Sendable {
     /// Why a node gave no status.
     package struct Failure: Error {
@@ -14,7 +15,7 @@ package struct ClusterStatus: Sendable {
         package let name: String
         package let address: String
         package let answer: Result<GetStatusResponse, Failure>
-        /// It answers, but refuses this caller, or this caller refuses it.
+        /// The node is reachable, but it has rejected the caller's credentials, or the caller has rejected the node's.
         package let isRefusal: Bool
 
         package init(name: String, address: String, answer: Result<GetStatusResponse, Failure>, isRefusal: Bool = false)
@@ -25,7 +26,7 @@ package struct ClusterStatus: Sendable {
             self.isRefusal = isRefusal
         }
 
-        /// Nil = it gave none.
+        /// The node's status, or nil if the request failed.
         package var status: GetStatusResponse? { try? answer.get() }
         package var isSilent: Bool { status == nil && !isRefusal }
     }
@@ -34,7 +35,7 @@ package struct ClusterStatus: Sendable {
     package static let noticeMilliseconds = 700
 
     package let map: ShardMap
-    /// In the map's natural order. They may be fewer than the map has.
+    /// The nodes that were asked, sorted by name. They may be a subset of the map's nodes.
     package private(set) var nodes: [Node]
     /// Shards whose replicas differ for longer than a write takes.
     package var differing: [Int] = []
@@ -47,26 +48,26 @@ package struct ClusterStatus: Sendable {
     /// The statuses of the nodes that gave one.
     package var statuses: [GetStatusResponse] { nodes.compactMap(\.status) }
 
-    /// The newest settings that a node knows; nil = no node answered.
+    /// The newest settings that a node knows, or nil if no node answered.
     package var settings: SettingsReport? { statuses.compactMap(\.settings).max { $0.revision < $1.revision } }
 
     /// Another node hears from a node that did not answer. That one may have failed just now, so the caller should ask
     /// the others again after `noticeMilliseconds`.
     package var isContradictory: Bool { nodes.contains { $0.isSilent && witness(of: $0.name) != nil } }
 
-    /// Takes newer answers of some nodes.
+    /// Replaces the responses of some nodes with newer ones.
     package mutating func update(_ newer: [Node]) {
         nodes = nodes.map { node in newer.first { $0.name == node.name } ?? node }
     }
 
-    /// What keeps the cluster from being ready, in words: a map that is refused, a node with shards that does not
-    /// answer, a shard that one of its nodes does not serve. Empty = ready.
+    /// The reasons why the cluster is not ready: a refused map, an unreachable node with shards, or a replica that is
+    /// not serving. The list is empty if the cluster is ready.
     package var obstacles: [String] {
         let views = newestViews
         return faults + requestIDObstacles
             + nodes.compactMap { node in
                 guard let status = node.status else { return nil }
-                // A node with an old view may have been dropped without knowing it.
+                // A node with a stale replica list (view) may have been dropped from the shard without knowing it.
                 let serving = Set(
                     status.shards.filter { own in
                         let newest = views[own.shard] ?? own
@@ -131,20 +132,20 @@ package struct ClusterStatus: Sendable {
         return members
     }
 
-    /// The members of etcd as the node sees them that reaches most of them. A node that is cut off has a stale list.
+    /// etcd's members according to the node that reaches most of them. A partitioned node has a stale list.
     package var etcdMembers: [EtcdMember] {
         func rank(_ members: [EtcdMember]) -> (Int, Int) { (members.count { $0.failure.isEmpty }, members.count) }
         return statuses.map(\.etcdMembers).max { rank($0) < rank($1) } ?? []
     }
 
-    /// Nil = not all nodes were asked, or none has answered.
+    /// Nil if not all nodes were asked, or none has answered.
     package var faultTolerance: FaultTolerance? {
         let statuses = statuses
         guard isComplete, !statuses.isEmpty else { return nil }
         // A node that only this caller cannot ask still holds its shards.
         let hidden = Set(nodes.filter { $0.status == nil && witness(of: $0.name) != nil }.map(\.name))
         let hiddenMembers = newestViews.mapValues { $0.members.map(\.node).filter(hidden.contains) }
-        // The members of a full etcd answer probes, but record no failover.
+        // An etcd that is out of space answers probes, but cannot record a failover.
         let takesWrites = !statuses.allSatisfy { $0.reports(.registryFails) }
         let voters = etcdMembers.map { member in
             let unlisted = statuses.filter { $0.etcdMembers.contains { $0.id == member.id && $0.isUnlisted } }
@@ -164,14 +165,13 @@ package struct ClusterStatus: Sendable {
 
     // MARK: Replicas that differ
 
-    /// Shards whose replicas differ, and have not changed since an earlier look: what is being written differs for
-    /// moments.
+    /// Returns the shards whose replicas differ and are unchanged since `earlier`. This excludes writes in flight.
     package func differing(since earlier: ClusterStatus) -> [Int] {
         let (before, now) = (earlier.digests, digests)
         return now.filter { shard, digests in Set(digests.values).count > 1 && before[shard] == digests }.keys.sorted()
     }
 
-    /// Whether the status should be read a second time.
+    /// Whether any replicas differ now. If so, the caller should read the status again and use `differing(since:)`.
     package var mayDiffer: Bool { digests.values.contains { Set($0.values).count > 1 } }
 
     /// The digests of each shard's members, by node. A node with an old view may have been dropped without knowing it.

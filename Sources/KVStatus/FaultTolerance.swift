@@ -5,7 +5,7 @@ package import KVSharding
 /// A cluster survives a failure if every shard keeps the members that it needs for writes, and the remaining nodes
 /// still reach a quorum of etcd. Without that quorum no shard can drop a dead member.
 package struct FaultTolerance: Sendable {
-    /// What fails as a whole.
+    /// A kind of failure domain.
     package enum Scope: String, Sendable, CaseIterable {
         /// One node, or one member of etcd.
         case process
@@ -43,7 +43,7 @@ package struct FaultTolerance: Sendable {
 
     /// - Parameters:
     ///   - members: by shard, the nodes that serve it now.
-    ///   - etcd: nil = the registry is a directory; empty = the members are unknown.
+    ///   - etcd: nil if the registry is a directory, or empty if the members are unknown.
     ///   - registryWorks: the registry takes writes now.
     package init(map: ShardMap, members: [Int: [String]], etcd: [Voter]?, registryWorks: Bool = true) {
         self.map = map
@@ -78,8 +78,8 @@ package struct FaultTolerance: Sendable {
         return text
     }
 
-    /// The single points of failure, as notices. What has failed already is left to other problems. That the only host
-    /// or zone must not fail needs no warning.
+    /// The single points of failure, as notices. Existing failures are reported elsewhere, and a cluster on one host or
+    /// in one zone is not warned about losing that.
     package var warnings: [Problem] {
         let places = scopes.filter { $0 != .process && !isSingle($0) }
         // A warning about hosts implies the same of zones, so only the narrowest scope gets one.
@@ -112,7 +112,7 @@ package struct FaultTolerance: Sendable {
         return domains.values.sorted { NaturalOrder.precedes($0.name, $1.name) }
     }
 
-    /// etcd knows no zones, so a member has that of the nodes on its host. Nil = there are none, or they disagree.
+    /// The zone of the nodes on a host, which an etcd member there shares. Nil if there are none, or they disagree.
     private func zone(ofHost host: String) -> String? {
         let zones = Set(map.nodes.filter { $0.value.host == host }.keys.compactMap(map.zone))
         return zones.count == 1 ? zones.first : nil
@@ -165,7 +165,7 @@ package struct FaultTolerance: Sendable {
         )
     }
 
-    /// `zone east or west`.
+    /// Formats alternatives, such as `zone east or west`.
     private static func any(_ scope: Scope, of names: [String]) -> String {
         let names = names.sorted(by: NaturalOrder.precedes)
         let shown = names.count > 4 ? Array(names.prefix(3)) + ["one of \(names.count - 3) more"] : names
@@ -182,7 +182,7 @@ package struct FaultTolerance: Sendable {
         registryWorks && (!usesEtcd || 2 * healthyVoters(without: domain).count > voters.count)
     }
 
-    /// The remaining nodes that have the address of no remaining member.
+    /// The surviving nodes whose `--registry` lists no surviving etcd member.
     private func nodesCutFromEtcd(without domain: Domain) -> Set<String> {
         let unlisted = healthyVoters(without: domain).map(\.unlistedAt)
         return unlisted.reduce(unlisted.first ?? []) { $0.intersection($1) }.subtracting(domain.nodes)

@@ -40,7 +40,7 @@ extension Problem {
         case certificateExpires = "certificate_expires"
         case clockDiffers = "clock_differs"
 
-        // What the next failure would do, and where the replicas are.
+        // Risks from a further failure, and the placement of replicas.
         case etcdMemberDown = "etcd_member_down"
         case singlePointOfFailure = "single_point_of_failure"
         case shardsExposed = "shards_exposed"
@@ -54,9 +54,8 @@ extension Problem {
 // MARK: Records and shards
 
 extension Problem {
-    /// - Parameters:
-    ///   - isFresh: it happened in the last minutes.
-    ///   - isAvoidable: none of the nodes had a disk.
+    /// - Parameter isFresh: whether the loss happened in the last few minutes.
+    /// - Parameter isAvoidable: whether none of the nodes had a disk.
     package static func recordsLost(_ loss: RecordLoss, shards: [Int], isFresh: Bool, isAvoidable: Bool) -> Problem {
         let isMild = loss.kind == .recentWrites
         let repair =
@@ -122,7 +121,7 @@ extension Problem {
         )
     }
 
-    /// - Parameter reason: in the registry's own words.
+    /// - Parameter reason: the registry's error message.
     package static func registryFails(at node: String, _ reason: String) -> Problem {
         Problem(
             .registryFails,
@@ -155,7 +154,7 @@ extension Problem {
         )
     }
 
-    /// - Parameter missing: the nodes that the map wants, and that are no members.
+    /// - Parameter missing: the nodes that the map assigns to the shards, but that do not hold them now.
     package static func tooFewMembers(_ reason: String, shards: [Int], missing: [String], isPlanned: Bool) -> Problem {
         Problem(
             .tooFewMembers,
@@ -169,7 +168,7 @@ extension Problem {
         )
     }
 
-    /// The others may be healthy, so this advises nothing against them.
+    /// The awaited nodes may be healthy, so the remedy does not advise giving them up.
     package static func shardsWait(_ shards: [Int], at node: String, for others: [String]) -> Problem {
         Problem(
             .shardsWait,
@@ -499,7 +498,7 @@ extension Problem {
         )
     }
 
-    /// - Parameter largestPart: of its working memory.
+    /// - Parameter largestPart: the name of the largest consumer of the node's working memory.
     package static func overloaded(at node: String, largestPart: String) -> Problem {
         Problem(
             .overloaded,
@@ -522,7 +521,7 @@ extension Problem {
         )
     }
 
-    /// - Parameter files: such as `tokens`.
+    /// - Parameter files: the kind of file, such as `tokens`.
     package static func fileRefused(at node: String, files: String, _ reason: String) -> Problem {
         Problem(
             .fileRefused,
@@ -579,6 +578,6 @@ extension Problem {
 }
 
 extension [String] {
-    /// The form of a verb whose subject these names are.
+    /// Picks the singular or plural verb to follow this list of names.
     fileprivate func verb(_ singular: String, _ plural: String) -> String { count == 1 ? singular : plural }
 }

@@ -1,6 +1,7 @@
 import KVSharding
 
-/// Something that an operator should know of. `Problem+kinds.swift` has the kinds and all their words.
+/// A condition that an operator should know about, with its remedy. `Problem+kinds.swift` has the kinds and their
+/// messages.
 package struct Problem: Sendable, Hashable {
     package enum Severity: String, Sendable, CaseIterable {
         /// Requests fail, or records are lost.
@@ -15,9 +16,9 @@ package struct Problem: Sendable, Hashable {
     package enum Subject: String, Sendable {
         /// The summary is a whole sentence.
         case none
-        /// `n1, n2: summary`.
+        /// The line reads `n1, n2: summary`.
         case nodes
-        /// `shards 1, 4: summary`.
+        /// The line reads `shards 1, 4: summary`.
         case shards
     }
 
@@ -29,7 +30,7 @@ package struct Problem: Sendable, Hashable {
     package var shards: [Int]
     /// What is wrong.
     package var summary: String
-    /// What to do; empty = nothing.
+    /// What the operator should do. It is empty if no action is needed.
     package var remedy: String
 
     package init(
@@ -67,8 +68,7 @@ package struct Problem: Sendable, Hashable {
 }
 
 extension Sequence<Problem> {
-    /// In the order of their kinds, with the notices last. Problems that differ only in their nodes and shards become
-    /// one.
+    /// The problems sorted by kind, with the notices last. Those that differ only in their nodes and shards are merged.
     package var merged: [Problem] {
         var places: [Problem: Int] = [:]
         var merged: [Problem] = []

@@ -3,12 +3,12 @@ import KVWire
 
 /// Answers "may this node stop now?", for `shardkv node may-stop` and the admin path `/may-stop`.
 ///
-/// Each of the node's shards must keep its minimum of members. A shard whose list is too short for that pauses during
-/// any stop. It must have all its other nodes, and one that has no other node needs a working disk. The durability
-/// level does not matter, because an orderly stop flushes all records.
+/// Each of the node's shards must keep enough replicas to accept writes. A shard that is configured with too few for
+/// that pauses during any stop, so it only needs all its other replicas, or a working disk if it has none. The
+/// durability level does not matter, because a graceful shutdown flushes all records.
 package struct StopVerdict: Sendable {
     private let node: String
-    /// Why the node should keep running; empty = it may stop.
+    /// Why the node should keep running, or empty if it may stop.
     package let objections: [String]
 
     package init(node: String, in cluster: ClusterStatus) {
@@ -18,7 +18,7 @@ package struct StopVerdict: Sendable {
 
     package var mayStop: Bool { objections.isEmpty }
 
-    /// One line.
+    /// The verdict and its reasons, on one line.
     package var text: String {
         mayStop ? "\(node) may stop\n" : "\(node) must not stop now: \(objections.joined(separator: "; "))\n"
     }

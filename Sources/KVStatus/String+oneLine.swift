@@ -1,5 +1,5 @@
 extension String {
-    /// Control characters replaced by spaces, so that a message can neither add lines nor steer a terminal.
+    /// The text with control characters replaced by spaces, so that it cannot inject lines or terminal escapes.
     package var onOneLine: String {
         String(
             String.UnicodeScalarView(

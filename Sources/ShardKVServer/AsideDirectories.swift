@@ -1,7 +1,7 @@
 import KVDiskLog
 import KVNode
 
-/// A node sets copies aside in its data directory.
+/// Subdirectories of the data directory in which a node saves replicas that their shards have continued without.
 struct AsideDirectories: AsideFolder {
     let path: String
     let disk: FileDisk

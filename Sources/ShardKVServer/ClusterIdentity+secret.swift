@@ -5,7 +5,7 @@ package import KVSharding
 extension ClusterIdentity {
     private static let filePrefix = "file:"
 
-    /// That of a new cluster, as the registry keeps it.
+    /// Creates the identity of a new cluster, for the registry. Of a secret from a file, it stores only a fingerprint.
     init(routing: KeyRouting, fileSecret: String?) {
         self.init(
             name: String(ClusterSecret.random().prefix(16)),
@@ -15,7 +15,7 @@ extension ClusterIdentity {
         )
     }
 
-    /// The registry's identity, with the secret that proves membership.
+    /// Returns this identity with the actual secret, after checking `fileSecret` against the stored fingerprint.
     package func unlocked(by fileSecret: String?) throws(RegistryError) -> ClusterIdentity {
         let fault: String
         switch (fileSecret, secret.hasPrefix(Self.filePrefix)) {

@@ -1,17 +1,17 @@
 package import KVRegistry
 package import KVSharding
 
-/// What the registry holds of a cluster at one moment.
+/// A decoded snapshot of all cluster metadata in the registry.
 package struct ClusterRecord: Sendable {
     package private(set) var identity: ClusterIdentity?
-    /// Nil = the cluster was never planned.
+    /// The placement policy, or nil if the cluster has only ever used map files.
     package private(set) var policy: ClusterPolicy?
     package private(set) var map: ShardMap?
     package private(set) var registrations: [String: (node: NodeRegistration, incarnation: UInt64)] = [:]
     package private(set) var views: [Int: ShardView] = [:]
-    /// Nil = no server has started yet.
+    /// Nil if no server has started yet.
     private(set) var settings: (value: ClusterSettings, revision: UInt64)?
-    /// The choices of `shardkv init`.
+    /// The settings that `shardkv init` left for the first server.
     private(set) var initialSettings: (value: SettingsChange, revision: UInt64)?
     private var policyRevision: UInt64 = 0
     private var mapEntry: RegistryEntry?
@@ -46,13 +46,13 @@ package struct ClusterRecord: Sendable {
         }
     }
 
-    /// Replaces the policy of this record. Afterwards no map is written that follows from the old one.
-    /// - Returns: false = the policy has changed since this record was read, and nothing was written.
+    /// Replaces the policy by compare-and-set. Afterwards, no map that was computed from the old policy can be written.
+    /// - Returns: false if the policy has changed since this record was read, and nothing was written.
     package func replacePolicy(by policy: ClusterPolicy, in registry: any Registry) async throws(RegistryError) -> Bool
     {
         let change = RegistryChange(key: ClusterPolicy.key, expected: policyRevision, value: policy.json)
         guard case .written? = try await registry.replace([change]).first else { return false }
-        // A planner or a publisher that has read the old policy has read the old revision of the map.
+        // Rewrite the map to raise its revision. The compare-and-set of anybody who read the old policy then fails.
         var entry = mapEntry
         while let map = entry {
             let same = RegistryChange(key: map.key, expected: map.revision, value: map.value)

@@ -16,7 +16,7 @@ extension ConnectionOptions {
         }
     }
 
-    /// R1: an address may lead to the wrong node or cluster.
+    /// Checks that the address led to the intended node of this cluster (R1 in docs/replication.md).
     private static func check(_ hello: Hello, of name: String, cluster: String) throws(RPCError) {
         if hello.cluster != cluster {
             throw RPCError(

@@ -11,7 +11,8 @@ import Logging
 import NIOPosix
 import Synchronization
 
-/// A node's records on its disk: what was there at the start, and the threads that write.
+/// A node's data directory: the records that were recovered at startup, and the threads that flush the write-ahead log
+/// and write checkpoints.
 struct DataDirectory: Sendable {
     let log: RecordLog
     let found: FoundRecords
@@ -58,7 +59,7 @@ struct DataDirectory: Sendable {
         }
     }
 
-    /// Writes until the task is cancelled, on threads that may wait for the disk.
+    /// Flushes the log and writes checkpoints until the task is cancelled, on threads that may block.
     func run(_ node: Node) async {
         let threads = NIOThreadPool(numberOfThreads: 2)
         threads.start()
@@ -85,7 +86,7 @@ struct DataDirectory: Sendable {
                     try? await Task.sleep(for: .milliseconds(Self.flushMilliseconds))
                     try? await threads.runIfActive {
                         linux_set_time_slice(Self.timeSliceMicroseconds)
-                        // A checkpoint that the end cuts short is deleted after the next start.
+                        // A checkpoint that a shutdown interrupts is deleted after the next start.
                         Self.repeatWithPauses { !alarm.isStopped && log.tidy() }
                         Self.repeatWithPauses { !alarm.isStopped && node.advanceCheckpoint() }
                         Self.repeatWithPauses { !alarm.isStopped && log.tidy() }
@@ -107,15 +108,15 @@ struct DataDirectory: Sendable {
         }
     }
 
-    /// Writes the rest.
-    /// - Throws: that something is missing on the disk.
+    /// Flushes and closes the write-ahead log.
+    /// - Throws: if some records did not reach the disk.
     func close() throws(ShutdownFailure) {
         do { try log.close() } catch { throw .diskLacksRecords(reason: "\(error)") }
         if let reason = log.state.reason { throw .diskLacksRecords(reason: reason) }
     }
 }
 
-/// Wakes the thread that flushes: at once when a write waits, and otherwise by the clock.
+/// Wakes the flushing thread: immediately when a write waits for the disk, and otherwise periodically.
 private final class FlushAlarm: Sendable {
     private let semaphore = DispatchSemaphore(value: 0)
     private let isRinging = Atomic(false)
@@ -132,7 +133,7 @@ private final class FlushAlarm: Sendable {
         semaphore.signal()
     }
 
-    /// - Returns: false = it was stopped.
+    /// - Returns: false if it was stopped.
     func wait(until deadline: DispatchTime) -> Bool {
         _ = semaphore.wait(timeout: deadline)
         isRinging.store(false, ordering: .sequentiallyConsistent)

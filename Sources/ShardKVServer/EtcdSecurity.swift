@@ -3,9 +3,10 @@ package import KVSecurity
 package import NIOCore
 import Synchronization
 
-/// TLS to etcd: this side's files, and the certificates that etcd's members show.
+/// TLS for the connections to etcd. It reloads the client's files, and remembers the members' certificates so that
+/// their expiry can be reported.
 package final class EtcdSecurity: Sendable {
-    /// A member's certificates count for so long after the last connection to it.
+    /// How long a member's certificates are remembered after the last connection to it.
     private static let keptTime = Duration.seconds(600)
 
     private struct State {
@@ -20,7 +21,7 @@ package final class EtcdSecurity: Sendable {
     /// - Throws: if a file cannot be read or used.
     package init(_ files: TLSFiles) throws(TLSError) { credentials = try TLSCredentials(files, role: .client) }
 
-    /// For one connection to a member.
+    /// Creates the TLS handler for one connection to an etcd member.
     package func makeHandler(host: String) -> any ChannelHandler {
         refresh()
         let handler = TLSClientHandler(credentials.context, expectedName: host)
@@ -35,7 +36,7 @@ package final class EtcdSecurity: Sendable {
     func forgetFiles() { credentials.forgetFiles() }
 
     /// Loads the files if they have changed.
-    /// - Returns: why they are refused; nil = they are in force.
+    /// - Returns: why they are refused, or nil if they are in force.
     @discardableResult
     func refresh() -> String? {
         state.withLock { state in
@@ -48,7 +49,7 @@ package final class EtcdSecurity: Sendable {
         }
     }
 
-    /// All that connections to etcd depend on.
+    /// All certificates that the connections to etcd depend on.
     var certificates: [Certificate] {
         let shown = state.withLock { $0.shown }.filter { .now < $0.value.at + Self.keptTime }
         return credentials.context.certificates + shown.sorted { $0.key < $1.key }.flatMap(\.value.certificates)

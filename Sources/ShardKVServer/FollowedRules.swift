@@ -2,7 +2,8 @@ import KVCore
 import KVSecurity
 import KVSharding
 
-/// The rules of a server's file of tokens. A changed file counts if it is right; else the last good one does.
+/// The ACLs from the server's token file, reloaded when the file changes. If it becomes invalid, the last valid rules
+/// stay.
 struct FollowedRules {
     enum Change {
         case none
@@ -20,7 +21,7 @@ struct FollowedRules {
         rules = AccessRules(try Self.load(path))
     }
 
-    /// One look at the file. Each state of it is judged once.
+    /// Reloads the file if it has changed. Each version of the file is reported only once.
     mutating func poll() -> Change {
         let identity = FileSnapshot.Identity(path: path)
         if identity == seen { return .none }
@@ -31,7 +32,7 @@ struct FollowedRules {
         } catch { return .refused(error.message) }
     }
 
-    /// The next look reads the file, even if it seems unchanged.
+    /// Makes the next `poll` read the file even if it seems unchanged.
     mutating func forgetFile() { seen = nil }
 
     private static func load(_ path: String) throws(StartFailure) -> AccessList {

@@ -1,4 +1,4 @@
-/// Where a port listens. Port 0 = any free one.
+/// A host and a TCP port to listen on. Port 0 selects any free port.
 package struct ListenAddress: Hashable, Sendable {
     package let host: String
     package let port: UInt16

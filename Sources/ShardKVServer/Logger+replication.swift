@@ -5,7 +5,7 @@ import KVWire
 import Logging
 
 extension Logger {
-    /// The process ends, and no other member of these shards is known to stay.
+    /// Warns during shutdown that no other node is known to hold these shards.
     func reportLastHolder(of shards: [Int], node: String, hasDisk: Bool) {
         guard !shards.isEmpty else { return }
         let start = "\(node) is the LAST HOLDER of \(shards.listedShards)"
@@ -16,7 +16,7 @@ extension Logger {
         }
     }
 
-    /// What an operator may want to know of nodes that come and go, and of shards that move.
+    /// Logs a replication event, such as a failed node or a moved shard, for the operator.
     func report(_ event: ReplicationEvent) {
         switch event {
         case .peerLost(let node, let milliseconds, let hasEnded):

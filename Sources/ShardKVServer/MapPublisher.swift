@@ -2,20 +2,20 @@ package import KVRegistry
 package import KVSharding
 import Synchronization
 
-/// Puts the map of a followed file in force for the whole cluster, where the file says something new.
+/// Publishes the shard map from a file to the whole cluster, by writing it to the registry.
 ///
-/// The registry keeps what the maps before it said. So a server that starts with an old copy of the file changes
-/// nothing, while a change that somebody makes under a running server counts, whatever it says.
+/// The registry remembers the fingerprints of earlier maps. So a server that starts with a stale copy of the file
+/// changes nothing, whereas an edit under a running server takes effect even if it restores an earlier map.
 package actor MapPublisher {
     package enum Outcome: Equatable {
-        /// It is in force, or was already.
+        /// The map is now the cluster's map, or already was.
         case inForce
-        /// An earlier map, or a copy with other addresses; not an error, and without effect.
+        /// The map is stale, or differs only in its addresses. It is ignored, which is not an error.
         case isOld(String)
         case refused(String)
     }
 
-    /// Why a planned cluster takes no map.
+    /// The message for a map file that is offered to a cluster in which the planner places the shards.
     package static let plannedRefusal =
         "the cluster is planned: start a node to add it, or run shardkv node remove; "
         + "shardkv policy --mode file returns to map files"
@@ -49,7 +49,7 @@ package actor MapPublisher {
                 {
                     return outcome
                 }
-                // The planner keeps no list of its maps.
+                // The current map may come from the planner, which does not record fingerprints.
                 let last = String(current.fingerprint, radix: 16)
                 if !earlier.contains(last) { earlier.append(last) }
             }
@@ -62,7 +62,7 @@ package actor MapPublisher {
         }
     }
 
-    /// Nil = the map routes keys as the cluster does.
+    /// Returns a refusal if the map would route keys to other shards than the cluster does.
     private static func judge(_ map: ShardMap, by routing: KeyRouting) -> Outcome? {
         if map.hashTags != routing.hashTags {
             let state = "hashTags is \(map.hashTags), and the cluster began with \(routing.hashTags)"
@@ -76,7 +76,7 @@ package actor MapPublisher {
         return nil
     }
 
-    /// Nil = it is to be put in force.
+    /// Returns why the map must not replace the current one, or nil if it should be published.
     private static func judge(
         _ map: ShardMap,
         after current: ShardMap,

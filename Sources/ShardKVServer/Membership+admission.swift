@@ -10,8 +10,8 @@ extension Membership {
     /// How long a start waits for nodes that hang or are cut off.
     private static let helloMilliseconds: UInt32 = 500
 
-    /// Asks the running servers before this process writes anything, and throws if one of them objects.
-    /// - Parameter map: that of this server's file; a lost registry names no nodes.
+    /// Checks with the running servers that this process may join, before it writes anything.
+    /// - Parameter map: this server's map file. It supplies the addresses if the registry has lost its data.
     func seekAdmission(map: ShardMap?, tls: TLSOptions?) async throws -> Admission {
         var addresses = map?.nodes ?? [:]
         let record = try await ClusterRecord(reading: registry)

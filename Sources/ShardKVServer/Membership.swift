@@ -2,13 +2,14 @@ import KVRegistries
 package import KVRegistry
 package import KVSharding
 
-/// How a server becomes a part of its cluster: through the registry, where all of its servers meet.
+/// A process's access to its cluster's registry, through which it learns the cluster's identity and registers as a
+/// node.
 package struct Membership: Sendable {
     package let registry: any Registry
     let node: String
     package let process: UInt64
 
-    /// For a command that reads and writes the registry, and is no node.
+    /// Gives an operator's command access to the registry, without joining as a node.
     package init(operatorOf registry: any Registry) { self.init(registry: registry, node: "an operator", process: 1) }
 
     private init(registry: any Registry, node: String, process: UInt64) {
@@ -17,7 +18,8 @@ package struct Membership: Sendable {
         self.process = process
     }
 
-    /// - Parameter openRegistry: returns nil for the registry of the shard map's file on this machine.
+    /// Opens the registry, and claims the node's name there.
+    /// - Parameter openRegistry: returns nil to use the local directory registry that belongs to the map file.
     package static func join(
         openRegistry: () throws(RegistryError) -> (any Registry)?,
         mapPath: String,
@@ -64,7 +66,7 @@ package struct Membership: Sendable {
     }
 
     /// Publishes the node's address, and the process that serves as the node from now on.
-    /// - Returns: the node's incarnation.
+    /// - Returns: the node's incarnation, which is the registry revision of this write.
     func register(at address: NodeAddress, redis: NodeAddress?, zone: String?, disk: UInt64?)
         async throws(RegistryError)
         -> UInt64

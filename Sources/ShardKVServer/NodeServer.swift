@@ -12,36 +12,34 @@ import KVWire
 package import Logging
 import Synchronization
 
-/// ShardKVServer connects a `Node`, which does no I/O itself, to sockets, disks, clocks and the registry.
-///
-/// This type is the running server. `Startup` assembles it. `run` drives the node's timers, and passes on changes of
-/// the registry, the map file (`MapFollower`) and the certificates (`SecurityFollower`). `Drain` shuts it down.
+/// A running server. `Startup` assembles it. `run` drives the node's timers, and passes on changes of the registry, the
+/// map file (`MapFollower`) and the certificates (`SecurityFollower`). `Drain` shuts it down.
 package final class NodeServer: Sendable {
     package struct Configuration: Sendable {
-        /// Nil = the server follows the registry alone.
+        /// The map file to watch, or nil if the server gets its map only from the registry.
         let shardMapPath: String?
         let node: String
         let version: String
         let security: ServerSecurity
-        /// Returns nil for the registry of the shard map's file on this machine.
+        /// Returns nil to use the local directory registry that belongs to the map file.
         package var openRegistry: @Sendable () throws(RegistryError) -> (any Registry)? = { nil }
-        /// Nil = the registry needs no TLS.
+        /// Nil if the registry needs no TLS.
         package var etcdSecurity: EtcdSecurity?
-        /// Where others reach a node of a planned cluster; nil = where it listens, or at the host's name.
+        /// The address to advertise in a cluster without map files. It defaults to the listener's, or to the host name.
         package var address: ListenAddress?
-        /// In a planned cluster; nil = the node's host.
+        /// The failure domain that the planner uses for this node. It defaults to the node's host.
         package var zone: String?
         package var grpcListen: ListenAddress?
         package var redis: RedisListener?
         /// The size beyond which a Redis hash, set, list or sorted set may not grow.
         package var maxCollectionBytes = 64 << 10
-        /// Nil = the registry has the cluster's secret.
+        /// The secret from `--cluster-secret-file`, or nil if the registry stores the secret.
         package var fileSecret: String?
         /// The loops' threads and limits. The listeners follow from the shard map and from `security`, and the sizes
         /// from `memory` and the cluster's settings.
         package var loops = ServerConfiguration(listeners: [])
         package var memory = MemoryLimits()
-        /// The options that count for a new cluster.
+        /// The settings to use if this server bootstraps a new cluster.
         package var settings = SettingsChange()
         /// Nothing of the cluster outlives this process, so each start decides the settings again.
         package var beginsAnew = false
@@ -66,7 +64,7 @@ package final class NodeServer: Sendable {
         }
     }
 
-    /// How often replication looks at the time.
+    /// How often the node's replication timers run.
     private static let tickMilliseconds = 50
     /// How often the node asks whether the registry takes writes.
     private static let registryMilliseconds = 1000
@@ -158,8 +156,8 @@ package final class NodeServer: Sendable {
 
     // MARK: Running
 
-    /// Serves until a signal or another process of the same node ends it.
-    /// - Throws: that the disk lacks records at the end, or that records have ended with this process.
+    /// Serves until a signal arrives or another process replaces this node, and then shuts down gracefully.
+    /// - Throws: if some records were neither written to disk nor handed over to another node.
     package func run(_ signals: ServerSignals) async throws(ShutdownFailure) {
         signals.beginServing()
         let manager = ServiceManager()
@@ -221,9 +219,9 @@ package final class NodeServer: Sendable {
         node.setProblems(security.refresh(neighbours), from: "security")
     }
 
-    /// Tells gRPC's health service. A node that is not ready looks more often, so that it gets requests soon.
+    /// Passes the node's readiness to the ports' health checks. It polls faster while the node is not ready.
     private func followReadiness() async {
-        // The answer looks at every shard, so a node with many shards asks less often.
+        // Computing readiness visits every shard, so a node with many shards polls less often.
         let soon = min(max(Self.tickMilliseconds, node.shardCount / 10), Self.readinessMilliseconds)
         while !Task.isCancelled {
             let isReady = node.readiness.isReady
@@ -258,7 +256,7 @@ package final class NodeServer: Sendable {
         }
     }
 
-    /// Until the process is asked to end, another one has taken the node's place, or it cannot meet new settings.
+    /// Returns when a shutdown signal arrives, another process has replaced this node, or it cannot meet new settings.
     private func waitForEnd(_ signals: ServerSignals) async {
         await withTaskGroup(of: Void.self) { group in
             group.addTask { for await _ in signals.ends { return } }

@@ -6,9 +6,9 @@ import KVStatus
 import Logging
 import Synchronization
 
-/// Keeps a server's certificates and its list of tokens as their files are, and finds what is wrong with them.
+/// Reloads the server's certificates and tokens when their files change, and reports problems such as an expiry.
 final class SecurityFollower: Sendable {
-    /// What the node knows of its cluster.
+    /// The facts about the cluster against which the certificates are checked.
     struct Neighbours {
         /// Where clients find this node.
         var host: String?
@@ -44,10 +44,10 @@ final class SecurityFollower: Sendable {
         self.logger = logger
     }
 
-    /// All that the server depends on: its own with its chain, the CAs, and those for etcd.
+    /// All certificates that the server depends on: its own chain, the CAs, and those for etcd.
     var certificates: [Certificate] { (security.credentials?.context.certificates ?? []) + (etcd?.certificates ?? []) }
 
-    /// Looks at the files, and logs what is new; to be called once a second.
+    /// Reloads changed files, logs new problems, and returns all current ones. Call it once a second.
     func refresh(_ neighbours: Neighbours) -> [Problem] {
         // These credentials use the same files, so their errors are reported only once.
         _ = security.peerCredentials?.refresh(host: neighbours.host)

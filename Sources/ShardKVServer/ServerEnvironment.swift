@@ -10,19 +10,19 @@ import KVWire
 import NIOCore
 import Synchronization
 
-/// The real world of a node: connections to other servers, the registry, and this machine's clocks.
+/// The production `NodeEnvironment`: real connections to other servers, the registry, and this machine's clocks.
 final class ServerEnvironment: NodeEnvironment {
-    /// Each of an operator's calls reads the registry, and may run the planner.
+    /// The limit on concurrent administrative calls, each of which reads the registry and may run the planner.
     private static let maxOperatorCalls = 8
 
     private let operatorCalls = Atomic(0)
     private let clock = SteadyClock()
     private let eventLoopGroup: any EventLoopGroup
     private let registry: any Registry
-    /// The server's loops take it, and hold its connections.
+    /// Sends requests to other nodes. Its connections live in the server's event loops.
     let dialer: Dialer
 
-    /// - Parameter options: by which the other servers know this one.
+    /// - Parameter options: the credentials with which this server authenticates to the others.
     init(
         registry: any Registry,
         times: ReplicationTimes,
@@ -32,7 +32,7 @@ final class ServerEnvironment: NodeEnvironment {
         self.eventLoopGroup = eventLoopGroup
         self.registry = registry
         var dialing = Dialer.Options()
-        // A connection that loses its packets is replaced before its node counts as silent for long.
+        // Reconnect after packet loss before the failure detector would suspect the peer.
         dialing.lossMilliseconds = times.silence * 4 / 5
         dialing.silenceMilliseconds = times.isolation
         dialing.credentials = options.tls?.credentials
@@ -42,7 +42,7 @@ final class ServerEnvironment: NodeEnvironment {
         dialer = Dialer(options: dialing)
     }
 
-    /// Where the other nodes listen.
+    /// Sets the addresses of the other nodes.
     func update(_ addresses: [String: NodeAddress]) {
         dialer.update(addresses.mapValues { Dialer.Address(host: $0.host, port: $0.port) })
     }

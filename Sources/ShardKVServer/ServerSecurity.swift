@@ -1,7 +1,7 @@
 package import KVSecurity
 import KVEventLoop
 
-/// What a server does about security, once its files are read.
+/// A server's TLS credentials and ACLs, and the listeners that follow from them.
 package struct ServerSecurity: Sendable {
     /// The listener without TLS.
     package enum PlainListener: Hashable, Sendable {
@@ -9,29 +9,29 @@ package struct ServerSecurity: Sendable {
         case at(ListenAddress)
     }
 
-    /// How a cluster goes over to TLS while it runs, one server after the other.
+    /// The stages of a rolling migration to TLS.
     package enum TLSMode: String, CaseIterable, Sendable {
         case allow, prefer, require
     }
 
-    /// The listener without TLS; nil = at the node's address.
+    /// The plaintext listener. If nil, it is at the node's address, unless the TLS listener is there.
     var plain: PlainListener?
-    /// Nil = the server speaks no TLS.
+    /// Nil if the server speaks no TLS.
     var credentials: TLSCredentials?
     /// The certificates that this server presents to other servers and expects from them.
     var peerCredentials: TLSCredentials?
-    /// Nil = at the node's address.
+    /// The address of the TLS listener. It defaults to the node's address.
     var tlsListen: ListenAddress?
-    /// Nil = every client that reaches the server may do everything.
+    /// The ACLs. If nil, every client that reaches the server has all permissions.
     var rules: FollowedRules?
-    /// Callers prove who they are, one way or the other.
+    /// Whether clients must authenticate, by a token or by a certificate.
     var knowsCallers = false
-    /// It was told the CA of the other servers; otherwise it trusts the system's.
+    /// Whether a CA was configured. Otherwise the system's CAs are trusted.
     var hasAuthority = false
     var isInsecure = false
     var mode = TLSMode.require
 
-    /// - Parameter files: nil = the server speaks no TLS.
+    /// - Parameter files: nil if the server speaks no TLS.
     package init(
         node: String,
         plain: PlainListener?,
@@ -55,7 +55,7 @@ package struct ServerSecurity: Sendable {
         } catch { throw StartFailure(error.description) }
     }
 
-    /// Where a node listens whose address in the shard map is `address`.
+    /// Returns the listeners of a node whose address in the shard map is `address`.
     func listeners(at address: ListenAddress) -> [ListenerConfiguration] {
         var listeners: [ListenerConfiguration] = []
         if let plain = plainAddress(at: address) {
@@ -67,7 +67,7 @@ package struct ServerSecurity: Sendable {
         return listeners
     }
 
-    /// With TLS, if the server speaks it.
+    /// Returns a listener that uses TLS if the server has a certificate.
     func bestListener(at address: ListenAddress) -> ListenerConfiguration {
         var listener = ListenerConfiguration(host: address.host, port: address.port, credentials: credentials)
         listener.acceptsPlain = mode != .require
@@ -83,20 +83,20 @@ package struct ServerSecurity: Sendable {
         }
     }
 
-    /// The listener that an option puts in the place of the node's address; nil = there is none.
+    /// The address that an option sets for the node's main listener, if any.
     var listenerOfAddress: ListenAddress? {
         if credentials != nil, tlsListen == nil || plain == PlainListener.none { return tlsListen }
         if case .at(let address)? = plain { return address }
         return nil
     }
 
-    /// The nodes' addresses in the shard map speak TLS, and so does this server to the others.
+    /// Whether this server uses TLS when it connects to the addresses in the shard map.
     var isMapSecure: Bool {
         mode != .allow && credentials != nil
             && (tlsListen == nil || plain == PlainListener.none)
     }
 
-    /// What to do where a server refuses to listen beyond its machine.
+    /// The remedy to print when the server refuses to listen on a public address without security.
     var advice: String {
         let missing =
             if credentials == nil || !knowsCallers {

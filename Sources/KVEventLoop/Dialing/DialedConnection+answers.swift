@@ -6,9 +6,9 @@ internal import KVWire
 
 /// Reads the socket, and handles the frames.
 extension DialedConnection {
-    /// The largest frame of a node that has not proved who it is.
+    /// The frame size limit until the peer has authenticated.
     private static let maxGreetingBytes = 64 << 10
-    /// An incomplete frame of this size is a large message.
+    /// A frame of this size counts as a bulk transfer, whose progress postpones timeouts.
     private static let largeFrameBytes = 256 << 10
 
     func handle(events: UInt32) {
@@ -20,8 +20,8 @@ extension DialedConnection {
         }
     }
 
-    /// Reads once, and runs the completions of the answers that are whole.
-    /// - Returns: whether bytes have arrived, and the connection goes on.
+    /// Reads once, and runs the completion of each complete response.
+    /// - Returns: whether bytes have arrived and the connection is still open.
     func read() -> Bool {
         guard let count = receive() else { return false }
         let arrived = UnsafeRawBufferPointer(rebasing: loop.input[..<count])
@@ -38,8 +38,8 @@ extension DialedConnection {
         return !isEnded
     }
 
-    /// Puts what has arrived into the loop's buffer.
-    /// - Returns: how many bytes are there; nil = nothing has arrived, or the connection has ended.
+    /// Reads from the socket into the loop's shared buffer.
+    /// - Returns: the number of bytes, or nil if nothing has arrived or the connection was closed.
     private func receive() -> Int? {
         let buffer = tls?.readBuffer(in: loop.workspace, for: loop.input.count) ?? loop.input
         var count = linux_receive(socket, buffer.baseAddress, buffer.count)
@@ -62,7 +62,7 @@ extension DialedConnection {
     }
 
     /// Runs `step`, and sends the TLS handshake messages or alerts that it made.
-    /// - Returns: false = the connection has ended.
+    /// - Returns: false if the connection has ended.
     func exchangeTLS(_ step: () throws(TLSError) -> Void) -> Bool {
         var failure: RPCError?
         do throws(TLSError) { try step() } catch {

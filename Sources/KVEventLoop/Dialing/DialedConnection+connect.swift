@@ -6,7 +6,7 @@ internal import KVWire
 /// Resolves the host, connects, and greets the node.
 extension DialedConnection {
     /// Begins to connect.
-    /// - Returns: false = the host's addresses are not known yet; call again.
+    /// - Returns: false if the host's addresses are not known yet; call again.
     func connect() -> Bool {
         guard case .resolving = phase else { return true }
         guard let addresses = lookup.addresses else { return false }
@@ -62,7 +62,7 @@ extension DialedConnection {
         maxPayloadBytes = hello.maxPayloadBytes
         guard let introduction = try loop.shared.options.welcome(node, hello) else { return open() }
         phase = .introducing(fault: introduction.fault)
-        // Without a timeout, so that a busy node does not shed it.
+        // The request has no timeout, so that a busy node does not shed it.
         _ = appendFrame(.introduce, id: 0, timeoutMilliseconds: 0) { introduction.request.append(to: output) }
         write()
     }

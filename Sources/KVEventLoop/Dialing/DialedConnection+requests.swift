@@ -72,7 +72,7 @@ extension DialedConnection {
         let bytes = UnsafeRawBufferPointer(rebasing: output.bytes[sentBytes...])
         let sent = tls?.send(bytes, by: loop.workspace.output, transmit) ?? transmit(bytes)
         if sent < 0 && !ClientSockets.isTemporary(errno) { return end(Self.lost(errno)) }
-        // A full socket takes more only when the node has read some.
+        // A socket that was full accepts bytes only after the peer has read some, so the peer is alive.
         if sent > 0 && interest != Epoll.readable {
             silentSince = Dialer.now
             noteTransfer()

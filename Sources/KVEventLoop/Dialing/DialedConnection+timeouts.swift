@@ -4,7 +4,7 @@ internal import KVWire
 
 /// Fails the requests, and the connection, that take too long.
 extension DialedConnection {
-    /// How often it reads at most before it judges a timeout.
+    /// The most reads that are spent on draining the socket before requests are declared timed out.
     private static let maxReadsBeforeTimeout = 256
     /// How long a large message may take after its last visible progress: the system's buffers hold some MiB of it.
     private static let transferMilliseconds: UInt64 = 5000
@@ -23,7 +23,7 @@ extension DialedConnection {
         if !isOpen && connectDeadline <= now {
             let timeout = loop.shared.options.connectTimeoutMilliseconds
             let error = RPCError(.unavailable, "no HELLO from \(address) in \(timeout) ms")
-            // Only a machine that has accepted the connection owes a greeting.
+            // If the peer has not even accepted the TCP connection, there is no handshake to wait for.
             if silentSince == nil { return end(error) }
             for request in exchange(&waiting, with: []) { loop.fail(request, error) }
             connectDeadline = now + timeout
@@ -56,7 +56,7 @@ extension DialedConnection {
 
     private var nextDeadline: LoopTime {
         if pendingCount > 0 { return max(transferEndsAt, slots.reduce(.max) { min($0, $1.request?.deadline ?? .max) }) }
-        // The greeting is due, or the answers to requests that have timed out.
+        // The peer still owes its handshake, or responses to requests that have timed out.
         let silenceEndsAt = silentSince.map { $0 + loop.shared.options.silenceMilliseconds } ?? .max
         return isOpen ? silenceEndsAt : waiting.reduce(min(connectDeadline, silenceEndsAt)) { min($0, $1.deadline) }
     }

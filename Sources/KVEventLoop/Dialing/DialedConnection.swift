@@ -4,13 +4,13 @@ internal import KVCore
 internal import KVSecurity
 internal import KVWire
 
-/// One connection of a loop to another node. It is always read. No request leaves before the node has proved who it
-/// is.
+/// An outgoing connection from one event loop to another node. Reading is never paused. No request is sent before the
+/// peer has authenticated.
 final class DialedConnection {
     enum Phase {
         case resolving
         case connecting
-        /// TLS, the preface and HELLO.
+        /// The handshake is under way: TLS, the preface and HELLO.
         case greeting
         case introducing(fault: (IntroduceResponse) -> RPCError?)
         case open
@@ -19,9 +19,10 @@ final class DialedConnection {
 
     /// A request that is in `output` or has left. Its index in `slots` is its request id.
     struct Slot {
-        /// Nil = the slot is free, or its request has timed out. Then it stays taken until the answer comes.
+        /// Nil if the slot is free, or if its request has timed out. In that case the slot stays reserved until the
+        /// response arrives.
         var request: (any DialedRequest)?
-        /// How many requests came before it; -1 = the slot is free.
+        /// The request's sequence number on this connection, or -1 if the slot is free.
         var order = -1
     }
 
@@ -30,7 +31,7 @@ final class DialedConnection {
     let token: UInt64
     unowned(unsafe) let loop: LoopDialer
     let lookup: HostLookup
-    /// When the requests fail that wait until the connection is open.
+    /// When the queued requests fail if the connection is still not open.
     var connectDeadline: LoopTime
     @exclusivity(unchecked) var phase = Phase.resolving
     /// The host's addresses that were not tried yet, and whether all others have refused.
@@ -40,7 +41,7 @@ final class DialedConnection {
     @exclusivity(unchecked) var interest = Epoll.writable
     @exclusivity(unchecked) var tls: TLSLayer?
     @exclusivity(unchecked) var maxPayloadBytes = 0
-    /// It takes no more requests, and ends when the last one is answered.
+    /// The connection accepts no new requests, and closes after the last response.
     @exclusivity(unchecked) var isRetired = false
 
     /// Requests that wait until the connection is open.
@@ -57,7 +58,7 @@ final class DialedConnection {
     @exclusivity(unchecked) var sentBytes = 0
     /// The start of an incomplete frame.
     @exclusivity(unchecked) var input = ByteQueue()
-    /// Since when an answer or a greeting is due and no bytes have moved; nil = none is due.
+    /// Since when the peer has owed a response or a handshake without any bytes moving. Nil if it owes nothing.
     @exclusivity(unchecked) var silentSince: LoopTime?
     /// No request times out before this time, because a large message is moving.
     @exclusivity(unchecked) var transferEndsAt = LoopTime.zero
@@ -77,7 +78,7 @@ final class DialedConnection {
     var isOpen: Bool { if case .open = phase { true } else { false } }
     var isEnded: Bool { if case .ended = phase { true } else { false } }
 
-    /// Takes no more requests, and ends when those that it has are answered.
+    /// Stops accepting requests, and closes the connection once the pending ones are answered.
     func retire(_ error: RPCError) {
         isRetired = true
         loop.stopUsing(self)

@@ -1,17 +1,17 @@
 internal import KVCore
 internal import KVWire
 
-/// A request to another node, and who waits for its answer. One thread at a time owns it.
+/// A request to another node, with its completion handler. One thread at a time owns it.
 protocol DialedRequest: AnyObject, Sendable {
     var node: String { get }
     var method: Method { get }
-    /// By the monotonic clock.
+    /// When the request times out.
     var deadline: LoopTime { get }
 
     /// Appends the encoded message, and releases it. To be called once.
     func moveMessage(to output: OutputBuffer)
 
-    /// - Parameter result: the payload of an answer that is OK. It holds for the call.
+    /// - Parameter result: the response's payload, which is valid only during this call, or the error.
     func complete(_ result: Result<UnsafeRawBufferPointer, RPCError>)
 }
 

@@ -28,15 +28,15 @@ package final class Dialer: Sendable {
     package typealias Introduction = (request: IntroduceRequest, fault: @Sendable (IntroduceResponse) -> RPCError?)
 
     package struct Options: Sendable {
-        /// How long a machine may take to accept a connection, and a request waits until the node has proved who it is.
+        /// The timeout for the TCP connection, and for a request's wait until the peer has authenticated.
         package var connectTimeoutMilliseconds: UInt64 = 1000
         /// A request that times out ends its connection, if no bytes have moved for this long while answers were due.
         package var silenceMilliseconds: UInt64 = 5000
-        /// The same, while the network loses the connection's packets.
+        /// Replaces `silenceMilliseconds` while TCP reports packet loss on the connection.
         package var lossMilliseconds: UInt64 = 400
         /// The most bytes that wait to be written on one connection. A request beyond them fails.
         package var maxQueuedBytes = 256 << 20
-        /// Nil = connections are not encrypted. A node's certificate must be for the node's name.
+        /// Nil if connections are not encrypted. A node's certificate must be for the node's name.
         package var credentials: TLSCredentials?
         /// Decides by its HELLO whether a server is the node that was meant. An error ends the connection before any
         /// request leaves.
@@ -64,7 +64,7 @@ package final class Dialer: Sendable {
     }()
 
     let options: Options
-    /// Changes with the addresses, and with each request of another thread.
+    /// Incremented when the addresses change or another thread queues a request, so that loops can poll without a lock.
     let revision = Atomic(1)
     private let state = Mutex(State())
 
@@ -115,7 +115,7 @@ package final class Dialer: Sendable {
 
     func takeQueued() -> [any DialedRequest] { state.withLock { exchange(&$0.queued, with: []) } }
 
-    /// - Parameter failure: nil = the node was reached.
+    /// - Parameter failure: nil if the node was reached.
     func noteAttempt(at node: String, failure: RPCError?) {
         let now = Self.now
         state.withLock { $0.wrongPeers[node] = failure.flatMap { $0.reason == .wrongPeer ? ($0.message, now) : nil } }

@@ -6,7 +6,7 @@ internal import Synchronization
 final class HostLookup: Sendable {
     private let found = Mutex<[[UInt8]]?>(nil)
 
-    /// - Parameter mailbox: of the loop that is woken when a name is resolved.
+    /// - Parameter mailbox: wakes the event loop once the name is resolved.
     init(_ address: Dialer.Address, waking mailbox: LoopMailbox) {
         let numeric = Self.resolve(address, flags: AI_NUMERICHOST)
         guard numeric.isEmpty else {
@@ -21,7 +21,7 @@ final class HostLookup: Sendable {
         pthread_detach(thread)
     }
 
-    /// The bytes of each `sockaddr`, those of IPv4 first, as servers prefer them. Nil = they are not known yet.
+    /// The bytes of each `sockaddr`, those of IPv4 first, as servers prefer them. Nil if they are not known yet.
     var addresses: [[UInt8]]? { found.withLock { $0 } }
 
     private static func resolve(_ address: Dialer.Address, flags: Int32) -> [[UInt8]] {

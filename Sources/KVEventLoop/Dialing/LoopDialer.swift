@@ -33,30 +33,30 @@ final class LoopDialer {
 
     /// The epoll tokens of dialled connections have this bit, which no pointer has.
     static let tokenBit: UInt64 = 1 << 63
-    /// The wait after the first failed attempt. It doubles up to the second.
+    /// The reconnect backoff, which doubles from the lower bound to the upper one.
     private static let backoffMilliseconds: ClosedRange<UInt64> = 10...250
 
     let shared: Dialer
     let mailbox: LoopMailbox
     let workspace: TLSWorkspace
-    /// Where answers are read.
+    /// The read buffer that all outgoing connections of this loop share.
     let input = UnsafeMutableRawBufferPointer.allocate(byteCount: ClientSockets.bufferBytes, alignment: 64)
     private let isFirst: Bool
     @exclusivity(unchecked) private var revision = 0
     @exclusivity(unchecked) private var peers: [String: Peer] = [:]
-    /// All that have not ended, by their tokens.
+    /// The open connections, by their epoll tokens.
     @exclusivity(unchecked) private var connections: [UInt64: DialedConnection] = [:]
     private var lastToken = LoopDialer.tokenBit
-    /// Connections with requests of this pass.
+    /// The connections with requests that must be written at the end of this loop iteration.
     @exclusivity(unchecked) private var unflushed: [DialedConnection] = []
     /// Requests that have failed, and whose completions have yet to run.
     @exclusivity(unchecked) private var failed: [(request: any DialedRequest, error: RPCError)] = []
     /// When the next request or attempt to connect times out, by the monotonic clock.
     @exclusivity(unchecked) private var nextTimeout = LoopTime.max
-    /// Connections that wait for the addresses of a name.
+    /// The connections that wait for a DNS lookup.
     @exclusivity(unchecked) private var resolving: [DialedConnection] = []
 
-    /// To be made on the loop's thread.
+    /// Must be called on the loop's thread.
     init(_ shared: Dialer, mailbox: LoopMailbox, workspace: TLSWorkspace, isFirst: Bool) {
         self.shared = shared
         self.mailbox = mailbox
@@ -92,7 +92,7 @@ final class LoopDialer {
         if !connection.connect() { resolving.append(connection) }
     }
 
-    /// Takes the new addresses, and the requests of other threads.
+    /// Fetches changed addresses, and requests that other threads have queued, from the shared `Dialer`.
     private func follow() {
         revision = shared.revision.load(ordering: .acquiring)
         let queued = isFirst ? shared.takeQueued() : []
@@ -129,7 +129,7 @@ final class LoopDialer {
         unflushed.removeAll(keepingCapacity: true)
     }
 
-    /// When it needs the next pass at the latest, by the monotonic clock.
+    /// The latest time at which the event loop must wake up for this dialer.
     var nextPass: LoopTime { failed.isEmpty && unflushed.isEmpty ? nextTimeout : .zero }
 
     // MARK: For the connections
@@ -140,8 +140,8 @@ final class LoopDialer {
 
     func planFlush(of connection: DialedConnection) { unflushed.append(connection) }
 
-    /// Books how an attempt to connect has ended.
-    /// - Parameter failure: nil = the node was reached.
+    /// Records the outcome of a connection attempt, and updates the backoff.
+    /// - Parameter failure: nil if the node was reached.
     func noteAttempt(of connection: DialedConnection, failure: RPCError?) {
         guard let peer = peers[connection.node], peer.address == connection.address else { return }
         let (least, most) = (Self.backoffMilliseconds.lowerBound, Self.backoffMilliseconds.upperBound)

@@ -2,7 +2,7 @@ package import KVRegistry
 internal import NIOPosix
 internal import Synchronization
 
-/// The registry of all processes of one machine: files in a directory, which it makes if there is none.
+/// A registry for servers on one machine, stored as files in a directory. The directory is created if necessary.
 package final class DirectoryRegistry: Registry {
     package let location: String
     private let log: Mutex<WriteLog>
@@ -62,7 +62,7 @@ package final class DirectoryRegistry: Registry {
         }
     }
 
-    /// Runs what waits for a disk on a thread that may wait.
+    /// Runs blocking disk I/O on a thread pool.
     private func blocking<Result: Sendable>(
         _ work: @escaping @Sendable () throws(RegistryError) -> Result
     ) async throws(RegistryError) -> Result {

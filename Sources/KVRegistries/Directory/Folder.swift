@@ -1,7 +1,7 @@
 internal import Glibc
 internal import KVRegistry
 
-/// An open folder. It stays the same one, whatever becomes of its path.
+/// An open directory descriptor. It refers to the same directory even if that is renamed.
 final class Folder: Sendable {
     let path: String
     private let descriptor: Int32
@@ -14,9 +14,9 @@ final class Folder: Sendable {
 
     deinit { close(descriptor) }
 
-    /// Without hidden ones. Empty if the folder was removed.
+    /// Lists the files, except hidden ones. The list is empty if the folder was removed.
     func names() throws(RegistryError) -> [String] {
-        // A descriptor of its own: the place in the listing belongs to the descriptor.
+        // Open a new descriptor, because the position in a listing is shared by all users of a descriptor.
         let copy = openat(descriptor, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC)
         guard copy >= 0, let stream = fdopendir(copy) else {
             if errno == ENOENT { return [] }
@@ -33,7 +33,7 @@ final class Folder: Sendable {
         return names
     }
 
-    /// As the system's `open`, with a file's name in this folder.
+    /// Opens a file in this folder, like `openat`.
     func descriptor(of name: String, _ flags: Int32) -> Int32 {
         openat(descriptor, name, flags | O_CLOEXEC, 0o600)
     }
@@ -85,12 +85,12 @@ final class Folder: Sendable {
         unlinkat(descriptor, name, 0)
     }
 
-    /// What `errno` says.
+    /// Builds an error about a file from the current `errno`.
     func failure(_ action: String, _ name: String) -> RegistryError {
         Self.failure("\(action) \(path)/\(name)")
     }
 
-    /// What `errno` says.
+    /// Builds an error from the current `errno`.
     static func failure(_ action: String) -> RegistryError {
         let code = errno
         let message = "cannot \(action): \(String(cString: strerror(code)))"

@@ -2,14 +2,14 @@ internal import Glibc
 internal import NIOCore
 internal import NIOPosix
 
-/// Tells when a file of a folder is renamed. For one task at a time.
+/// Waits for renames in a folder, using inotify. Only one task at a time may use it.
 final class FolderWatch: Sendable {
     private let signals: AsyncStream<Void>
     private let signal: AsyncStream<Void>.Continuation
     private let channel: EventLoopFuture<any Channel>?
     private let timer: RepeatedTask
 
-    /// Whatever is renamed after this call is told.
+    /// Starts watching. No rename after this call is missed.
     init(_ path: String) {
         (signals, signal) = AsyncStream.makeStream(bufferingPolicy: .bufferingNewest(1))
         let eventLoop = MultiThreadedEventLoopGroup.singleton.any()
@@ -26,7 +26,7 @@ final class FolderWatch: Sendable {
                 }
                 .takingOwnershipOfDescriptor(input: descriptor)
         } else {
-            // The system allows each user a number of such watches; without one the folder is looked at often.
+            // The number of inotify watches per user is limited. Without one, fall back to polling.
             if descriptor >= 0 { close(descriptor) }
             channel = nil
         }

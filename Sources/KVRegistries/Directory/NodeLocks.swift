@@ -1,10 +1,10 @@
 internal import Glibc
 internal import KVRegistry
 
-/// Which processes live: a file for each node name, locked by the process that serves under it. The kernel releases
-/// the lock when the process ends, however it ends.
+/// Tracks which processes are alive. Each node name has a file, which the process that serves as that node locks. The
+/// kernel releases the lock when the process exits, even after a crash.
 ///
-/// Each process adds a line: `process 8123 pid 4711`. So the last line is that of the process that holds the lock.
+/// Each process appends a line such as `process 8123 pid 4711`, so the last line names the lock's holder.
 struct NodeLocks: Sendable {
     /// Above this size the file starts again, so it lists the last few hundred processes.
     private static let maxFileBytes = 32 << 10
@@ -22,7 +22,7 @@ struct NodeLocks: Sendable {
             throw folder.failure("lock", name)
         }
         if lseek(file, 0, SEEK_END) > Self.maxFileBytes { ftruncate(file, 0) }
-        // The line before may lack its end.
+        // Start with a newline, because a crash may have left the previous line incomplete.
         let line = "\nprocess \(process) pid \(getpid())\n"
         guard writeAll(Array(line.utf8), to: file) else {
             defer { close(file) }

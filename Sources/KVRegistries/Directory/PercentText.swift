@@ -1,5 +1,5 @@
-/// Bytes as text that a terminal shows: `%`, control characters and what the caller names become `%` and two
-/// hexadecimal digits.
+/// Percent-encoding, which makes bytes printable. It escapes `%`, control characters, and any bytes that the caller
+/// names.
 enum PercentText {
     private static let digits = Array("0123456789ABCDEF".utf8)
 
@@ -15,7 +15,7 @@ enum PercentText {
         }
     }
 
-    /// Nil if a `%` stands without its digits.
+    /// Decodes the text. Returns nil if a `%` is not followed by two hexadecimal digits.
     static func bytes(of text: ArraySlice<UInt8>) -> [UInt8]? {
         guard text.contains(UInt8(ascii: "%")) else { return Array(text) }
         var bytes: [UInt8] = []

@@ -5,14 +5,14 @@ internal import KVRegistry
 /// The folders of a registry's directory.
 struct RegistryFolders {
     static let head = "head"
-    /// The head first: without it there is no registry.
+    /// `head` is listed first, because a directory counts as a registry only while that folder exists.
     static let all = [head, "writes", "nodes"]
 
     let head: Folder
     let writes: Folder
     let nodes: Folder
 
-    /// Makes what is missing. Several processes may do so at once.
+    /// Creates any missing folders. Several processes may do so concurrently.
     init(path: String) throws(RegistryError) {
         try Self.makeFolder(path)
         var system = statfs()
@@ -32,7 +32,7 @@ struct RegistryFolders {
         nodes = try Folder(path: "\(path)/nodes")
     }
 
-    /// The head appears last, and with its first name in it.
+    /// Initialises a registry. The `head` folder appears last and atomically, with its first file in it.
     private static func begin(_ path: String) throws(RegistryError) {
         if let other = try Folder(path: path).names().first(where: { !all.contains($0) }) {
             throw RegistryError(

@@ -1,7 +1,7 @@
 internal import KVCore
 internal import KVRegistry
 
-/// Names a write: its revision, and a mark that tells it from others that tried to be the same revision.
+/// The file name of a write: its revision, and a tag that distinguishes concurrent attempts at that revision.
 struct WriteName: Hashable, Comparable, CustomStringConvertible {
     let revision: UInt64
     let mark: UInt32
@@ -34,7 +34,7 @@ struct WriteName: Hashable, Comparable, CustomStringConvertible {
 struct WriteFile {
     /// The write before this one; nil if this file holds all entries.
     var previous: WriteName?
-    /// By ascending revision.
+    /// The written entries, by ascending revision.
     var entries: [RegistryEntry]
 
     init(previous: WriteName?, entries: [RegistryEntry]) {
@@ -56,7 +56,7 @@ struct WriteFile {
         return text + Self.end(of: text[...])
     }
 
-    /// Nil if it is not whole, as after a power failure.
+    /// Returns nil if the file is truncated or corrupt, as after a power failure.
     init?(bytes: [UInt8]) {
         guard let last = bytes.dropLast().lastIndex(of: newline) else { return nil }
         let text = bytes[...last]

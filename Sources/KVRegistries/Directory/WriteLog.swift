@@ -10,16 +10,16 @@ struct WriteLog: ~Copyable {
     /// The log is compacted after this many bytes of changes, or after the size of all entries if that is greater.
     /// Compaction writes all entries again and deletes the old files.
     private static let minChangedBytes = 256 << 10
-    /// What a file takes at least.
+    /// The least disk space that a file occupies.
     private static let blockBytes = 4096
 
     private let head: Folder
     private let writes: Folder
 
-    /// As of the write `newest`.
+    /// The registry's content as of the write `newest`.
     private(set) var table = RegistryTable()
     private var newest: WriteName?
-    /// How many bytes of changes may follow before everything is written anew.
+    /// How many more bytes of changes may be written before the next compaction.
     private var room = 0
 
     init(head: Folder, writes: Folder) {
@@ -27,15 +27,15 @@ struct WriteLog: ~Copyable {
         self.writes = writes
     }
 
-    /// Brings `table` up to what was written before this call, or later.
-    /// - Returns: the last write in it.
+    /// Updates `table` with at least all writes that were committed before this call.
+    /// - Returns: the newest write in the table.
     @discardableResult mutating func catchUp() throws(RegistryError) -> WriteName {
         while true {
             let name = try readHead()
             if name == newest { return name }
             if let newest, name.revision <= newest.revision { throw wentBack(from: newest, to: name) }
             if try load(name) { return name }
-            // While its name is in the head, a write's file is there, unless a power failure took it.
+            // The file of the write that `head/` names always exists, unless a power failure has destroyed it.
             if try readHead() == name, try recover(name) { return name }
         }
     }
@@ -71,7 +71,7 @@ struct WriteLog: ~Copyable {
             file = WriteFile(previous: nil, entries: whole.entries(since: 0))
         }
         let bytes = file.bytes
-        // R10: after a power cut the last view says whose disks have all records.
+        // The write must survive a power failure: recovery relies on it to know which disks have all records (R10).
         try writes.create("\(name)", bytes, flushed: true)
         guard try head.rename("\(previous)", to: "\(name)") else {
             writes.remove("\(name)")
@@ -102,8 +102,8 @@ extension WriteLog {
         throw RegistryError(.unusable, "\(head.path) was removed; \(RegistryError.howToRepair)")
     }
 
-    /// Takes in the writes from the newest one back to what the table has, or to one that holds everything.
-    /// - Returns: false if a file is missing or damaged; nothing has changed then.
+    /// Loads the chain of writes from `name` back to the table's newest one, or to a full snapshot.
+    /// - Returns: false if a file is missing or damaged. The table is then unchanged.
     private mutating func load(_ name: WriteName) throws(RegistryError) -> Bool {
         var files: [(name: WriteName, file: WriteFile, size: Int)] = []
         var next: WriteName? = name
@@ -120,14 +120,14 @@ extension WriteLog {
         return true
     }
 
-    /// After a power failure the newest files may be empty. The newest whole write counts, and the next one gets a
-    /// revision above all that were given.
+    /// After a power failure the newest files may be empty. This falls back to the newest intact write, and makes sure
+    /// that no revision is reused.
     /// - Returns: false if another process has written meanwhile.
     private mutating func recover(_ name: WriteName) throws(RegistryError) -> Bool {
         (table, newest, room) = (RegistryTable(), nil, 0)
         let candidates = try writes.names().compactMap { WriteName($0) }.filter { $0.revision < name.revision }
         for candidate in candidates.sorted().reversed() where try load(candidate) {
-            // Another one may have removed what was there.
+            // Another process may have compacted the log, and removed the files.
             guard try readHead() == name else { break }
             table.apply(RegistrySnapshot(entries: [], revision: name.revision))
             (newest, room) = (name, 0)

@@ -5,11 +5,11 @@ internal import Synchronization
 /// The connections to one server. With TLS, a new connection costs both sides far more than a request, so machines that
 /// lack CPU would do nothing but handshakes. The pool therefore keeps its connections, and opens one at a time.
 final class ConnectionPool: Sendable {
-    /// An older one may have died without an error.
+    /// How long an idle connection is reused. An older one may have died silently.
     private static let maxAge = Duration.seconds(5)
 
     private let idle = Mutex<[(connection: HTTPConnection, since: ContinuousClock.Instant)]>([])
-    /// Ends with the handshake that is under way.
+    /// Completes when the handshake in progress does.
     private let handshake = Mutex<EventLoopFuture<Void>?>(nil)
 
     deinit { for entry in idle.withLock({ $0 }) { entry.connection.close() } }
@@ -56,7 +56,7 @@ final class ConnectionPool: Sendable {
         return nil
     }
 
-    /// - Returns: the handshake's end, and its promise if the caller has to make the handshake.
+    /// - Returns: a future for the current handshake, and its promise if the caller must perform that handshake.
     private func joinHandshake() -> (ended: EventLoopFuture<Void>, mine: EventLoopPromise<Void>?) {
         handshake.withLock { handshake in
             if let handshake { return (handshake, nil) }

@@ -1,7 +1,6 @@
 package import KVRegistry
 
-/// `etcd://HOST:PORT,HOST:PORT/PREFIX`: the members of an etcd cluster, and what the keys of one ShardKV cluster
-/// begin with.
+/// `etcd://HOST:PORT,HOST:PORT/PREFIX`: the members of an etcd cluster, and the key prefix of one ShardKV cluster.
 package struct EtcdAddress: Sendable, Hashable, CustomStringConvertible {
     struct Endpoint: Hashable, CustomStringConvertible {
         /// An IPv6 address without its brackets.

@@ -4,8 +4,7 @@
     internal import Foundation
 #endif
 
-/// What the registry reads of etcd's answers: to a range, a transaction, a watch or a probe, or an error. etcd leaves
-/// out each field that has its default value.
+/// The fields that the registry needs from any etcd response or error. etcd omits fields that have their default value.
 struct EtcdAnswer: Decodable {
     struct Header: Decodable {
         let revision: String?
@@ -25,7 +24,7 @@ struct EtcdAnswer: Decodable {
         let clientURLs: [String]?
         let isLearner: Bool?
 
-        /// Where the member serves clients; empty = it has never started.
+        /// Where the member serves clients, or empty if it has never started.
         var endpoints: [EtcdAddress.Endpoint] { (clientURLs ?? []).compactMap(EtcdAddress.endpoint(ofURL:)) }
     }
 
@@ -57,19 +56,19 @@ struct EtcdAnswer: Decodable {
     let responses: [Response]?
     let result: Watched?
     let members: [Member]?
-    /// In a member's status: the id of its leader; nil = it has none.
+    /// In a member's status: the id of its leader, or nil if it has none.
     let leader: String?
     /// An error's gRPC status code and message. Before version 3.6, the field `error` repeats the message.
     let code: Int?
     let message: String?
 
-    /// That of the whole store.
+    /// The revision of the whole etcd store.
     var revision: UInt64 { header?.revision.flatMap { UInt64($0) } ?? 0 }
 
     /// The Raft term of the member, which grows with each election.
     var term: UInt64 { header?.raftTerm.flatMap { UInt64($0) } ?? 0 }
 
-    /// Nil if these bytes are no such answer.
+    /// Returns nil if the bytes are not a JSON response of etcd.
     static func decoding(_ json: some Sequence<UInt8>) -> EtcdAnswer? {
         let decoder = JSONDecoder()
         decoder.keyDecodingStrategy = .convertFromSnakeCase

@@ -1,11 +1,11 @@
 internal import KVRegistry
 
-/// Decides which members of etcd get a request, and when. It has no I/O and no clock.
+/// Hedges and retries one request across the members of etcd. It has no I/O and no clock.
 ///
-/// The request goes to one member, and at each tick to one more. So a dead member costs one tick. A request that a
-/// member has passed to a dead leader is lost without an error. So the call then asks all members for their Raft terms,
-/// and repeats the request where the term has grown, or where a member is back from a silence. A slow etcd thus gets
-/// one copy for each member, and no more.
+/// The request goes to one member, and at each tick to one more, so a dead member costs one tick. A request that a
+/// member has forwarded to a dead leader is lost without an error. The call therefore polls the members' Raft terms,
+/// and retries where the term has grown or a member has become reachable again. An etcd that is merely slow gets at
+/// most one copy for each member.
 struct EtcdCall {
     enum Reply: Sendable {
         case answer(EtcdAnswer)
@@ -32,7 +32,7 @@ struct EtcdCall {
     }
 
     private struct Member {
-        /// The term in which it last got the request; nil = it gets the request again in any term.
+        /// The Raft term in which this member last got the request. If nil, it is retried in any term.
         var term: UInt64?
         var isProbed = false
         /// A probe has failed since it last got the request, so that copy is probably stuck too.
@@ -45,13 +45,12 @@ struct EtcdCall {
     private var untried: ArraySlice<Int>
     /// The copies of the request that wait for their replies.
     private var openCount = 0
-    /// A copy whose reply was no answer may have been executed.
+    /// A copy of the request has failed in a way that leaves open whether it was executed.
     private var isInDoubt = false
     private var isLate = false
 
-    /// - Parameters:
-    ///   - first: the index of the member to ask first.
-    ///   - term: the newest that is known.
+    /// - Parameter first: the index of the member to ask first.
+    /// - Parameter term: the newest known Raft term.
     init(endpoints: [EtcdAddress.Endpoint], first: Int, term: UInt64) {
         self.endpoints = endpoints
         members = endpoints.map { _ in Member(term: term) }
@@ -69,7 +68,7 @@ struct EtcdCall {
         return idle.map { .probe(member: $0) }
     }
 
-    /// - Parameter term: nil = the member did not answer.
+    /// - Parameter term: nil if the member did not answer.
     mutating func probed(_ member: Int, term: UInt64?) -> [Step] {
         members[member].isProbed = false
         if term == nil { members[member].wasAway = true }

@@ -3,14 +3,14 @@ package import KVRegistry
 /// A member of an etcd cluster, as etcd lists it.
 package struct EtcdPeer: Sendable {
     fileprivate let id: String
-    /// Nil = it was added to a running cluster, and has not started yet.
+    /// Nil if it was added to a running cluster, and has not started yet.
     package let name: String?
     package let peerURL: String?
-    /// It has been part of a quorum at least once.
+    /// Whether the member has been part of a quorum at least once.
     package let hasStarted: Bool
 }
 
-/// Changes of etcd's own membership. One that throws may have happened all the same, so list the members again.
+/// Changes etcd's own membership. A call that throws may still have taken effect, so list the members afterwards.
 extension EtcdRegistry {
     package func listMembers() async throws(RegistryError) -> [EtcdPeer] {
         (try await call("/v3/cluster/member/list", "{}").answer.members ?? []).map {

@@ -42,7 +42,7 @@ struct EtcdMessages {
         var failure: [Operation]?
     }
 
-    /// Reads the revision of one key; nil = of a key that does not exist.
+    /// A request for the revision of one key. With nil, it reads a key that does not exist.
     func read(_ name: String?) -> String { Self.json(Keys(key: key(name ?? ""), keysOnly: true)) }
 
     /// A read that a member answers without its leader.
@@ -88,7 +88,7 @@ struct EtcdMessages {
 
     private func key(_ name: String) -> Data { Data("\(prefix)/\(name)".utf8) }
 
-    /// From the prefix with a slash up to the prefix with the next character.
+    /// The range of all keys below the prefix. It ends at `PREFIX0`, because `0` follows `/` in ASCII.
     private var allKeys: Keys { Keys(key: key(""), rangeEnd: Data("\(prefix)0".utf8)) }
 
     private func compare(_ name: String, _ result: String, _ revision: UInt64) -> Transaction.Comparison {
@@ -106,7 +106,7 @@ struct EtcdMessages {
 
     func entries(_ answer: EtcdAnswer) -> [RegistryEntry] { answer.kvs?.compactMap(entry) ?? [] }
 
-    /// What became of each change; nil if the last write that was known is missing.
+    /// The outcome of each change, or nil if etcd lacks the last known write and so has been rolled back.
     func outcomes(_ answer: EtcdAnswer) -> [RegistryOutcome]? {
         guard answer.succeeded == true else { return nil }
         return answer.responses?.map { response in
@@ -116,7 +116,7 @@ struct EtcdMessages {
         }
     }
 
-    /// Those that were written in one message of a watch.
+    /// The entries in one message of a watch.
     func watched(_ result: EtcdAnswer.Watched) -> [RegistryEntry] {
         result.events?.compactMap { $0.kv.flatMap(entry) } ?? []
     }

@@ -5,15 +5,15 @@ import KVRegistry
 /// The list comes from etcd, so it has members that were added later, and lacks those that were removed.
 package struct EtcdMonitor: Sendable {
     package struct Member: Sendable, Hashable {
-        /// In hexadecimal, as `etcdctl` prints it.
+        /// The member's id in hexadecimal, as `etcdctl` prints it.
         package let id: String
-        /// The id, if the member has never started.
+        /// The member's name, or its id if it has never started.
         package let name: String
-        /// `HOST:PORT`.
+        /// The member's client address, as `HOST:PORT`.
         package let address: String
-        /// Why the member does not count for the quorum; nil = it is healthy.
+        /// Why the member does not count for the quorum, or nil if it is healthy.
         package let failure: String?
-        /// No address of the registry leads to the member.
+        /// None of the addresses in `--registry` leads to this member.
         package let isUnlisted: Bool
     }
 
@@ -37,7 +37,7 @@ package struct EtcdMonitor: Sendable {
         tls = registry.tls
     }
 
-    /// - Returns: the members, sorted by name; empty = etcd has never listed them.
+    /// - Returns: the members, sorted by name, or empty if etcd has never listed them.
     package mutating func probe() async -> [Member] {
         var replies = await ask(listed, Self.statusPath)
         let answering = listed.filter { replies[$0]?.answer != nil }

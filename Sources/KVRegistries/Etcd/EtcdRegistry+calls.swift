@@ -11,7 +11,7 @@ extension EtcdRegistry {
 
     /// Sends a request until a member answers it. The request may be executed more than once.
     ///
-    /// - Parameter timeout: for the answer of one member; nil = the registry's.
+    /// - Parameter timeout: for the answer of one member. It defaults to the registry's timeout.
     /// - Returns: the answer, and whether another copy of the request may have been executed before.
     /// - Throws: an error that is in doubt if a member may have executed the request.
     func call(
@@ -118,7 +118,7 @@ extension EtcdRegistry {
         }
         if status == 200 { return .answer(answer) }
         let message = answer.message ?? "HTTP status \(status)"
-        // The codes of gRPC.
+        // etcd reports errors with gRPC status codes.
         switch answer.code {
         case 8:
             // All nodes use the same words, whichever member they ask, so that the status lists the problem once.

@@ -33,7 +33,7 @@ extension EtcdRegistry {
         }
     }
 
-    /// Reads what is new, and then watches one member for as long as that works.
+    /// Catches up with etcd, and then watches one member until that fails.
     private func follow() async {
         // The pause keeps a fault that lasts from causing a busy loop.
         var next = ContinuousClock.now + .milliseconds(200)
@@ -97,7 +97,7 @@ extension EtcdRegistry {
         init(_ revision: UInt64) { self.revision = Atomic(revision) }
     }
 
-    /// Ends its task when nobody holds it any more.
+    /// Cancels its task when the last reference is released.
     private final class Follower: Sendable {
         let task: Task<Void, Never>
 

@@ -2,12 +2,12 @@ package import KVRegistry
 package import NIOCore
 internal import Synchronization
 
-/// The registry of a cluster of several machines, in etcd.
+/// A registry in etcd, for clusters on several machines.
 ///
-/// It reads all entries once, and keeps a copy of them. After that it reads one key to learn whether anything has
-/// changed, and then only the changes.
+/// It reads all entries once, and caches them. After that it reads one key to learn whether anything has changed, and
+/// then only the changes.
 package final class EtcdRegistry: Registry {
-    /// Makes what encrypts one connection to a host.
+    /// Creates the TLS handler for one connection to a host.
     package typealias TLS = @Sendable (_ host: String) -> any ChannelHandler
 
     /// A key, and the revision of its last write.
@@ -19,24 +19,26 @@ package final class EtcdRegistry: Registry {
         var term: UInt64 = 0
         /// How long a request waits for one member before the next member gets it too.
         var hedgeTime = EtcdRegistry.hedgeTimes.lowerBound
-        /// The copy of all entries. Its revision is that of its newest entry.
+        /// The cache of all entries. Its revision is that of its newest entry.
         var table = RegistryTable()
-        /// A revision of etcd up to which the copy lacks nothing. Other users of etcd move that revision too.
+        /// The etcd revision up to which the cache is complete. Other users of etcd advance that revision too.
         var completeAt: UInt64 = 0
-        /// The copy cannot be trusted: it is new, a key was deleted, or etcd was away and may have been restored.
+        /// The cache cannot be trusted: it is new, a key was deleted, or etcd was unreachable and may have been
+        /// restored.
         var needsFullRead = true
         /// The greatest revision that was seen of each key.
         var revisions: [String: UInt64] = [:]
-        /// R12: the last read missed one of them. Nothing is written until a read finds them all.
+        /// The last read was older than `revisions`, so etcd was rolled back. Writes are refused until that is repaired
+        /// (R12).
         var isOutdated = false
         /// The last write that is known.
         var newest: Write?
         var lastCheck: (at: ContinuousClock.Instant, failure: RegistryError?)?
-        /// These are signalled when the copy changes.
+        /// The watchers to signal when the cache changes.
         var listeners: [UInt64: AsyncStream<Void>.Continuation] = [:]
         var reportWait: (@Sendable (RegistryError) -> Void)?
 
-        /// Follows the time that a member took to answer, so that an etcd that is slow gets each request only once.
+        /// Adapts the hedging delay to the observed latency, so that a slow etcd gets each request only once.
         mutating func noteAnswer(after time: Duration) {
             let limits = EtcdRegistry.hedgeTimes
             hedgeTime = min(max(limits.lowerBound, time * 3, hedgeTime / 2), limits.upperBound)
@@ -45,19 +47,19 @@ package final class EtcdRegistry: Registry {
 
     static let hedgeTimes = Duration.milliseconds(200)...Duration.seconds(1)
 
-    /// For how long the result of `check` counts.
+    /// How long the result of `check` is cached.
     static let checkInterval = Duration.seconds(3)
 
     package let location: String
     let endpoints: [EtcdAddress.Endpoint]
-    /// For each endpoint.
+    /// One connection pool for each endpoint.
     let pools: [ConnectionPool]
     let messages: EtcdMessages
     let timeout: Duration
     let tls: TLS?
     let state: Mutex<State>
 
-    /// - Parameter timeout: for the answer of one member; its disk may be slow, or an election under way.
+    /// - Parameter timeout: how long to wait for one member, allowing for a slow disk or an election.
     package init(_ address: EtcdAddress, timeout: Duration = .seconds(5), tls: TLS? = nil) {
         self.tls = tls
         self.timeout = timeout
@@ -68,9 +70,9 @@ package final class EtcdRegistry: Registry {
         state = Mutex(State(member: .random(in: address.endpoints.indices)))
     }
 
-    /// Makes all calls wait while etcd is unavailable, instead of failing.
+    /// Makes all calls retry while etcd is unavailable, instead of failing.
     ///
-    /// - Parameter report: gets each failure; nil = calls fail again.
+    /// - Parameter report: receives each failure. Pass nil to turn the retries off.
     package func waitWhileUnavailable(_ report: (@Sendable (RegistryError) -> Void)?) {
         state.withLock { $0.reportWait = report }
     }
@@ -102,16 +104,15 @@ package final class EtcdRegistry: Registry {
         }
     }
 
-    /// Brings the copy up to a moment after the call began.
+    /// Updates the cache with at least all writes that were committed before this call.
     func refresh() async throws(RegistryError) {
         let newest = state.withLock { $0.newest }
         let answer = try await read(messages.read(newest?.key))
         try await catchUp(to: answer.revision, found: messages.entries(answer).first, expected: newest)
     }
 
-    /// - Parameters:
-    ///   - revision: that of etcd.
-    ///   - found: what etcd has for the key of the write `expected`.
+    /// - Parameter revision: etcd's current revision.
+    /// - Parameter found: etcd's entry for the key of the write `expected`.
     private func catchUp(to revision: UInt64, found: RegistryEntry?, expected: Write?) async throws(RegistryError) {
         let (needsFullRead, completeAt, copied) = state.withLock {
             ($0.needsFullRead, $0.completeAt, $0.table.revision)
@@ -143,11 +144,11 @@ package final class EtcdRegistry: Registry {
         }
     }
 
-    /// Adds to the copy all entries that were written after its revision, up to a revision of etcd.
+    /// Adds entries to the cache. They must include all that it lacks up to etcd's `revision`.
     func take(_ entries: [RegistryEntry], completeAt revision: UInt64) {
         learn(entries)
         let listeners = state.withLock { state in
-            // The copy does not take on etcd's revision: a complete backup may lack the writes of other users.
+            // The cache does not adopt etcd's revision: a backup with all of our writes may lack those of other users.
             state.table.apply(RegistrySnapshot(entries: entries, revision: entries.last?.revision ?? 0))
             state.completeAt = revision
             return Array(state.listeners.values)
@@ -169,7 +170,7 @@ package final class EtcdRegistry: Registry {
             do {
                 outcomes += try await write(part)
             } catch {
-                // What was written before the failure is lost to the caller.
+                // If earlier transactions succeeded, the caller does not learn their outcomes, so the call is in doubt.
                 throw RegistryError(error.reason, error.message, isInDoubt: error.isInDoubt || !outcomes.isEmpty)
             }
         }
@@ -205,7 +206,7 @@ package final class EtcdRegistry: Registry {
         }
     }
 
-    /// No key is ever removed: a process that misses the last of these entries sees an older state.
+    /// Remembers the entries' revisions. No key is ever removed, so a later read that lacks one reveals a rollback.
     private func learn(_ entries: [RegistryEntry]) {
         guard let last = entries.last else { return }
         state.withLock { state in

@@ -31,7 +31,7 @@ struct HTTPConnection: Sendable {
         channel.closeFuture.whenComplete { [established] _ in established.fail(ChannelError.ioOnClosedChannel) }
     }
 
-    /// Asks the connection's own thread, which first reads what has arrived.
+    /// Checks on the connection's event loop, so that a close that has already arrived is noticed.
     var isOpen: Bool {
         get async { (try? await channel.eventLoop.submit { channel.isActive }.get()) == true }
     }
@@ -42,7 +42,8 @@ struct HTTPConnection: Sendable {
         channel.eventLoop.execute {
             reader.sink.withLock { $0 = sink }
             guard channel.isActive else { return sink.finish() }
-            // At once: a server that has the whole body may answer and close before another part is written.
+            // Write all parts together: a server that has the whole body may respond and close before the last part is
+            // written.
             channel.write(HTTPClientRequestPart.head(head)).cascade(to: established)
             channel.write(HTTPClientRequestPart.body(.byteBuffer(ByteBuffer(string: body))), promise: nil)
             channel.writeAndFlush(HTTPClientRequestPart.end(nil), promise: nil)

@@ -16,13 +16,13 @@ struct HTTPPost {
     var tls: EtcdRegistry.TLS?
     var path: String
     var body: String
-    /// Nil = it has a connection of its own.
+    /// The pool to take a connection from. If nil, the request opens its own connection.
     var pool: ConnectionPool?
     /// Whether it should still be sent, after it has waited for a connection of the pool.
     var isNeeded: @Sendable () -> Bool = { true }
 
     /// - Parameters:
-    ///   - timeout: for the answer, to its end; the connection closes then. Nil = no limit.
+    ///   - timeout: for the answer, to its end; the connection closes then. Nil for no limit.
     ///   - receive: takes the next bytes of the answer, and returns false to close the connection.
     /// - Returns: the status code.
     func send(timeout: TimeAmount?, receive: (ByteBuffer) -> Bool) async throws(Failure) -> UInt {

@@ -19,7 +19,7 @@ extension RegistryLocation {
                 if !exists(path) { unlink(root + path) }
             } else if !exists("\(path)/\(RegistryFolders.head)") {
                 removeUnused(in: path, now: now)
-                // Unless something is left in it.
+                // This fails harmlessly if the directory is not empty.
                 rmdir(root + path)
             } else if access("\(Self.folder(of: path))/", F_OK) != 0, now - lastWrite(path) > Self.secondsUntilRemoval {
                 removeRegistry(root + path)
@@ -27,7 +27,7 @@ extension RegistryLocation {
         }
     }
 
-    /// In seconds since 1970.
+    /// The time of the registry's last write, in seconds since 1970.
     private func lastWrite(_ path: String) -> Int {
         var status = stat()
         return stat("\(root)\(path)/\(RegistryFolders.head)", &status) == 0 ? status.st_mtim.tv_sec : .max

@@ -53,7 +53,7 @@ package struct RegistryLocation: Sendable {
         let registry = try DirectoryRegistry(path: root + (path ?? paths[0]))
         for path in paths where !exists(path) {
             try RegistryFolders.makeFolder(root + Self.folder(of: path))
-            // A link that leads nowhere.
+            // Remove a dangling symbolic link, if there is one.
             unlink(root + path)
             guard symlink(registry.location, root + path) == 0 else { throw Folder.failure("make \(root + path)") }
         }
@@ -61,7 +61,7 @@ package struct RegistryLocation: Sendable {
         return registry
     }
 
-    /// The second rule of `find`.
+    /// Finds a running cluster that a new map file should join, by rule 2 in this type's description.
     private func livingCluster(beside path: String, node: String, nodes: (String) -> Set<String>?) -> String? {
         guard let wanted = nodes(path), let names = try? Folder(path: root + Self.folder(of: path)).names() else {
             return nil
@@ -75,7 +75,7 @@ package struct RegistryLocation: Sendable {
 
     func exists(_ path: String) -> Bool { access(root + path, F_OK) == 0 }
 
-    /// One server at a time looks and decides.
+    /// Takes a file lock, so that only one server at a time chooses a registry.
     private func lock() throws(RegistryError) -> Int32 {
         let path = "\(root)/.lock"
         let file = Glibc.open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0o600)
@@ -93,7 +93,7 @@ package struct RegistryLocation: Sendable {
 }
 
 extension RegistryLocation {
-    /// The absolute path as it was given, which a symbolic link may be part of, and the one that it leads to.
+    /// Returns the map file's absolute path, both as it was given and with symbolic links resolved.
     private static func paths(of map: String) throws(RegistryError) -> [String] {
         guard let real = resolved(map) else {
             throw RegistryError(.unusable, "cannot find the shard map file \(map): \(String(cString: strerror(errno)))")
@@ -106,7 +106,7 @@ extension RegistryLocation {
     /// The folder of a path. It is empty for files in the root folder.
     static func folder(of path: String) -> String { String(path[..<path.lastIndex(of: "/")!]) }
 
-    /// Without symbolic links; nil if there is nothing.
+    /// Resolves symbolic links. Returns nil if the path does not exist.
     static func resolved(_ path: String) -> String? {
         guard let real = realpath(path, nil) else { return nil }
         defer { free(real) }

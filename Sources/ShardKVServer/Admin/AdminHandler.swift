@@ -1,12 +1,12 @@
 import NIOCore
 import NIOHTTP1
 
-/// One HTTP connection: a request, its answer, and the end.
+/// Serves one HTTP request on a connection to the admin port, and then closes the connection.
 final class AdminHandler: ChannelInboundHandler {
     typealias InboundIn = HTTPServerRequestPart
     typealias OutboundOut = HTTPServerResponsePart
 
-    /// The page loads nothing but `/status.json`, and no other site can frame it.
+    /// The dashboard loads nothing but `/status.json`, and no other site can frame it.
     private static let contentPolicy =
         "default-src 'none'; script-src 'unsafe-inline'; style-src 'unsafe-inline'; img-src data:; "
         + "connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
@@ -62,7 +62,7 @@ final class AdminHandler: ChannelInboundHandler {
         }
     }
 
-    /// Asks again each second while the answer is no 200, until the deadline.
+    /// Retries each second until the status is 200 or the deadline has passed.
     private func answer(
         _ request: HTTPRequestHead,
         for path: String,
@@ -81,7 +81,7 @@ final class AdminHandler: ChannelInboundHandler {
         }
     }
 
-    /// A client may end its side after its request, and still wait for the answer.
+    /// A client may half-close the connection after its request, and still wait for the response.
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
         if event as? ChannelEvent == .inputClosed && !isDone { context.close(promise: nil) }
     }

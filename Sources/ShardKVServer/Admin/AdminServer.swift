@@ -9,10 +9,10 @@ import NIOHTTP1
 import NIOPosix
 import Synchronization
 
-/// Reports over HTTP: `/healthz`, `/readyz`, `/may-stop`, `/metrics`, and the page at `/` with its `/status.json`.
-/// Changes nothing.
+/// The read-only HTTP admin port: `/healthz`, `/readyz`, `/may-stop`, `/metrics`, and the dashboard at `/` with its
+/// `/status.json`.
 ///
-/// It answers from before the node reads its disk until the process ends.
+/// It is available from before the node reads its disk until the process exits.
 package final class AdminServer: Sendable {
     struct Response: Sendable {
         var status: HTTPResponseStatus
@@ -20,10 +20,10 @@ package final class AdminServer: Sendable {
         var contentType = "text/plain; version=0.0.4; charset=utf-8"
     }
 
-    /// What the answers are made of. Both functions may take long.
+    /// Provides the data for the responses. Both functions may block for a long time.
     struct Source: Sendable {
         var reading: @Sendable () -> NodeReading
-        /// - Parameter isFresh: all nodes must be asked after this call.
+        /// - Parameter isFresh: if true, a cached status must not be used.
         var cluster: @Sendable (_ isFresh: Bool) -> ClusterStatus?
     }
 
@@ -42,14 +42,14 @@ package final class AdminServer: Sendable {
     /// A thread of its own: the connections to other nodes must not wait for this port.
     private static let eventLoopGroup = MultiThreadedEventLoopGroup(numberOfThreads: 1)
 
-    /// By path. A flood of requests must not delay `/healthz`, or a supervisor ends the node. And `/readyz` must not
-    /// wait for other nodes, as the others do.
+    /// Each slow path has its own reader. A flood of requests must not delay `/healthz`, or a supervisor kills the
+    /// node. And `/readyz` must not wait behind paths that query other nodes.
     private let readers = Dictionary(
         uniqueKeysWithValues: ["/readyz", "/may-stop", "/metrics", "/status.json"].map {
             ($0, DispatchQueue(label: "admin"))
         }
     )
-    /// By path: the requests that share the next reading.
+    /// The waiting requests by path. All requests for a path share the next response.
     private let waiting = Mutex<[String: [@Sendable (Response) -> Void]]>([:])
     private let channels = Mutex<[any Channel]>([])
     private let source = Mutex<Source?>(nil)
@@ -87,7 +87,7 @@ package final class AdminServer: Sendable {
         channel.closeFuture.whenComplete { _ in self.channels.withLock { $0.removeAll { $0 === channel } } }
     }
 
-    /// From now on, the answers describe this node.
+    /// Starts reporting on this server, once it has started.
     package func show(_ server: NodeServer) {
         let survey = server.makeSurvey()
         show(Source(reading: { server.reading }, cluster: survey.status))

@@ -7,9 +7,9 @@ import KVStatus
 import KVWire
 import Synchronization
 
-/// Asks all nodes for their status, as `shardkv status` does, for the page and the metrics of one node.
+/// Asks all nodes for their status, as `shardkv status` does, for the dashboard and the metrics of one node.
 final class ClusterSurvey: Sendable {
-    /// Callers share a result for so long, so no flood at the admin port reaches the other nodes.
+    /// How long a result is cached, so that a flood of requests at the admin port does not reach the other nodes.
     private static let keptMilliseconds: UInt64 = 1000
     private static let pauseMilliseconds: UInt32 = 100
     private static let timeoutMilliseconds: UInt32 = 1500
@@ -23,8 +23,9 @@ final class ClusterSurvey: Sendable {
         self.environment = environment
     }
 
-    /// Blocks the calling thread, for some seconds if a node has just fallen silent. Nil = the node has no map yet.
-    /// - Parameter isFresh: no earlier result will do. The caller pauses instead, which limits a flood too.
+    /// Returns nil if the node has no shard map yet. Blocks the thread, for seconds if a node has just become
+    /// unreachable.
+    /// - Parameter isFresh: bypasses the cache. The call sleeps briefly instead, which also limits its rate.
     @Sendable func status(isFresh: Bool) -> ClusterStatus? {
         if isFresh { usleep(Self.pauseMilliseconds * 1000) }
         return last.withLock { last in

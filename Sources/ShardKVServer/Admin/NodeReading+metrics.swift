@@ -11,7 +11,7 @@ extension NodeReading {
         (.serving, "serving"), (.joining, "joining"), (.leaving, "leaving"), (.waiting, "waiting"),
     ]
 
-    /// The node's numbers in Prometheus' text format. The arguments are those of the whole cluster.
+    /// The node's metrics in Prometheus' text format. `problems` and `tolerance` describe the whole cluster.
     func metrics(problems: [Problem], tolerance: FaultTolerance? = nil) -> String {
         var text = MetricsText()
         text.add("shardkv_build_info", "The server's version.", by: "version", [(status.serverVersion, 1)])

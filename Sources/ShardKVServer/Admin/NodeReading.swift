@@ -6,29 +6,29 @@ import KVSharding
 import KVStatus
 import KVWire
 
-/// Everything that a node counts, read at one time.
+/// A snapshot of one node's status and counters, for the admin port.
 struct NodeReading: Sendable {
     var status: GetStatusResponse
     /// The shard map in force.
     var map: ShardMap?
     var readiness = Readiness()
     var replication: ReplicationGauges
-    /// By method.
+    /// The request counts and latencies of each method.
     var requests: [RequestMeter.Total] = []
-    /// By the name in the access list.
+    /// The request counts by token name.
     var requestsByToken: [String: Int] = [:]
     /// The requests that load shedding refused.
     var shedRequests = 0
-    /// Clients and other nodes.
+    /// The open connections of clients and of other nodes.
     var connectionCount: Int
     /// Connections that ended because they were too slow, since the start.
     var slowConnectionCount = 0
-    /// All that the node depends on.
+    /// All certificates that the node depends on.
     var certificates: [Certificate] = []
-    /// What the process takes of the machine's memory.
+    /// The resident set size of the process.
     var residentBytes = 0
     var scripts = ScriptSupervisor.Statistics()
-    /// Nil = the node keeps its records in memory only.
+    /// Nil if the node keeps its records in memory only.
     var log: Log?
 
     struct Log: Sendable {
@@ -37,7 +37,7 @@ struct NodeReading: Sendable {
         var slices: CheckpointSlices
     }
 
-    /// What `shardkv status --node` would name. It needs no answer of another node.
+    /// The problems that `shardkv status --node` would list. No other node is queried.
     var ownProblems: [Problem] {
         guard let map else { return status.problems.map(Problem.init) }
         return ClusterStatus(map: map, nodes: [.init(name: status.node, address: "", answer: .success(status))])

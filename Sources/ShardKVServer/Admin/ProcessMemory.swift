@@ -1,7 +1,7 @@
 import Glibc
 
 enum ProcessMemory {
-    /// What this process takes of the machine's memory, in bytes; 0 where the system does not say.
+    /// The resident set size of this process in bytes, or 0 if it is unknown.
     static var residentBytes: Int {
         guard let file = fopen("/proc/self/statm", "r") else { return 0 }
         defer { fclose(file) }

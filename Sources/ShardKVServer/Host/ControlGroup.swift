@@ -2,7 +2,7 @@ import Glibc
 
 /// The limits that a container or a systemd unit sets for this process, by cgroups of version 1 or 2.
 package enum ControlGroup {
-    /// The least memory limit of the process's group and those above it, in bytes. Nil = there is none.
+    /// The least memory limit of the process's group and those above it, in bytes. Nil if there is none.
     package static var memoryLimitBytes: Int? { memoryLimitBytes(reading: read) }
 
     /// Version 1 writes "no limit" as a number near 2^63.

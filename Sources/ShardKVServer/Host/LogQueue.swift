@@ -2,10 +2,10 @@ import Dispatch
 import Glibc
 import Synchronization
 
-/// Takes a server's log lines without ever waiting for their reader. One thread writes them.
+/// Queues log lines for a writer thread, so that logging never blocks the server.
 ///
-/// A line is dropped and counted if the queue is full, or if its write fails. The log tells the number as soon as it
-/// takes lines again.
+/// A line is dropped and counted if the queue is full, or if its write fails. The count is logged as soon as writing
+/// works again.
 package final class LogQueue: TextOutputStream, Sendable {
     package static let standardError = LogQueue(descriptor: STDERR_FILENO)
 
@@ -13,11 +13,11 @@ package final class LogQueue: TextOutputStream, Sendable {
         /// The memory of the lines that wait.
         var bytes = 0
         var droppedCount = 0
-        /// The part of `droppedCount` that the log has told.
+        /// The part of `droppedCount` that has already been reported in the log.
         var toldCount = 0
     }
 
-    /// What a waiting line costs beside its text.
+    /// The memory that a queued line needs in addition to its text.
     private static let overheadBytes = 128
 
     private let descriptor: Int32
@@ -30,7 +30,7 @@ package final class LogQueue: TextOutputStream, Sendable {
         self.limitBytes = limitBytes
     }
 
-    /// Since the start.
+    /// How many lines were dropped since the process started.
     var droppedCount: Int { state.withLock { $0.droppedCount } }
 
     /// - Parameter line: ends with a line break.
@@ -56,14 +56,14 @@ package final class LogQueue: TextOutputStream, Sendable {
         }
     }
 
-    /// Gives the waiting lines a limited time to leave. Call it before the process ends.
+    /// Waits a limited time for the queued lines to be written. Call it before the process exits.
     package func flush(withinSeconds seconds: Int = 2) {
         let done = DispatchSemaphore(value: 0)
         writer.async { done.signal() }
         _ = done.wait(timeout: .now() + .seconds(seconds))
     }
 
-    /// Blocks until the text is written. False = the write failed.
+    /// Blocks until the text is written. False if the write failed.
     private func send(_ text: String) -> Bool {
         var rest = Array(text.utf8)[...]
         while !rest.isEmpty {

@@ -2,10 +2,10 @@ import Dispatch
 import Glibc
 import Synchronization
 
-/// What signals mean to a server. SIGTERM and SIGINT end it, and SIGHUP reloads its certificates and tokens. Signals
-/// that tools send for other servers' sake, such as SIGUSR1 after a log rotation, mean nothing.
+/// The server's signal handling. SIGTERM and SIGINT shut it down, and SIGHUP reloads its certificates and tokens.
+/// Signals that tools habitually send to servers, such as SIGUSR1 after a log rotation, are ignored.
 package final class ServerSignals: Sendable {
-    /// Gets an element for each request to end, from `beginServing` on.
+    /// Yields an element for each shutdown signal after `beginServing`.
     let ends: AsyncStream<Void>
     /// Gets an element for each request to reload.
     let reloads: AsyncStream<Void>
@@ -13,7 +13,7 @@ package final class ServerSignals: Sendable {
     private let isServing = Atomic(false)
     private let sources = Mutex<[any DispatchSourceSignal]>([])
 
-    /// Takes the process's signals over for good.
+    /// Installs the signal handlers for the lifetime of the process.
     package init() {
         let (ends, end) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
         let (reloads, reload) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
@@ -23,14 +23,15 @@ package final class ServerSignals: Sendable {
         handle(SIGHUP) { reload.yield() }
         for number in [SIGTERM, SIGINT] {
             handle(number) { [self] in
-                // A start has nothing to hand over. The default action would not end the first process of a container.
+                // During startup there is nothing to drain. Exit explicitly, because PID 1 of a container has no
+                // default action.
                 if !isServing.load(ordering: .relaxed) { _exit(128 + number) }
                 end.yield()
             }
         }
     }
 
-    /// From now on, the server drains before it ends.
+    /// From now on, a shutdown signal starts a drain instead of exiting immediately.
     func beginServing() { isServing.store(true, ordering: .relaxed) }
 
     private func handle(_ number: Int32, _ handler: @escaping @Sendable () -> Void) {

@@ -1,11 +1,11 @@
 import Glibc
 import KVStatus
 
-/// The socket at which systemd hears of a service's state: see sd_notify(3).
+/// Reports the server's state to systemd: see sd_notify(3).
 struct ServiceManager: Sendable {
     private let path: [UInt8]
 
-    /// Nil = no service manager waits for this process.
+    /// Nil if no service manager waits for this process.
     init?() {
         guard let variable = getenv("NOTIFY_SOCKET") else { return nil }
         var path = Array(String(cString: variable).utf8)
@@ -15,8 +15,8 @@ struct ServiceManager: Sendable {
         self.path = path
     }
 
-    /// Tells why the node is not ready, until it is. So `systemctl restart` returns when the node serves its shards.
-    /// - Parameter obstacles: empty = the node is ready.
+    /// Reports why the node is not ready, until it is. So `systemctl restart` returns when the node serves its shards.
+    /// - Parameter obstacles: returns an empty list once the node is ready.
     func announceReadiness(_ obstacles: () -> [String]) async {
         var told = ""
         while !Task.isCancelled {
@@ -31,7 +31,7 @@ struct ServiceManager: Sendable {
 
     func announceEnd() { _ = send("STOPPING=1\nSTATUS=handing the shards over") }
 
-    /// Never waits. False = the message was not taken.
+    /// Sends a notification without blocking. Returns false if that failed.
     private func send(_ message: String) -> Bool {
         let file = socket(AF_UNIX, Int32(SOCK_DGRAM.rawValue | SOCK_CLOEXEC.rawValue | SOCK_NONBLOCK.rawValue), 0)
         guard file >= 0 else { return false }

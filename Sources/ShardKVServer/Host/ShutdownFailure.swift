@@ -1,6 +1,6 @@
 import KVSharding
 
-/// A server has ended, and not all that its memory had is safe.
+/// The server has shut down, but some of its records were neither written to disk nor handed over.
 package enum ShutdownFailure: Error, CustomStringConvertible {
     case diskLacksRecords(reason: String)
     /// The server has no disk, and no other node has these shards.

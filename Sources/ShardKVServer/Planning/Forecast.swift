@@ -11,7 +11,7 @@ package struct Forecast {
     private let statuses: [GetStatusResponse]
     private let observation: Planner.Observation?
 
-    /// - Parameter observation: that of the node that plans; nil = that node could not be asked.
+    /// - Parameter observation: the nodes' health as the planning node sees it, or nil if that node is unreachable.
     package init(_ record: ClusterRecord, statuses: [GetStatusResponse], observation: Planner.Observation?) {
         self.record = record
         self.statuses = statuses

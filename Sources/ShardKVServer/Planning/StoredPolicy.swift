@@ -48,14 +48,14 @@ package struct StoredPolicy: Sendable {
 }
 
 extension ClusterRecord {
-    /// The policy with which a cluster that follows a map file would be planned; nil = there is no map.
+    /// The policy with which a cluster that follows a map file would be planned, or nil if there is no map.
     package var policyKeepingMap: ClusterPolicy? {
         guard var next = map.map(ClusterPolicy.init(keeping:)) else { return nil }
         next.replaceAfterMilliseconds = policy?.replaceAfterMilliseconds ?? next.replaceAfterMilliseconds
         return next
     }
 
-    /// - Parameter instead: what to do in a cluster that follows a map file.
+    /// - Parameter instead: the advice in the error if the cluster uses a map file.
     func plannedPolicy(or instead: String = "add --mode planned") throws(RPCError) -> ClusterPolicy {
         if let policy, policy.isPlanned { return policy }
         if map != nil { throw RPCError(.failedPrecondition, "the cluster follows a map file: \(instead)") }
@@ -93,7 +93,7 @@ extension ClusterRecord {
         return policy
     }
 
-    /// Those of the map; before the first map, those that have registered.
+    /// The nodes of the map or, before the first map exists, all registered nodes.
     var nodeNames: [String] { map?.nodeNames ?? registrations.keys.sorted(by: NaturalOrder.precedes) }
 
     func requireKnown(_ names: [String]) throws(RPCError) {
@@ -118,7 +118,7 @@ extension ChangePolicyRequest {
     /// 100 years.
     private static let maxMilliseconds: UInt64 = 36_500 * 86_400_000
 
-    /// Why no cluster can take this change; nil = it is valid.
+    /// Why no cluster can take this change, or nil if it is valid.
     package var fault: String? {
         if !(1...255).contains(replicas ?? 1) { return "--replicas must be 1…255" }
         if !(0...255).contains(minMembers ?? 0) { return "--min-members must be 0…255" }

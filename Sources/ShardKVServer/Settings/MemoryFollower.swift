@@ -3,7 +3,7 @@ import KVEventLoop
 import KVNode
 import Synchronization
 
-/// Keeps the parts of a server's memory in line with the cluster's settings, and with each other.
+/// Keeps the memory limits of records and connections up to date as the settings and the usage change.
 final class MemoryFollower: Sendable {
     /// After the working memory has shrunk by so much, the heap gives its free pages back.
     private static let trimBytes = 8 << 20
@@ -18,7 +18,7 @@ final class MemoryFollower: Sendable {
         if limits.totalBytes > 0 { linux_unmap_large_buffers() }
     }
 
-    /// Call it at each tick.
+    /// Recomputes the limits. Call it at each tick of the node.
     func follow(_ node: Node, _ server: EpollServer) {
         let (settings, budget) = (node.settings.value, node.budget)
         budget.divide(

@@ -4,12 +4,13 @@ import KVSharding
 
 /// Divides `--max-memory` between the records and the reserve of the node's `MemoryBudget`.
 package struct MemoryLimits: Sendable {
-    /// 0 = no limit.
+    /// The value of `--max-memory`, or 0 for no limit.
     let totalBytes: Int
-    /// Nil = it follows the working memory.
+    /// The value of `--max-connection-memory`. If nil, the limit is derived from the memory that records leave free.
     private let chosenConnectionBytes: Int?
 
-    /// A value under way lies in several buffers: of the connection, the decoder, the tail, the log and the Stores.
+    /// How many buffers hold a value while it is written: those of the connection, the decoder, the write-ahead log and
+    /// replication.
     private static let copiesUnderWay = 6
 
     package init(totalBytes: Int = 0, connectionBytes: Int? = nil) {
@@ -17,18 +18,19 @@ package struct MemoryLimits: Sendable {
         chosenConnectionBytes = connectionBytes
     }
 
-    /// What records never take: a quarter, from 512 MiB on an eighth, and room for the largest request.
+    /// The memory that records may never use: a quarter, or an eighth from 512 MiB on, with room for the largest
+    /// request.
     func reserveBytes(under settings: ClusterSettings) -> Int {
         let forRequest = min(totalBytes / 2, Self.copiesUnderWay * settings.storedLimits.maxPayloadBytes)
         return max(totalBytes / 8, min(totalBytes / 4, 64 << 20), forRequest, chosenConnectionBytes ?? 0)
     }
 
-    /// 0 = no limit.
+    /// The memory limit for records, or 0 for no limit.
     func recordBytes(under settings: ClusterSettings) -> Int {
         totalBytes == 0 ? 0 : totalBytes - reserveBytes(under: settings)
     }
 
-    /// For incomplete requests and unread answers.
+    /// The memory limit for incomplete requests and unsent responses.
     func connectionBytes(workingBytes: Int) -> Int {
         chosenConnectionBytes ?? (totalBytes == 0 ? ServerConfiguration.defaultMemoryBudgetBytes : workingBytes / 2)
     }
@@ -44,9 +46,9 @@ package struct MemoryLimits: Sendable {
         return min(connectionBytes, totalBytes == 0 ? .max : totalBytes / 2 / Self.copiesUnderWay)
     }
 
-    /// The largest request that costs the records little of their room.
+    /// The largest request size whose reserve takes little memory away from the records.
     var modestRequestBytes: Int { min(requestBytes, totalBytes == 0 ? .max : totalBytes / 4 / Self.copiesUnderWay) }
 
-    /// How many connections fit beside full records; nil = any number.
+    /// How many connections fit when the records are at their limit, or nil if memory is unlimited.
     package var connectionCount: Int? { totalBytes == 0 ? nil : max(1024, totalBytes / (64 << 10)) }
 }

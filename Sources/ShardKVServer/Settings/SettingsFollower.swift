@@ -16,10 +16,10 @@ final class SettingsFollower: Sendable {
     private let capacity: NodeCapacity
     private let registry: any Registry
     private let logger: Logger
-    /// What was last logged.
+    /// The settings and the error that were logged last, so that only changes are logged.
     private let logged = Mutex<(settings: SettingsChange?, fault: String?)>((nil, nil))
 
-    /// Writes nothing yet, so a start that fails early decides nothing.
+    /// Writes nothing to the registry, so a start that fails early does not fix a new cluster's settings.
     /// - Throws: if the node cannot meet the settings.
     init(
         _ configuration: NodeServer.Configuration,
@@ -63,7 +63,8 @@ final class SettingsFollower: Sendable {
         return fitting
     }
 
-    /// Records what the node can do, and the settings of a new cluster. Call it just before the node registers.
+    /// Writes the node's capacity, and the settings of a new cluster, to the registry. Call it just before the node
+    /// registers.
     /// - Throws: if the node cannot meet the settings, which may have changed since `init`.
     func join() async throws {
         while true {
@@ -80,7 +81,7 @@ final class SettingsFollower: Sendable {
         }
     }
 
-    /// Logs what has changed.
+    /// Logs any change of the settings.
     func follow(_ settings: NodeSettings) {
         logged.withLock { logged in
             let (current, fault) = (SettingsChange(to: settings.value), settings.fault)

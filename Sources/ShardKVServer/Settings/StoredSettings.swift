@@ -55,7 +55,7 @@ package struct StoredSettings: Sendable {
         }
     }
 
-    /// - Returns: the new revision; nil = the value has changed since `revision`.
+    /// - Returns: the new revision, or nil if the value has changed since `revision`.
     func replace(_ revision: UInt64, by settings: ClusterSettings) async throws(RegistryError) -> UInt64? {
         let change = RegistryChange(key: ClusterSettings.key, expected: revision, value: settings.json)
         guard case .written(let written)? = try await registry.replace([change]).first else { return nil }
