@@ -17,6 +17,8 @@ package final class ScriptWorkers: ScriptRunner {
     private var spentInRun: UInt64 = 0
     private var cpuTimeBeforeRun: StopwatchTime?
     private var hasLostWorkerInRun = false
+    /// The last script that was held up, and the CPU time of its attempts. The sum ends the retries of an endless one.
+    private var starved: (source: CopiedBytes, cpuNanoseconds: UInt64)?
 
     package init(_ supervisor: ScriptSupervisor) { self.supervisor = supervisor }
 
@@ -29,15 +31,16 @@ package final class ScriptWorkers: ScriptRunner {
     package func beginRun() { (spentInRun, cpuTimeBeforeRun, hasLostWorkerInRun) = (0, nil, false) }
 
     package func run(_ call: ScriptCall, in keyspace: any Keyspace, reply: ReplyWriter) throws(RunFailure) {
-        let error = try withWorker { channel throws(ExchangeFailure) in
+        let error = try withWorker(for: call.source) { channel throws(ExchangeFailure) in
             try ScriptExchange(call: call, keyspace: keyspace, reply: reply, channel: channel).run()
+            _ = takeStarvedTime(of: call.source)
             return nil
         }
         if let error { reply.error(error) }
     }
 
     package func compileError(of source: Bytes) throws(RunFailure) -> String? {
-        try withWorker { channel throws(ExchangeFailure) in
+        try withWorker(for: source) { channel throws(ExchangeFailure) in
             guard source.count <= channel.maxMessageBytes else { throw .tooLarge }
             channel.begin(.compile).add(source)
             var message = try channel.exchange()
@@ -53,7 +56,9 @@ package final class ScriptWorkers: ScriptRunner {
     }
 
     /// Runs `body` under the time limit. Both return the text of an error reply, or nil.
-    private func withWorker(_ body: (Channel) throws(ExchangeFailure) -> String?) throws(RunFailure) -> String? {
+    private func withWorker(for source: Bytes, _ body: (Channel) throws(ExchangeFailure) -> String?) throws(RunFailure)
+        -> String?
+    {
         if hasLostWorkerInRun { return "ERR Script not run, because an earlier script of its transaction was killed" }
         do { _ = try currentWorker() } catch { return "ERR The server cannot start a script worker: \(error.reason)" }
         guard let worker else { throw .scriptsBusy }
@@ -72,23 +77,32 @@ package final class ScriptWorkers: ScriptRunner {
             defer { worker.channel.clear() }
             return try body(worker.channel)
         } catch {
-            let loss = Self.loss(
-                after: error,
-                cpuNanoseconds: StopwatchTime(of: worker.cpuClock).nanoseconds(since: cpuStart)
-            )
+            let cpuTime = StopwatchTime(of: worker.cpuClock).nanoseconds(since: cpuStart)
+            let loss = loss(of: source, after: error, cpuNanoseconds: cpuTime)
             (self.worker, hasLostWorkerInRun, spentInPass) = (nil, true, Self.passNanoseconds)
             supervisor.discard(worker, because: loss)
             return "ERR Script killed, and its writes discarded: \(try explanation(of: loss))"
         }
     }
 
-    private static func loss(after failure: ExchangeFailure, cpuNanoseconds: UInt64) -> ScriptSupervisor.Loss {
+    private func loss(of source: Bytes, after failure: ExchangeFailure, cpuNanoseconds: UInt64) -> ScriptSupervisor.Loss
+    {
         switch failure {
-        case .absent: .unavailable
-        case .timedOut: cpuNanoseconds < starvedNanoseconds ? .unavailable : .timeLimit
-        case .exited, .tooLarge: .memoryLimit
-        case .violation: .violation
+        case .absent: return .unavailable
+        case .exited, .tooLarge: return .memoryLimit
+        case .violation: return .violation
+        case .timedOut:
+            let total = cpuNanoseconds + takeStarvedTime(of: source)
+            guard total < Self.starvedNanoseconds else { return .timeLimit }
+            starved = (CopiedBytes(source), total)
+            return .unavailable
         }
+    }
+
+    private func takeStarvedTime(of source: Bytes) -> UInt64 {
+        guard let last = starved, last.source.bytes.equals(source) else { return 0 }
+        starved = nil
+        return last.cpuNanoseconds
     }
 
     private func explanation(of loss: ScriptSupervisor.Loss) throws(RunFailure) -> String {

@@ -44,18 +44,20 @@ local a = nil return a.b
 """.strip().splitlines()
 
 TIME, MEMORY = "time limit of 100 ms", "memory limit of 8 MiB"
+EITHER = f"{TIME}|{MEMORY}"
+"""For a script that needs milliseconds to fill its memory, which a busy machine may not give it."""
 HOSTILE = {
     "while true do end": TIME,
     "while true do pcall(function() while true do end end) end": TIME,
     "string.find(('a'):rep(5000), '.-.-.-.-b')": TIME,
     "while true do redis.call('incr', 'counter') end": TIME,
-    "for i = 1, 1e9 do redis.call('get', i) end": f"{TIME}|{MEMORY}",
+    "for i = 1, 1e9 do redis.call('get', i) end": EITHER,
     "pcall(string.rep, 'a', 2 ^ 30)": MEMORY,
-    "local s = 'a' while true do s = s .. s end": MEMORY,
-    "local s = ('a'):rep(2 ^ 20) for i = 1, 100 do redis.call('set', i, s) end": MEMORY,
-    "local t = {('a'):rep(2 ^ 16)} for i = 1, 40 do t = {t, t} end cjson.encode(t)": f"{TIME}|{MEMORY}",
-    "local t = {('a'):rep(2 ^ 16)} t[2], t[3] = t, t return t": MEMORY,
-    "local function f() string.gsub('a', '.', f) end f()": f"stack overflow|{MEMORY}",
+    "local s = 'a' while true do s = s .. s end": EITHER,
+    "local s = ('a'):rep(2 ^ 20) for i = 1, 100 do redis.call('set', i, s) end": EITHER,
+    "local t = {('a'):rep(2 ^ 16)} for i = 1, 40 do t = {t, t} end cjson.encode(t)": EITHER,
+    "local t = {('a'):rep(2 ^ 16)} t[2], t[3] = t, t return t": EITHER,
+    "local function f() string.gsub('a', '.', f) end f()": f"stack overflow|{EITHER}",
     "local function f() return 1 + f() end f()": "stack overflow",
     "local function f() redis.pcall() return 1 + f() end f(unpack({}, 1, 7000))": f"stack overflow|{TIME}",
     "unpack({}, 0, 2 ^ 31 - 1)": "too many results",
@@ -108,7 +110,8 @@ def outcome(client: redis.Redis, script: str) -> Any:
         except redis.exceptions.TryAgainError:
             continue
         except redis.ResponseError as error:
-            return f"error: {error}"
+            # Valkey leaves the SHA out.
+            return re.sub(r"\w{40}, ", "", f"error: {error}")
     raise AssertionError("the machine is too busy for scripts")
 
 
