@@ -15,8 +15,8 @@ struct sandbox_child {
 int sandbox_spawn(const char *command, const char *argument, struct sandbox_child *child);
 
 // Confines the calling process, which must have one thread. It can then only use its two pipes and allocate up to
-// `memory_bytes` more, and it is killed when the thread that spawned it ends. Sets `private_bytes` to the memory that it
-// already holds for itself. Returns NULL, or the name of the step that failed and set errno.
+// `memory_bytes` more, and it is killed when the thread that spawned it ends. Sets `private_bytes` to the memory that
+// it already holds for itself. Returns NULL, or the name of the step that failed and set errno.
 const char *sandbox_enter(size_t memory_bytes, size_t *private_bytes);
 
 #endif

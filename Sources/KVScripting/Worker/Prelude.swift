@@ -129,7 +129,8 @@ let luaPrelude = #"""
     end
 
     local function describe(failure)
-      local text = text_of_reply(failure) or "ERR " .. (type(failure) == "table" and "unknown error" or tostring(failure))
+      local text = text_of_reply(failure)
+        or "ERR " .. (type(failure) == "table" and "unknown error" or tostring(failure))
       return {err = text .. " script: " .. script.sha .. ", on @user_script:" .. current_line() .. "."}
     end
 
