@@ -75,8 +75,13 @@ $(BUILD)/vectors.txt: tests/vectors.py $(ROOT)/proto/kv.proto $(wildcard $(ROOT)
 	mv $@.next $@
 
 check: all $(TESTS) $(VECTORS)
-	@set -e; for test in $(TESTS); do $(RUNNER) $$test $(ROOT)/proto $(VECTORS); done
-	$(if $(SHARDKV_BINARY),EXAMPLES=$(BUILD) PYTHONPATH=$(ROOT)/Tests/Support python3 -B tests/cluster_test.py)
+	@set -e; for test in $(filter-out %/server_test,$(TESTS)); do $(RUNNER) $$test $(ROOT)/proto $(VECTORS); done
+ifdef SHARDKV_BINARY
+	PYTHONPATH=$(ROOT)/Tests/Support python3 -B tests/with_server.py $(RUNNER) $(BUILD)/server_test
+	EXAMPLES=$(BUILD) PYTHONPATH=$(ROOT)/Tests/Support python3 -B tests/cluster_test.py
+else
+	@echo "the tests with real servers are skipped, because SHARDKV_BINARY is not set"
+endif
 
 check-sanitizers:
 	+$(MAKE) check BUILD=$(BUILD)/sanitizers LDFLAGS="-fsanitize=address,undefined" \

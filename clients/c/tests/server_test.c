@@ -1,6 +1,8 @@
-/* Against a real server, the program that SHARDKV_BINARY names: what a client writes it reads back, and no bytes that
+/* Against a real server, which tests/with_server.py starts: what a client writes it reads back, and no bytes that
  * a client may send harm the server. */
 #include <arpa/inet.h>
+#include <poll.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -10,10 +12,10 @@
 
 #include "admin.pb-c.h"
 #include "peer.pb-c.h"
-#include "server_process.h"
 #include "support.h"
 
-static server_process server;
+static uint16_t server_port;
+static pid_t server_pid;
 static shardkv_client *client;
 
 static outcome set_now(ProtobufCBinaryData key, ProtobufCBinaryData value, int64_t ttl_ms) {
@@ -237,7 +239,7 @@ static void mutate(buffer *stream) {
 static size_t provoke(const buffer *stream) {
     int peer = socket(AF_INET, SOCK_STREAM, 0);
     struct sockaddr_in address = {
-        .sin_family = AF_INET, .sin_addr = {htonl(INADDR_LOOPBACK)}, .sin_port = htons(server.port)};
+        .sin_family = AF_INET, .sin_addr = {htonl(INADDR_LOOPBACK)}, .sin_port = htons(server_port)};
     struct timeval limit = {.tv_sec = 20};
     setsockopt(peer, SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof(limit));
     CHECK(connect(peer, (struct sockaddr *)&address, sizeof(address)) == 0);
@@ -278,7 +280,7 @@ static void hostile_clients_do_no_harm(void) {
             outcome_free(&result);
         }
     }
-    CHECK(server_is_alive(&server));
+    CHECK(kill(server_pid, 0) == 0);
     outcome result = get_now(get_request("healthy").key);
     CHECK(has_value(&result, "still here"));
     outcome_free(&result);
@@ -288,7 +290,8 @@ static void hostile_clients_do_no_harm(void) {
 }
 
 static void a_server_that_stops_says_so(void) {
-    CHECK(server_stop(&server));
+    CHECK(kill(server_pid, SIGTERM) == 0);
+    while (kill(server_pid, 0) == 0) poll(NULL, 0, 10);
     shardkv_set_timeout(client, 1000);
     outcome result = get_now(get_request("healthy").key);
     CHECK(result.runs == 1 && result.status.code == SHARDKV_UNAVAILABLE);
@@ -296,13 +299,11 @@ static void a_server_that_stops_says_so(void) {
 
 int main(int count, char **arguments) {
     (void)count;
-    const char *binary = getenv("SHARDKV_BINARY");
-    if (binary == NULL || binary[0] == 0) {
-        printf("server_test: skipped, for SHARDKV_BINARY names no server\n");
-        return 0;
-    }
-    server = server_start(binary);
-    client = open_client(server.port);
+    const char *port = getenv("SERVER_PORT"), *pid = getenv("SERVER_PID");
+    CHECK(port != NULL && pid != NULL && atoi(pid) > 0);
+    server_port = (uint16_t)atoi(port);
+    server_pid = atoi(pid);
+    client = open_client(server_port);
     RUN(values_of_any_size_and_bytes_come_back);
     RUN(the_server_explains_what_it_refuses);
     RUN(a_call_takes_effect_once);
