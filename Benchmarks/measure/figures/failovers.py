@@ -112,11 +112,14 @@ class Valkey(Resources):
 
     def is_settled(self) -> bool:
         """Each Sentinel must see two healthy replicas, and the two other Sentinels."""
-        return self._has_replicas() and all(
-            [peer[peer.index("flags") + 1] for peer in ask(self, sentinel, "SENTINEL", peers, "mymaster")] == [role] * 2
+        states = [
+            peer[peer.index("flags") + 1].split(",")
             for sentinel in self.sentinels
-            for peers, role in (("REPLICAS", "slave"), ("SENTINELS", "sentinel"))
-        )
+            for peers in ("REPLICAS", "SENTINELS")
+            for peer in ask(self, sentinel, "SENTINEL", peers, "mymaster")
+        ]
+        healthy = [state for state in states if "s_down" not in state and "disconnected" not in state]
+        return len(healthy) == 4 * len(self.sentinels) and self._has_replicas()
 
 
 def ask(store: ShardKV | Valkey, address: tuple[str, int], *command: object) -> Any:
