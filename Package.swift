@@ -109,7 +109,8 @@ let package = Package(
             [
                 "KVRegistries",
                 "CLinux", "KVCore", "KVWire", "KVSharding", "KVStorage", "KVSecurity", "KVRegistry", "KVDiskLog",
-                "KVMembership", "KVNode", "KVEventLoop", "KVConnections", "KVGRPC", "KVRedisPort", "KVScripting", "KVStatus",
+                "KVMembership", "KVNode", "KVEventLoop", "KVConnections", "KVGRPC", "KVRedisPort", "KVScripting",
+                "KVStatus",
                 .logging, .nioCore,
                 .nioHTTP1,
                 .nioPosix,
@@ -126,7 +127,7 @@ let package = Package(
                 "CSubreaper", "KVScripting", .argumentParser, .histogram, .logging, .nioCore, .nioPosix,
             ]
         ),
-        // Plays faulty clusters to clients under development, and judges what they do.
+        // Plays faulty clusters to clients under development, and checks what they do.
         .tool("FakeCluster", ["KVCore", "KVWire", "KVSharding", .argumentParser, .nioCore, .nioPosix]),
         // The Swift client as a user's program calls it, for Benchmarks/measure.
         .program("client-benchmark", ["ShardKV"], path: "Benchmarks/Sources/client-benchmark"),

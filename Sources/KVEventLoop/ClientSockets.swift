@@ -211,7 +211,7 @@ struct ClientSockets: ~Copyable {
     }
 
     /// Keeps or rejects each connection in a reserved slot that has sent a request. `ConnectionSlots` has the rules.
-    mutating func judgeTrials(_ handler: some RequestHandler) {
+    mutating func checkTrials(_ handler: some RequestHandler) {
         for connection in slots.trials where connection.pointee.trial == .served || connection.pointee.trial == .proved
         {
             if slots.hasSlot(for: connection) || handler.isMember(connection: connection.pointee.protocolState.number) {

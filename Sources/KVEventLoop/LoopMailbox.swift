@@ -4,19 +4,19 @@ internal import KVWire
 internal import Synchronization
 
 /// The thread-safe side of an event loop. Other threads use it to hand over new connections and finished responses, and
-/// to wake the loop through an eventfd, the `alarm`.
+/// to wake the loop through an eventfd, the `wakeup`.
 final class LoopMailbox: Sendable, LateAnswers {
     private struct Handover: @unchecked Sendable {
         let connection: Connection.Pointer
     }
 
     let epoll: Epoll
-    let alarm: Int32
+    let wakeup: Int32
     private let handovers = Mutex<[Handover]>([])
     private let handoverCount = Atomic<Int>(0)
     private let lateAnswers = Mutex<[LateAnswer]>([])
     private let hasLate = Atomic(false)
-    /// Another thread has rung the alarm for `wake`, and the loop has not silenced it yet.
+    /// Another thread has signalled `wakeup` for `wake`, and the loop has not cleared it yet.
     private let isRung = Atomic(false)
     /// The loop's thread.
     private let thread = Atomic<pthread_t>(0)
@@ -28,22 +28,22 @@ final class LoopMailbox: Sendable, LateAnswers {
     @exclusivity(unchecked) nonisolated(unsafe) var wantsPass = false
 
     /// The epoll tokens that are not connections. No pointer has these values.
-    static let alarmToken: UInt64 = 0
+    static let wakeupToken: UInt64 = 0
     static let firstListenerToken: UInt64 = 1
     static let lastToken: UInt64 = 255
 
     init() throws(ServerError) {
         epoll = try Epoll()
-        alarm = eventfd(0, Int32(EFD_NONBLOCK) | Int32(EFD_CLOEXEC))
-        if alarm < 0 {
+        wakeup = eventfd(0, Int32(EFD_NONBLOCK) | Int32(EFD_CLOEXEC))
+        if wakeup < 0 {
             epoll.close()
             throw ServerError(.system, "eventfd: \(String(cString: strerror(errno)))")
         }
-        epoll.add(alarm, events: Epoll.readable, token: Self.alarmToken)
+        epoll.add(wakeup, events: Epoll.readable, token: Self.wakeupToken)
     }
 
     deinit {
-        close(alarm)
+        close(wakeup)
         epoll.close()
     }
 
@@ -62,12 +62,12 @@ final class LoopMailbox: Sendable, LateAnswers {
     /// Wakes the loop unconditionally, by writing to the eventfd.
     func ring() {
         var one: UInt64 = 1
-        _ = write(alarm, &one, MemoryLayout<UInt64>.size)
+        _ = write(wakeup, &one, MemoryLayout<UInt64>.size)
     }
 
-    func silenceAlarm() {
+    func clearWakeup() {
         var count: UInt64 = 0
-        _ = read(alarm, &count, MemoryLayout<UInt64>.size)
+        _ = read(wakeup, &count, MemoryLayout<UInt64>.size)
         _ = isRung.exchange(false, ordering: .sequentiallyConsistent)
     }
 

@@ -19,6 +19,8 @@ struct ReadyEvents: ~Copyable {
         let token = UInt64(UInt(bitPattern: connection))
         // With ThreadSanitizer, Swift 6.3 crashes on a write through the property itself.
         let buffer = buffer
-        for index in 0..<count where buffer[index].data.u64 == token { buffer[index].data.u64 = LoopMailbox.alarmToken }
+        for index in 0..<count where buffer[index].data.u64 == token {
+            buffer[index].data.u64 = LoopMailbox.wakeupToken
+        }
     }
 }

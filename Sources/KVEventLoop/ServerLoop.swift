@@ -111,7 +111,7 @@ struct ServerLoop: ~Copyable {
             }
             extraPolls = 0
             pause = endPass(handler)
-            if !dispatcher.sockets.slots.trials.isEmpty { dispatcher.sockets.judgeTrials(handler) }
+            if !dispatcher.sockets.slots.trials.isEmpty { dispatcher.sockets.checkTrials(handler) }
             if !drain.isActive, gauges.isDraining.load(ordering: .acquiring) { beginDraining(handler) }
             if drain.isActive { mailbox.owesAnswers.store(drain.advance(&dispatcher.sockets), ordering: .relaxed) }
             if dispatcher.sockets.table.hasUnreported { dispatcher.sockets.reportClosed(to: handler) }
@@ -149,7 +149,7 @@ struct ServerLoop: ~Copyable {
         case LoopMailbox.firstListenerToken...:
             acceptor?.accept(at: Int(token - LoopMailbox.firstListenerToken), &dispatcher.sockets)
         default:
-            mailbox.silenceAlarm()
+            mailbox.clearWakeup()
             dispatcher.sockets.giveMemory()
             noticeHealth()
         }

@@ -642,7 +642,7 @@ package struct ReplicationCoordinator: Sendable {
                 applies: false
             )
         }
-        let (answer, changed) = RecoverJudge(replica: self[shard], known: known).judge(request)
+        let (answer, changed) = RecoverEvaluator(replica: self[shard], known: known).evaluate(request)
         if request.isConfirmed, let changed { update(shard) { $0 = changed } }
         return answer
     }

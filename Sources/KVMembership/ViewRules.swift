@@ -209,8 +209,8 @@ struct ViewRules {
         let leftOut = Set(members).subtracting(choice.kept).union(joiners.map(\.node))
         // Wait longer if the better group's heartbeats arrive: it is alive, and may only be unable to reach the
         // registry.
-        let patience = !known.keeps(.betterGroup) ? 0 : leftOut.contains(where: links.isHeard) ? 10 : 1
-        return leftOut.isEmpty ? nil : (leftOut, patience * choice.waitLeases)
+        let waitFactor = !known.keeps(.betterGroup) ? 0 : leftOut.contains(where: links.isHeard) ? 10 : 1
+        return leftOut.isEmpty ? nil : (leftOut, waitFactor * choice.waitLeases)
     }
 
     /// Drops the replicas whose processes have exited, and those that this member's group leaves out.

@@ -32,8 +32,8 @@ package enum RecordSpace: UInt8, Sendable {
         Array("\(channel.count):".utf8) + channel
     }
 
-    /// The key by which ACLs judge a record, or a prefix of records: `{db0}:K` for the Redis key or channel `K`, whether
-    /// or not its database is sharded. Returns nil for all other records.
+    /// The key by which ACLs check a record, or a prefix of records: `{db0}:K` for the Redis key or channel `K`,
+    /// whether or not its database is sharded. Returns nil for all other records.
     package static func aclKey(ofRecord key: Bytes) -> [UInt8]? {
         func skipDigits(_ text: Slice<Bytes>) -> Slice<Bytes> { text.drop { $0 &- UInt8(ascii: "0") < 10 } }
         guard key.starts(with: "{db".utf8) else { return nil }

@@ -13,13 +13,13 @@ package struct RegistryTable: Sendable {
     ///
     /// - Returns: the outcome of each change, in the same order.
     package mutating func replace(_ changes: [RegistryChange]) -> [RegistryOutcome] {
-        let (outcomes, write) = judge(changes)
+        let (outcomes, write) = evaluate(changes)
         apply(write)
         return outcomes
     }
 
     /// A dry run of `replace`. Of several changes to one key, the first that matches wins.
-    package func judge(_ changes: [RegistryChange]) -> (outcomes: [RegistryOutcome], write: RegistrySnapshot) {
+    package func evaluate(_ changes: [RegistryChange]) -> (outcomes: [RegistryOutcome], write: RegistrySnapshot) {
         let next = revision + 1
         var written: [String: RegistryEntry] = [:]
         var write = RegistrySnapshot(entries: [], revision: revision)

@@ -25,7 +25,7 @@ extension ClusterStatus {
                 problems.append(.callerRefused(by: node.name, failure.message))
             }
         }
-        problems += statuses.flatMap(\.problems).map { judged(Problem($0).onOneLine, absent: Set(absent)) }
+        problems += statuses.flatMap(\.problems).map { reassessed(Problem($0).onOneLine, absent: Set(absent)) }
         problems += shardsWithOneCopy + (differing.isEmpty ? [] : [.replicasDiffer(differing)])
         problems += shardsAheadOfTheClock + (faultTolerance?.warnings ?? [])
         problems += etcdMembers.filter { !$0.failure.isEmpty }.map {
@@ -71,7 +71,7 @@ extension ClusterStatus {
     // MARK: Shards
 
     /// Escalates a node's report that shards are waiting, if nobody reaches the nodes that they wait for.
-    private func judged(_ problem: Problem, absent: Set<String>) -> Problem {
+    private func reassessed(_ problem: Problem, absent: Set<String>) -> Problem {
         guard problem.kind == .shardsWait, isComplete, problem.nodes.count > 1 else { return problem }
         let awaited = Array(problem.nodes.dropFirst())
         guard awaited.allSatisfy({ absent.contains($0) || map.nodes[$0] == nil && witness(of: $0) == nil }) else {

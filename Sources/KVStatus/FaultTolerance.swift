@@ -1,6 +1,6 @@
 package import KVSharding
 
-/// Judges which single failures a cluster can still survive.
+/// Determines which single failures a cluster can still survive.
 ///
 /// A cluster survives a failure if every shard keeps the members that it needs for writes, and the remaining nodes
 /// still reach a quorum of etcd. Without that quorum no shard can drop a dead member.

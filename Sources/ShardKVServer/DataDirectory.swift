@@ -63,22 +63,22 @@ struct DataDirectory: Sendable {
     func run(_ node: Node) async {
         let threads = NIOThreadPool(numberOfThreads: 2)
         threads.start()
-        let alarm = FlushAlarm()
-        node.onWaitingForDisk { alarm.ring() }
+        let wakeup = FlushWakeup()
+        node.onWaitingForDisk { wakeup.ring() }
         await withTaskGroup(of: Void.self) { group in
             group.addTask {
                 await withTaskCancellationHandler {
                     _ = try? await threads.runIfActive {
                         linux_set_time_slice(Self.timeSliceMicroseconds)
                         var next = DispatchTime.now()
-                        while alarm.wait(until: next) {
+                        while wakeup.wait(until: next) {
                             next = .now() + .milliseconds(Self.flushMilliseconds)
                             node.flushLog()
                         }
                         node.flushLog()
                     }
                 } onCancel: {
-                    alarm.stop()
+                    wakeup.stop()
                 }
             }
             group.addTask {
@@ -87,9 +87,9 @@ struct DataDirectory: Sendable {
                     try? await threads.runIfActive {
                         linux_set_time_slice(Self.timeSliceMicroseconds)
                         // A checkpoint that a shutdown interrupts is deleted after the next start.
-                        Self.repeatWithPauses { !alarm.isStopped && log.tidy() }
-                        Self.repeatWithPauses { !alarm.isStopped && node.advanceCheckpoint() }
-                        Self.repeatWithPauses { !alarm.isStopped && log.tidy() }
+                        Self.repeatWithPauses { !wakeup.isStopped && log.tidy() }
+                        Self.repeatWithPauses { !wakeup.isStopped && node.advanceCheckpoint() }
+                        Self.repeatWithPauses { !wakeup.isStopped && log.tidy() }
                     }
                 }
             }
@@ -117,7 +117,7 @@ struct DataDirectory: Sendable {
 }
 
 /// Wakes the flushing thread: immediately when a write waits for the disk, and otherwise periodically.
-private final class FlushAlarm: Sendable {
+private final class FlushWakeup: Sendable {
     private let semaphore = DispatchSemaphore(value: 0)
     private let isRinging = Atomic(false)
     private let stopped = Atomic(false)

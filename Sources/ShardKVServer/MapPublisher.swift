@@ -35,7 +35,7 @@ package actor MapPublisher {
             {
                 return .isOld(Self.plannedRefusal)
             }
-            if let refusal = Self.judge(map, by: routing) { return refusal }
+            if let refusal = Self.evaluate(map, by: routing) { return refusal }
             let entry = snapshot.entries.first { $0.key == "map" }
             let earlierEntry = snapshot.entries.first { $0.key == "maps" }
             var earlier =
@@ -45,8 +45,12 @@ package actor MapPublisher {
             if let entry {
                 guard let current = try? ShardMap(json: entry.value) else { throw membership.damaged("map") }
                 if map.hasSameContent(as: current) { return .inForce }
-                if let outcome = Self.judge(map, after: current, wasInForce: earlier.contains(mark), isChange: isChange)
-                {
+                if let outcome = Self.evaluate(
+                    map,
+                    after: current,
+                    wasInForce: earlier.contains(mark),
+                    isChange: isChange
+                ) {
                     return outcome
                 }
                 // The current map may come from the planner, which does not record fingerprints.
@@ -63,7 +67,7 @@ package actor MapPublisher {
     }
 
     /// Returns a refusal if the map would route keys to other shards than the cluster does.
-    private static func judge(_ map: ShardMap, by routing: KeyRouting) -> Outcome? {
+    private static func evaluate(_ map: ShardMap, by routing: KeyRouting) -> Outcome? {
         if map.hashTags != routing.hashTags {
             let state = "hashTags is \(map.hashTags), and the cluster began with \(routing.hashTags)"
             return .refused("\(state), which never changes: restore a backup into a new cluster")
@@ -77,7 +81,7 @@ package actor MapPublisher {
     }
 
     /// Returns why the map must not replace the current one, or nil if it should be published.
-    private static func judge(
+    private static func evaluate(
         _ map: ShardMap,
         after current: ShardMap,
         wasInForce: Bool,

@@ -54,7 +54,7 @@ struct WriteLog: ~Copyable {
     mutating func replace(_ changes: [RegistryChange]) throws(RegistryError) -> [RegistryOutcome] {
         while true {
             let previous = try catchUp()
-            let (outcomes, write) = table.judge(changes)
+            let (outcomes, write) = table.evaluate(changes)
             if write.entries.isEmpty { return outcomes }
             if try commit(write, after: previous) { return outcomes }
         }

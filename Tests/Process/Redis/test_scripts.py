@@ -103,7 +103,7 @@ def is_dead(process: int) -> bool:
 
 
 def outcome(client: redis.Redis, script: str) -> Any:
-    """The reply or the error. A script that got too little CPU to be judged has not run, so it is sent again."""
+    """The reply or the error. A script that got too little CPU to finish has not run, so it is sent again."""
     for _ in range(30):
         try:
             return client.eval(script, 1, "key", "first", "second")

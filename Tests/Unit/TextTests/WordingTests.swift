@@ -10,6 +10,10 @@ struct WordingTests {
         ("lone ?requests", "cross-connection batch"), ("waive", "recover"), ("keep ?alike", "anti-entropy"),
         ("whoever", "the client, the process, the operator"), ("whomever", "the client, the process, the operator"),
         ("seed system", "nothing: say what is"), ("is none that", "is not"), ("ended in order", "closed cleanly"),
+        ("patience", "timeout"), ("judge", "check, or checker"), (#"may be old\b"#, "may be stale"),
+        (#"repeat(?:s|ed)? (?:a|the) (?:call|write)\b"#, "retry"), ("budget for retries", "retry budget"),
+        ("begins? a cluster", "bootstrap"), (#"(?:an|each|these) alarms?\b"#, "alert"),
+        (#"(?:deaf|mute|pardoned|troubled)\b"#, "a link's state: good, late or down"),
     ]
     private static let longestLine = 120
 

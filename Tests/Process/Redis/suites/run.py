@@ -55,7 +55,7 @@ def run_file(folder: Path, suite: str, file: str, port: int) -> list[list[str]]:
     return cases
 
 
-def judge(outcome: str, name: str, detail: str) -> tuple[str, str]:
+def evaluate(outcome: str, name: str, detail: str) -> tuple[str, str]:
     """Applies skipped.toml to the outcome of a case."""
     for rule in RULES if outcome != "skipped" else []:
         if any(fnmatchcase(name, pattern) for pattern in rule.get("failing", []) + rule.get("not_run", [])):
@@ -78,7 +78,7 @@ def main(folder: Path, chosen: set[str]) -> int:
             for file in (file for file in files.split() if not chosen or {suite, file} & chosen):
                 for raw_outcome, case, raw_detail in run_file(folder, suite, file, cluster.nodes["n1"].redis_port):
                     name = f"{file}: {case}"
-                    outcome, detail = judge(raw_outcome, name, raw_detail)
+                    outcome, detail = evaluate(raw_outcome, name, raw_detail)
                     print(outcome, name, detail, sep="\t", file=table, flush=True)
                     cause = "a missing command" if detail.startswith("the port lacks") else detail.partition(":")[0]
                     tallies[suite][f"skipped ({cause})" if outcome == "skipped" else outcome] += 1

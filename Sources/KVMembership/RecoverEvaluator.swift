@@ -3,14 +3,14 @@ import KVSharding
 import KVWire
 
 /// Answers an operator's `shardkv recover` for one shard: whether it applies at this node, and what will follow.
-struct RecoverJudge {
+struct RecoverEvaluator {
     let replica: Replica
     let known: Knowledge
 
     private var shard: String { "shard \(replica.shard)" }
 
     /// - Returns: the response and, if the request applies, the replica's state after carrying it out.
-    func judge(_ request: RecoverRequest) -> (answer: RecoverResponse, changed: Replica?) {
+    func evaluate(_ request: RecoverRequest) -> (answer: RecoverResponse, changed: Replica?) {
         let isAcknowledgement = request.acknowledgedView > 0
         if let text = isAcknowledgement
             ? objection(through: request.acknowledgedView) : objection(without: request.node)
