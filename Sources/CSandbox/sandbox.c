@@ -47,6 +47,9 @@ int sandbox_spawn(const char *command, const char *argument, struct sandbox_chil
     int failure = pipe2(input, O_CLOEXEC) || pipe2(output, O_CLOEXEC) || fcntl(input[1], F_SETFL, O_NONBLOCK) ||
                   fcntl(output[0], F_SETFL, O_NONBLOCK);
     failure = failure ? errno : spawn(arguments, input[0], output[1], &child->id);
+    // Each full pipe costs a wait for the scheduler. If the system refuses this size, the default works too.
+    fcntl(input[1], F_SETPIPE_SZ, 512 << 10);
+    fcntl(output[0], F_SETPIPE_SZ, 512 << 10);
     child->input = input[1];
     child->output = output[0];
     close(input[0]);

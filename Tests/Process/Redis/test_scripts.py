@@ -90,7 +90,7 @@ def workers(cluster: Cluster) -> list[int]:
     found = []
     for path in Path("/proc").glob("[0-9]*/stat"):
         with contextlib.suppress(OSError):
-            if re.search(rf"\(shardkv-script\) [^Z] {cluster.nodes['n1'].process.pid} ", path.read_text()):
+            if re.search(rf"\(shardkv-script\) [^Z] {cluster.nodes['n1'].process.id} ", path.read_text()):
                 found.append(int(path.parent.name))
     return found
 
@@ -171,8 +171,8 @@ def test_no_state_outlasts_a_script(alone: Cluster, change: str, probe: str) -> 
 
 def test_garbage_of_earlier_scripts_fails_no_later_one(alone: Cluster) -> None:
     with connect(alone) as client:
-        for number in range(40):
-            text = f"{number:03}" * 100_000
+        for number in range(200):
+            text = f"{number:03}" * 20_000
             assert client.eval(f"redis.call('set', 'big', ARGV[1]) return '{text}'", 0, text) == text.encode()
 
 
