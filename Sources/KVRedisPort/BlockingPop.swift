@@ -18,11 +18,16 @@ struct BlockingPop {
         deadline = seconds > 0 && seconds < 1e12 ? SteadyClock().now + UInt64((seconds * 1000).rounded(.up)) : .max
     }
 
-    func attempt() {
+    /// - Parameter hasWaited: as in Redis, a value of another type is then no error, and the wait goes on.
+    func attempt(hasWaited: Bool = false) {
         database.run([command], options: RunRequest(withVersion: true)) { response in
             response.value.withUnsafeBytes { reply in
                 var reader = ReplyReader(reply)
-                guard case .null = reader.next() else { return client.replies.append(reply) }
+                switch reader.next() {
+                case .null: break
+                case .error(let text) where hasWaited && text.starts(with: "WRONGTYPE".utf8): break
+                default: return client.replies.append(reply)
+                }
                 let name = command.words[1]
                 let key = RecordSpace.key.prefix(in: database.partition(slot: name.hashSlot)) + name
                 wait(WatchRequest(key: key, after: response.version, withExisting: response.version.isNone))
@@ -41,7 +46,7 @@ struct BlockingPop {
                 wait(WatchRequest(key: watch.key, cursor: answer.cursor))
             case .failure(let error) where error.code != .unavailable:
                 client.fail(ErrorReply(error, mayHaveWritten: false))
-            default: attempt()
+            default: attempt(hasWaited: true)
             }
         }
     }
