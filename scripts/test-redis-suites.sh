@@ -3,8 +3,8 @@
 #
 #   scripts/test-redis-suites.sh [tcl | redis-py | FILE…]     (FILE as in type/hash or test_lock)
 #
-# The suites come from Debian 12's source package and from PyPI. Tests/Process/Redis/suites/skipped.toml gives the reason
-# for each case that does not apply. Logs, and the outcome of every case, go to .build/redis-suites.
+# The suites come from Debian 12's source package and from PyPI. Tests/Process/Redis/suites/skipped.toml gives the
+# reason for each case that does not apply. Logs, and the outcome of every case, go to .build/redis-suites.
 # SHARDKV_BINARY=PROGRAM is the server to test; without it a release build is made.
 set -euo pipefail
 # shellcheck source=scripts/requirements.sh

@@ -1,28 +1,28 @@
 /// The type of a Redis value.
 ///
-/// A typed value begins with the marker `FF 52 44 53` and this byte. A string is stored plain, so that native clients
-/// can use it, unless it begins with the marker itself.
+/// A typed value begins with the magic number `FF 52 44 53` and this byte. A string is stored plain, so that native
+/// clients can use it, unless it begins with the magic number itself.
 package enum ValueType: UInt8, Sendable {
     case string, hash, set, list, zset
 
     static var headerBytes: Int { 5 }
-    private static var marker: UInt32 { UInt32(0xFF52_4453).bigEndian }
+    private static var magic: UInt32 { UInt32(0xFF52_4453).bigEndian }
 
     /// The type of any stored bytes, and their content without the header.
     static func split(_ value: Bytes) -> (type: ValueType, content: Bytes) {
-        guard value.count >= headerBytes, isMarked(value), let type = ValueType(rawValue: value[4]) else {
+        guard value.count >= headerBytes, hasMagic(value), let type = ValueType(rawValue: value[4]) else {
             return (.string, value)
         }
         return (type, value.part(headerBytes..<value.count))
     }
 
-    static func isMarked(_ value: Bytes) -> Bool { value.count >= 4 && value.loadUnaligned(as: UInt32.self) == marker }
+    static func hasMagic(_ value: Bytes) -> Bool { value.count >= 4 && value.loadUnaligned(as: UInt32.self) == magic }
 
     /// Lends a value of this type, after `fill` has written exactly `contentBytes` bytes.
     func withValue(contentBytes: Int, fill: (inout ValueWriter) -> Void, _ body: (Bytes) -> Void) {
         withUnsafeTemporaryAllocation(byteCount: Self.headerBytes + contentBytes, alignment: 1) { value in
             var writer = ValueWriter(position: value.baseAddress!)
-            writer.write(Self.marker.littleEndian)
+            writer.write(Self.magic.littleEndian)
             writer.write(rawValue)
             fill(&writer)
             body(Bytes(value))

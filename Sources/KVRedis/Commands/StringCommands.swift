@@ -164,14 +164,14 @@ extension Call {
     }
 
     fileprivate func checkSize(of string: Bytes) throws {
-        let size = string.count + (ValueType.isMarked(string) ? ValueType.headerBytes : 0)
+        let size = string.count + (ValueType.hasMagic(string) ? ValueType.headerBytes : 0)
         guard size <= keyspace.maxValueBytes else { throw longString }
     }
 
     fileprivate func store(_ string: Bytes, at otherKey: Bytes? = nil, expiresAt: Int64?) throws {
         try checkSize(of: string)
         func set(_ value: Bytes) { keyspace.set(otherKey ?? key, in: .key, to: value, expiresAt: expiresAt ?? 0) }
-        guard ValueType.isMarked(string) else { return set(string) }
+        guard ValueType.hasMagic(string) else { return set(string) }
         ValueType.string.withValue(contentBytes: string.count, fill: { $0.write(string) }, set)
     }
 }

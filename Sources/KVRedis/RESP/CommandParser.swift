@@ -94,20 +94,20 @@ package final class CommandParser {
     /// Reads a line such as `$5`. Returns nil if it succeeds.
     @inline(__always)
     private static func readHeader(
-        _ marker: Unicode.Scalar,
+        _ kind: Unicode.Scalar,
         from input: Bytes,
         at offset: inout Int,
         into number: inout Int
     ) -> Result? {
         guard offset < input.count else { return .incomplete(needed: offset + 1) }
-        guard input[offset] == UInt8(ascii: marker) else {
-            return .malformed("expected '\(marker)', got '\(Unicode.Scalar(input[offset]))'")
+        guard input[offset] == UInt8(ascii: kind) else {
+            return .malformed("expected '\(kind)', got '\(Unicode.Scalar(input[offset]))'")
         }
         var end = offset + 1
         while end < input.count, end - offset < 22, input[end] != UInt8(ascii: "\r") { end += 1 }
         guard end + 2 <= input.count else { return .incomplete(needed: end + 2) }
         guard input.hasLineEnd(at: end), let value = input.part(offset + 1..<end).integer else {
-            return .malformed(marker == "*" ? "invalid multibulk length" : "invalid bulk length")
+            return .malformed(kind == "*" ? "invalid multibulk length" : "invalid bulk length")
         }
         (offset, number) = (end + 2, value)
         return nil

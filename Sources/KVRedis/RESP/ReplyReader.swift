@@ -28,9 +28,9 @@ package struct ReplyReader {
         var end = offset + 1
         while end < input.count, input[end] != UInt8(ascii: "\r"), input[end] != UInt8(ascii: "\n") { end += 1 }
         guard input.hasLineEnd(at: end) else { return nil }
-        let (marker, line) = (Unicode.Scalar(input[offset]), input.part(offset + 1..<end))
+        let (kind, line) = (Unicode.Scalar(input[offset]), input.part(offset + 1..<end))
         offset = end + 2
-        switch marker {
+        switch kind {
         case "+": return .status(line)
         case "-": return .error(line)
         case ":": return line.integer.map(Element.integer)
@@ -40,7 +40,7 @@ package struct ReplyReader {
         default: break
         }
         guard let count = line.integer, count <= input.count - offset else { return nil }
-        switch (marker, count) {
+        switch (kind, count) {
         case ("$", -1), ("*", -1): return .null
         case ("*", 0...): return .array(count: count)
         case ("~", 0...): return .set(count: count)

@@ -53,17 +53,17 @@ package struct ReplyWriter {
 
     private func raw(_ text: StaticString) { output.append(Bytes(literal: text)) }
 
-    private func header(_ marker: Unicode.Scalar, _ number: Int) {
+    private func header(_ kind: Unicode.Scalar, _ number: Int) {
         let start = output.reserve(Int.maxDecimalBytes + 3)
-        start.storeBytes(of: UInt8(ascii: marker), as: UInt8.self)
+        start.storeBytes(of: UInt8(ascii: kind), as: UInt8.self)
         let length = number.writeDecimal(to: start + 1)
         start.storeBytes(of: UInt16(0x0D0A).bigEndian, toByteOffset: 1 + length, as: UInt16.self)
         output.commit(length + 3)
     }
 
-    private func line(_ marker: Unicode.Scalar, _ text: some Collection<UInt8>) {
+    private func line(_ kind: Unicode.Scalar, _ text: some Collection<UInt8>) {
         let line = UnsafeMutableRawBufferPointer(start: output.reserve(text.count + 1), count: text.count + 1)
-        line[0] = UInt8(ascii: marker)
+        line[0] = UInt8(ascii: kind)
         for (index, byte) in text.enumerated() {
             line[index + 1] = byte == UInt8(ascii: "\r") || byte == UInt8(ascii: "\n") ? UInt8(ascii: " ") : byte
         }

@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 import re
 import time
+from itertools import pairwise
 
 Command = list[str]
 """Each character stands for one byte."""
@@ -68,11 +69,26 @@ FORMS = """
     ! ZLEXCOUNT|ZREMRANGEBYLEX LEX bound bound
 """.strip().splitlines()
 
-READERS = {"string": "GET", "hash": "HGETALL", "set": "SMEMBERS", "list": "LRANGE 0 -1", "zset": "ZRANGE 0 -1 WITHSCORES"}
+READERS = {
+    "string": "GET",
+    "hash": "HGETALL",
+    "set": "SMEMBERS",
+    "list": "LRANGE 0 -1",
+    "zset": "ZRANGE 0 -1 WITHSCORES",
+}
 KEYS = [kind + suffix for kind in READERS for suffix in ("", "{a}", "\0\r\n\xff")]
 NAMES = ["a", "b", "c", "ab", "abc", "B", "1", "2", "10", "-", "]", "a*", "", "a\0b", "\xff\r\n"]
 INTEGERS = [*map(str, range(-4, 6)), "0", "1", "-1"] * 4 + [str(n) for n in (100, -100, 2**31, 2**63 - 1, 1 - 2**63)]
-FLOATS = ["0", "1", "2", "3", "-1", "1.5", "-2.25", "0.1"] * 3 + ["1e3", ".5", "+4", "1e-7", "1e17", "1e300", "inf", "-inf"]
+FLOATS = ["0", "1", "2", "3", "-1", "1.5", "-2.25", "0.1"] * 3 + [
+    "1e3",
+    ".5",
+    "+4",
+    "1e-7",
+    "1e17",
+    "1e300",
+    "inf",
+    "-inf",
+]
 ODD = ["", "x", "01", "+1", "1 ", "1.0", "1e", "nan", "(", "--1", str(2**63), str(-(2**63)), "NX", "GET", "LIMIT", "CH"]
 VALUES = [*NAMES, "\xffRDS", "\xffRDS\x00", "\xffRDS\x02\x01\0\0\0\x01\0\0\0a", "long " * 40]
 
@@ -121,7 +137,9 @@ class Generator:
     def _expand(self, form: str) -> Command:
         words = []
         for term in form.split():
-            counts = {"?": (0, 1), "*": (0, 0, 1, 1, 2, 3), "+": (1, 1, 1, 2, 2, 3, 4, 5) * 3 + (20,)}.get(term[-1], (1,))
+            counts = {"?": (0, 1), "*": (0, 0, 1, 1, 2, 3), "+": (1, 1, 1, 2, 2, 3, 4, 5) * 3 + (20,)}.get(
+                term[-1], (1,)
+            )
             for _ in range(self._random.choice(counts)):
                 words += [self._word(kind) for kind in self._random.choice(term.rstrip("?*+").split("|")).split(",")]
         return words
@@ -153,6 +171,6 @@ class Generator:
 
 def _expiries(command: Command) -> set[tuple[str, str]]:
     """The positive numbers that a server may read as an expiry, with their units."""
-    pairs = [(option.lower(), word) for option, word in zip(command, command[1:], strict=False)]
+    pairs = [(option.lower(), word) for option, word in pairwise(command)]
     pairs += [(UNITS.get(command[0], ""), word) for word in command[2:3]]
     return {(unit, word) for unit, word in pairs if unit in UNITS.values() and re.fullmatch("[1-9][0-9]*", word)}

@@ -23,7 +23,7 @@ SEED = int(os.environ.get("SHARDKV_SEED", "1"))
 
 
 class Reply(NamedTuple):
-    marker: str
+    kind: str
     """The first byte, which is the RESP type."""
     content: Any
     """Text, a list of replies, or None."""
@@ -42,14 +42,14 @@ class Connection:
     def _read(self) -> Reply:
         line = self._replies.readline().decode("latin-1")
         assert line.endswith("\r\n"), "the server closed the connection"
-        marker, text = line[0], line[1:-2]
-        if marker not in "$*~%":
-            return Reply(marker, text)
+        kind, text = line[0], line[1:-2]
+        if kind not in "$*~%":
+            return Reply(kind, text)
         if text == "-1":
-            return Reply(marker, None)
-        if marker == "$":
-            return Reply(marker, self._replies.read(int(text) + 2)[:-2].decode("latin-1"))
-        return Reply(marker, [self._read() for _ in range(int(text) * (2 if marker == "%" else 1))])
+            return Reply(kind, None)
+        if kind == "$":
+            return Reply(kind, self._replies.read(int(text) + 2)[:-2].decode("latin-1"))
+        return Reply(kind, [self._read() for _ in range(int(text) * (2 if kind == "%" else 1))])
 
 
 def in_order(name: str, reply: Reply) -> Reply:
@@ -57,20 +57,20 @@ def in_order(name: str, reply: Reply) -> Reply:
     if not isinstance(reply.content, list):
         return reply
     if name == "SSCAN":
-        return Reply(reply.marker, [reply.content[0], in_order("SMEMBERS", reply.content[1])])
-    return Reply(reply.marker, sorted(reply.content)) if name in ("SMEMBERS", "SPOP", "KEYS") else reply
+        return Reply(reply.kind, [reply.content[0], in_order("SMEMBERS", reply.content[1])])
+    return Reply(reply.kind, sorted(reply.content)) if name in ("SMEMBERS", "SPOP", "KEYS") else reply
 
 
 def are_equal(name: str, ours: Reply, theirs: Reply, elapsed: float) -> bool:
     """The servers ran the command up to `elapsed` seconds apart, so expiries may differ by as much."""
-    if name in ("TTL", "PTTL", "EXPIRETIME", "PEXPIRETIME") and ours.marker == theirs.marker == ":":
+    if name in ("TTL", "PTTL", "EXPIRETIME", "PEXPIRETIME") and ours.kind == theirs.kind == ":":
         margin = 0 if int(theirs.content) < 0 else (elapsed + 1) * (1000 if name[0] == "P" else 1)
         return abs(int(ours.content) - int(theirs.content)) <= margin
     return in_order(name, ours) == in_order(name, theirs)
 
 
 def have_equal_scores(ours: Reply, theirs: Reply) -> bool:
-    if ours == theirs or ours.marker != theirs.marker:
+    if ours == theirs or ours.kind != theirs.kind:
         return ours == theirs
     if isinstance(ours.content, list) and isinstance(theirs.content, list):
         return len(ours.content) == len(theirs.content) and all(map(have_equal_scores, ours.content, theirs.content))
@@ -85,7 +85,7 @@ def change_since_redis_7_0(command: Command, ours: Reply, theirs: Reply) -> str 
     name = command[0].upper()
     if name.startswith("Z") and have_equal_scores(ours, theirs):
         return "digits of a score"
-    if name == "GETEX" and theirs.marker == "-" and theirs.content.startswith(("ERR invalid expire", "ERR value is")):
+    if name == "GETEX" and theirs.kind == "-" and theirs.content.startswith(("ERR invalid expire", "ERR value is")):
         is_about_key = ours in (("$", None), ("_", "")) or ours.content.startswith("WRONGTYPE")
         return "GETEX checks its expiry first" if is_about_key else None
     if name in ("HSCAN", "ZSCAN") and theirs == ("-", "ERR invalid cursor") and command[2][:1] in ("", "-"):
@@ -101,7 +101,7 @@ def executed(commands: list[Command], ours: list[Reply], theirs: list[Reply]) ->
             queued = []
         elif their == ("+", "QUEUED"):
             queued.append(command)
-        if command == ["EXEC"] and our.marker == their.marker == "*" and our.content and their.content:
+        if command == ["EXEC"] and our.kind == their.kind == "*" and our.content and their.content:
             results += zip(queued, our.content, their.content, strict=True)
         else:
             results.append((command, our, their))
@@ -126,7 +126,7 @@ def test_replies_equal_those_of_redis(cluster: Cluster, tmp_path: Path, protocol
             elapsed = time.monotonic() - start
             tally["commands"] += len(commands)
             for index, (command, ours, theirs) in enumerate(results):
-                tally["error replies"] += theirs.marker == "-"
+                tally["error replies"] += theirs.kind == "-"
                 if are_equal(command[0].upper(), ours, theirs, elapsed):
                     continue
                 change = change_since_redis_7_0(command, ours, theirs) if is_newer else None

@@ -62,7 +62,7 @@ proc redis::__dispatch__ {id method args} {
     set words [string toupper "$method [lrange $args 0 1]"]
     if {[regexp {^CONFIG SET (HASH|SET|LIST|ZSET)-} $words]} { return OK }
     if {[regexp {^CONFIG GET (HASH|SET|LIST|ZSET)-} $words]} { return [list [lindex $args 1] 128] }
-    if {[regexp {^CONFIG (SET|RESETSTAT)} $words name] || $name in $::driver::missing} {
+    if {[regexp {^CONFIG (SET|RESETSTAT)|^CLIENT (REPLY|UNBLOCK)|^SCRIPT (KILL|DEBUG)} $words name] || $name in $::driver::missing} {
         if {$::cur_test eq "" || [string match "DEBUG LOG*" $words]} { return OK }
         set ::driver::needed $name
         error "the port lacks $name"

@@ -18,7 +18,8 @@ needed: list[str] = []
 def note_missing_command(error: ResponseError, *arguments: Any, **options: Any) -> None:
     """Sees every error reply, also one that a test catches."""
     found = re.match("unknown (sub)?command '(.*?)'", str(arguments[0]) if arguments else "")
-    if found and (found[1] or found[2].upper() in MISSING):
+    # Every connection offers MAINT_NOTIFICATIONS, which Redis 7.0 refuses too.
+    if found and found[2] != "MAINT_NOTIFICATIONS" and (found[1] or found[2].upper() in MISSING):
         needed.append(f"{'the subcommand ' if found[1] else ''}{found[2].upper()}")
     super(ResponseError, error).__init__(*arguments, **options)
 

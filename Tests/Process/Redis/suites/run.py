@@ -40,7 +40,16 @@ def run_file(folder: Path, suite: str, file: str, port: int) -> list[list[str]]:
     else:
         url = f"redis://localhost:{port}/0"
         source, command = "redis-py", [sys.executable, "-m", "pytest", f"tests/{file}.py", f"--redis-url={url}"]
-        command += ["-p", "outcomes", "-qs", "--tb=short", "--timeout=30", "-m", "not onlycluster and not redismod"]
+        command += [
+            "-p",
+            "outcomes",
+            "-qs",
+            "--tb=native",
+            "--assert=plain",
+            "--timeout=30",
+            "-m",
+            "not onlycluster and not redismod",
+        ]
     variables = {"PYTHONPATH": str(HERE), "MISSING_COMMANDS": missing, "EXCLUDED_CASES": "\n".join(excluded)}
     log = folder / f"{Path(file).name}.log"
     with log.open("w") as output:
