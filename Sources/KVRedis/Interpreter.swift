@@ -74,8 +74,14 @@ package final class Interpreter {
     package func execute(_ arguments: Arguments, in keyspace: any Keyspace, reply: ReplyWriter) {
         budget.reset()
         publisher.reset()
-        let info = arguments.first.flatMap(CommandTable.find)
-        if info?.isAllowedInScripts == false { return reply.error("ERR This Redis command is not allowed from script") }
+        guard let info = arguments.first.flatMap(CommandTable.find) else {
+            let detail = CommandTable.unknownCommandError(arguments).dropFirst("ERR ".count)
+            return reply.error("ERR Unknown Redis command called from script: \(detail)")
+        }
+        guard info.accepts(argumentCount: arguments.count) else {
+            return reply.error("ERR Wrong number of args calling Redis command from script")
+        }
+        guard info.isAllowedInScripts else { return reply.error("ERR This Redis command is not allowed from script") }
         let replyLimit = reply.output.count + max(keyspace.maxValueBytes, Self.usualReplyBytes)
         // Only scripts throw, and a script cannot call one.
         try? execute(info, arguments, in: keyspace, reply: reply, replyLimit: replyLimit)
