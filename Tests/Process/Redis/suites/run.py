@@ -21,6 +21,8 @@ FILES = {
     "redis-py": "test_commands test_lock test_pipeline test_scripting test_encoding test_pubsub",
 }
 RULES = tomllib.loads((HERE / "skipped.toml").read_text())["skip"]
+if "--short" in sys.argv:
+    RULES += [{"reason": rule["reason"], "not_run": rule.get("long", [])} for rule in RULES]
 
 
 def missing_commands(folder: Path, port: int) -> str:
@@ -100,4 +102,4 @@ def main(folder: Path, chosen: set[str]) -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main(Path(sys.argv[1]), set(sys.argv[2:])))
+    sys.exit(main(Path(sys.argv[1]), set(sys.argv[2:]) - {"--short"}))
