@@ -1,6 +1,7 @@
 """Sends the same random commands to the port and to a real Redis or Valkey, and demands equal replies.
 
-SHARDKV_RANDOM_COMMANDS is their number for both protocols together, and SHARDKV_SEED chooses them.
+SHARDKV_RANDOM_COMMANDS is their number for both protocols together, and SHARDKV_SEED chooses them. With
+SHARDKV_ONE_NODE=1, they go to one node without a disk instead of the shared cluster, which is several times faster.
 """
 
 from __future__ import annotations
@@ -9,6 +10,7 @@ import os
 import socket
 import time
 from collections import Counter
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -108,15 +110,24 @@ def executed(commands: list[Command], ours: list[Reply], theirs: list[Reply]) ->
     return results
 
 
+@pytest.fixture(scope="module")
+def target(request: pytest.FixtureRequest) -> Iterator[Cluster]:
+    if os.environ.get("SHARDKV_ONE_NODE"):
+        with Cluster(1, redis=True, disks=False, etcd_members=0, policy={"shards": 1, "replicas": 1}) as alone:
+            yield alone
+    else:
+        yield request.getfixturevalue("cluster")
+
+
 @pytest.mark.parametrize("protocol", [2, 3])
-def test_replies_equal_those_of_redis(cluster: Cluster, tmp_path: Path, protocol: int) -> None:
+def test_replies_equal_those_of_redis(target: Cluster, tmp_path: Path, protocol: int) -> None:
     generator = Generator(2 * SEED + protocol)
     tally: Counter[str] = Counter()
     # Only a hash in Redis' compact encoding keeps its order, and comes in one page.
     with (
         real_redis(tmp_path, "--hash-max-listpack-value", 10_000) as port,
         socket.create_connection(("127.0.0.1", port), timeout=60) as other,
-        Wire(cluster, f"n{protocol}") as wire,
+        Wire(target, f"n{1 + protocol % len(target.nodes)}") as wire,
     ):
         shardkv, reference = Connection(wire.socket, protocol), Connection(other, protocol)
         is_newer = not reference.version.startswith("7.0.")
