@@ -119,6 +119,8 @@ class Generator:
             key = self._word("key")
             creator = self._random.choice(["SETNX 1", "HSET a 1", "SADD a", "RPUSH a", "ZADD 1 a"]).split()
             commands += [[creator[0], key, *creator[1:]], ["WATCH", key], *(self._command() for _ in range(8))]
+            # A trim that removes nothing counts as a change in Redis 7.0, but not in Valkey.
+            commands = [words for words in commands if words[0].upper() != "LTRIM" or key not in words]
             commands += [["UNWATCH"]] * (self._random.random() < 0.1)
         commands += [["MULTI"], *(self._command() for _ in range(self._random.randrange(6)))]
         commands += [self._expand("BLPOP list 0|0.5|-1|X")] * (self._random.random() < 0.2)
