@@ -59,7 +59,7 @@ package final class NodeSettings: Sendable {
 
     package var value: ClusterSettings { known.withLock { $0.value } }
 
-    /// Why the registry's newest value is not in force; nil = it is.
+    /// Why the registry's newest value is not in force, or nil if it is.
     package var fault: String? { known.withLock { $0.fault } }
 
     var report: SettingsReport { known.withLock { SettingsReport($0.value, revision: $0.revision) } }
