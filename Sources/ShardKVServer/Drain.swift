@@ -36,7 +36,7 @@ struct Drain {
         let deadline = ContinuousClock.now + timeout
         while node.isHandoverPending, ContinuousClock.now < deadline { try? await Task.sleep(for: Self.pollInterval) }
         if node.isHandoverPending {
-            logger.warning("the drain time-out ended before other nodes had all shards: --drain-timeout")
+            logger.warning("the drain timed out before all shards were handed over: raise --drain-timeout")
         }
     }
 

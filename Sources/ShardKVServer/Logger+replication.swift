@@ -44,7 +44,7 @@ extension Logger {
             warning("shard \(shard) went on without this node's \(records) records, which are set aside: \(outcome)")
         case .copyFailed(let shard, let source, let failure):
             notice("shard \(shard): copying from \(source) failed: \(failure.message)")
-        case .registryFailed(let message): error("the registry fails, so no view changes: \(message)")
+        case .registryFailed(let message): error("the registry fails, so no shard can fail over: \(message)")
         case .registryBack: notice("the registry works again")
         case .planned(let epoch, let summary): notice("the planner has written shard map \(epoch): \(summary)")
         case .diskFails(let reason):

@@ -73,7 +73,7 @@ final class MapFollower: Sendable {
         case .refused where isPlanned: break
         case .restored:
             node.setMapError("")
-            logger.info("the shard map's file is good again")
+            logger.info("the shard map file is valid again")
         case .changed(let map, _): await publish(map, for: node, with: publisher)
         case .refused(let error): refuse(error.summary, at: node)
         }

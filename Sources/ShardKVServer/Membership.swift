@@ -37,7 +37,7 @@ package struct Membership: Sendable {
                     throw RegistryError(
                         .unusable,
                         """
-                        \(remote) is no address of this machine: servers on several machines meet in etcd; \
+                        \(remote) is not an address of this machine: servers on several machines need etcd; \
                         add --registry etcd://HOST:2379, the same for all
                         """
                     )

@@ -268,7 +268,7 @@ package final class NodeServer: Sendable {
             await group.next()
             group.cancelAll()
         }
-        if node.isReplaced { logger.critical("another process runs as \(node.name) now: this one ends") }
+        if node.isReplaced { logger.critical("another process runs as \(node.name) now: this one exits") }
         if let objection = settings.objection(to: node.settings) {
             logger.critical("this node cannot meet the cluster's new settings, and exits: \(objection)")
         }
