@@ -36,8 +36,10 @@ enum UsageAdvice {
         }
         let options = options(of: command)
         let isMeant = words.dropFirst().contains { word in
-            // An option, even a misspelled one, is not meant as a key.
-            word.hasPrefix("-") && word != "-" && nearest(to: String(word.prefix { $0 != "=" }), in: options) == nil
+            // An option, even with one typo, is not meant as a key.
+            let name = String(word.prefix { $0 != "=" })
+            let isOption = options.contains { abs($0.count - name.count) <= 1 && editDistance(name, $0) <= 1 }
+            return word.hasPrefix("-") && word != "-" && !isOption
         }
         let example = "shardkv \(command._commandName) -- KEY" + (command == SetCommand.self ? " VALUE" : "")
         return isMeant ? "A key or value that begins with a dash goes after --: \(example)" : nil

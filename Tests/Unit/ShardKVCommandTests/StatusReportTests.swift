@@ -1,10 +1,10 @@
 import KVNode
 import KVSharding
-import KVStatus
 import KVWire
 import ShardKVServer
 import Testing
 
+@testable import KVStatus
 @testable import ShardKVCommand
 
 @Suite struct StatusReportTests {
@@ -87,7 +87,7 @@ import Testing
     }
 
     @Test func numbersThatJavaScriptWouldRoundAreStrings() {
-        let numbers = JSON.array([.integer(9_007_199_254_740_991), .integer(9_007_199_254_740_993)])
-        #expect(numbers.description == #"[9007199254740991, "9007199254740993"]"#)
+        let numbers = [ExactInteger(9_007_199_254_740_991), ExactInteger(9_007_199_254_740_993)]
+        #expect(numbers.jsonText == #"[9007199254740991,"9007199254740993"]\#n"#)
     }
 }
