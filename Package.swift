@@ -12,7 +12,8 @@ let settings: [SwiftSetting] = [
     .define("ABLATIONS", .when(configuration: .debug)),
 ]
 
-/// The modules by layer: a target depends on layers below its own, never on a neighbour.
+/// docs/ARCHITECTURE.md describes the modules. A target may also import the dependencies of its dependencies, so those
+/// are not repeated.
 let package = Package(
     name: "shardkv",
     products: [
@@ -31,225 +32,113 @@ let package = Package(
         .package(url: "https://github.com/HdrHistogram/hdrhistogram-swift", from: "0.2.0"),
     ],
     targets: [
-        // Layer 1
-        .systemLibrary(
-            name: "CProtobufC",
-            pkgConfig: "libprotobuf-c",
-            providers: [.apt(["libprotobuf-c-dev"])]
-        ),
+        // C code and system libraries
+        .system("CProtobufC", pkgConfig: "libprotobuf-c", apt: ["libprotobuf-c-dev"]),
         .target(name: "CKeyValueProto", dependencies: ["CProtobufC"]),
         .target(name: "CGRPCProto", dependencies: ["CProtobufC"]),
-        .systemLibrary(name: "COpenSSL", pkgConfig: "openssl", providers: [.apt(["libssl-dev"])]),
-        .systemLibrary(name: "CNghttp2", pkgConfig: "libnghttp2", providers: [.apt(["libnghttp2-dev"])]),
-        .systemLibrary(name: "CZlib", pkgConfig: "zlib", providers: [.apt(["zlib1g-dev"])]),
-        .systemLibrary(
-            name: "CLuaJIT",
-            pkgConfig: "luajit",
-            providers: [.apt(["libluajit-5.1-dev", "lua-cjson-dev"])]
-        ),
+        .system("COpenSSL", pkgConfig: "openssl", apt: ["libssl-dev"]),
+        .system("CNghttp2", pkgConfig: "libnghttp2", apt: ["libnghttp2-dev"]),
+        .system("CZlib", pkgConfig: "zlib", apt: ["zlib1g-dev"]),
+        .system("CLuaJIT", pkgConfig: "luajit", apt: ["libluajit-5.1-dev", "lua-cjson-dev"]),
         .target(name: "CLinux"),
         .target(name: "CSandbox"),
-        .systemLibrary(name: "CEdit", pkgConfig: "libedit", providers: [.apt(["libedit-dev"])]),
+        .system("CEdit", pkgConfig: "libedit", apt: ["libedit-dev"]),
         .systemLibrary(name: "CSubreaper"),
         .systemLibrary(name: "CFloatText"),
+
+        // Layers 1 and 2: formats and data structures
         .module("KVCore"),
-
-        // Layer 2
-        .module("KVWire", ["KVCore", "CKeyValueProto"]),
+        .module("KVWire", ["CKeyValueProto", "KVCore"]),
         .module("KVSharding", ["KVCore"]),
-        .module("KVSecurity", ["KVCore", "COpenSSL"]),
-        .module("KVDiskLog", ["KVCore", "CLinux"]),
-        .module("KVStorage", ["KVCore", "CLinux"]),
+        .module("KVSecurity", ["COpenSSL", "KVCore"]),
+        .module("KVDiskLog", ["CLinux", "KVCore"]),
+        .module("KVStorage", ["CLinux", "KVCore"]),
         .module("KVRegistry"),
-        .module("KVRegistries", ["KVCore", "KVRegistry", "CLinux", .nioCore, .nioPosix, .nioHTTP1]),
 
-        // Layer 3
-        .module("KVRedis", ["CFloatText", "COpenSSL", "KVCore", "KVSharding", "KVWire"]),
-        .module("KVMembership", ["KVCore", "KVWire", "KVSharding", "KVRegistry"]),
-        .module("KVStatus", ["KVCore", "KVWire", "KVSharding", "KVMembership"]),
-        .module(
-            "KVNode",
-            [
-                "KVStatus", "KVCore", "KVWire", "KVSharding", "KVStorage", "KVSecurity", "KVRegistry", "KVDiskLog",
-                "KVMembership",
-                "KVRedis", "CKeyValueProto", "CLinux", "CProtobufC",
-            ]
-        ),
-        .module("KVClient", ["KVCore", "KVWire", "KVSharding"]),
-        .module("KVEventLoop", ["KVCore", "KVWire", "KVSecurity", "CLinux", .logging]),
-        .module("KVConnections", ["KVCore", "KVWire", "KVSecurity", .nioCore, .nioPosix, .logging]),
+        // Layer 3: the node, the client, and their I/O
+        .module("KVRegistries", ["CLinux", "KVCore", "KVRegistry", .nioCore, .nioHTTP1, .nioPosix]),
+        .module("KVRedis", ["CFloatText", "COpenSSL", "KVSharding", "KVWire"]),
+        .module("KVMembership", ["KVRegistry", "KVSharding", "KVWire"]),
+        .module("KVStatus", ["KVMembership"]),
+        .module("KVNode", ["KVDiskLog", "KVRedis", "KVSecurity", "KVStatus", "KVStorage"]),
+        .module("KVClient", ["KVSharding", "KVWire"]),
+        .module("KVEventLoop", ["CLinux", "KVSecurity", "KVWire", .logging]),
+        .module("KVConnections", ["KVSecurity", "KVWire", .logging, .nioCore, .nioPosix]),
 
-        // Layer 4
-        .module(
-            "ShardKV",
-            [
-                "KVCore", "KVWire", "KVSecurity", "KVSharding", "KVClient", "KVConnections", .metrics, .nioCore,
-                .nioPosix, .logging,
-            ]
-        ),
-        // The gRPC port of a server.
+        // Layer 4: the libraries, the ports, and the program
+        .module("ShardKV", ["KVClient", "KVConnections", .metrics]),
         .module(
             "KVGRPC",
-            ["CGRPCProto", "CNghttp2", "CProtobufC", "CZlib", "KVCore", "KVWire", "KVEventLoop"],
+            ["CGRPCProto", "CNghttp2", "CZlib", "KVEventLoop"],
             resources: [.embedInCode("Resources/services.protoset")]
         ),
-        // The Redis port of a server.
-        .module(
-            "KVRedisPort",
-            ["CKeyValueProto", "CProtobufC", "KVCore", "KVWire", "KVSharding", "KVEventLoop", "KVRedis"]
-        ),
-        // Runs the Lua scripts of Redis clients in confined child processes.
-        .module("KVScripting", ["CLuaJIT", "CSandbox", "KVCore", "KVRedis", "KVWire"]),
+        .module("KVRedisPort", ["KVEventLoop", "KVRedis"]),
+        .module("KVScripting", ["CLuaJIT", "CSandbox", "KVRedis"]),
         .module("ShardKVTesting", ["ShardKV"]),
-        // Apart from ShardKV, so that only the programs that use ServiceLifecycle build it and its dependencies.
         .module("ShardKVLifecycle", ["ShardKV", .serviceLifecycle]),
-        // Assembles a server: membership, data directory, ports, drain.
         .module(
             "ShardKVServer",
-            [
-                "KVRegistries",
-                "CLinux", "KVCore", "KVWire", "KVSharding", "KVStorage", "KVSecurity", "KVRegistry", "KVDiskLog",
-                "KVMembership", "KVNode", "KVEventLoop", "KVConnections", "KVGRPC", "KVRedisPort", "KVScripting",
-                "KVStatus",
-                .logging, .nioCore,
-                .nioHTTP1,
-                .nioPosix,
-            ],
+            ["KVConnections", "KVGRPC", "KVNode", "KVRedisPort", "KVRegistries", "KVScripting"],
             resources: [.embedInCode("Admin/page.html")]
         ),
-        .program(
-            "ShardKVCommand",
-            [
-                "KVRegistries", "KVStatus", "CEdit", "CLinux", "COpenSSL", "KVCore", "KVWire", "KVSharding",
-                "KVStorage", "KVSecurity",
-                "KVRegistry", "KVRedis",
-                "KVDiskLog", "KVNode", "KVEventLoop", "KVClient", "KVConnections", "ShardKV", "ShardKVServer",
-                "CSubreaper", "KVScripting", .argumentParser, .histogram, .logging, .nioCore, .nioPosix,
-            ]
-        ),
-        // Plays faulty clusters to clients under development, and checks what they do.
-        .tool("FakeCluster", ["KVCore", "KVWire", "KVSharding", .argumentParser, .nioCore, .nioPosix]),
-        // The Swift client as a user's program calls it, for Benchmarks/measure.
+        .program("ShardKVCommand", ["CEdit", "CSubreaper", "ShardKV", "ShardKVServer", .argumentParser, .histogram]),
+
+        // Tools, benchmarks and examples
+        .tool("FakeCluster", ["KVSharding", "KVWire", .argumentParser, .nioCore, .nioPosix]),
         .program("client-benchmark", ["ShardKV"], path: "Benchmarks/Sources/client-benchmark"),
-        // Programs to copy: examples/README.md.
         .program("example-rate-limiter", ["ShardKV"], path: "examples/swift/RateLimiter"),
         .program("example-idempotency", ["ShardKV"], path: "examples/swift/Idempotency"),
-        // The planner with a large cluster that exists only as a model, for Benchmarks/measure.
-        .program("planner-benchmark", ["KVSharding", "PlannerModel"], path: "Benchmarks/Sources/planner-benchmark"),
+        .program("planner-benchmark", ["PlannerModel"], path: "Benchmarks/Sources/planner-benchmark"),
+        .tool("Fuzz", ["Fuzzing", "KVRedis", "KVRegistries", "KVSecurity", "TestCluster", .argumentParser]),
+        .tool("Simulate", ["Simulation", .argumentParser]),
+        .tool("Chaos", ["KVHistory", "KVRedis", "KVRegistries", "ShardKV", "TestCluster", .argumentParser]),
 
-        // Tests
+        // Test support
         .support("PlannerModel", ["KVSharding"]),
         .support("ConformanceVectors", ["TestCluster"]),
-        // Starts the servers, etcd and network namespaces of all tests and tools.
         .support("TestCluster"),
-        // What is done to a cluster and seen of it, and a checker of that: no product, for tests only.
-        .support("KVHistory", ["KVCore", "KVWire", "KVSharding"]),
-        // Requests as only faulty and hostile senders make them.
-        .support("Fuzzing", ["CKeyValueProto", "CProtobufC", "KVCore", "KVHistory", "KVSharding", "KVWire"]),
-        .tool(
-            "Fuzz",
-            [
-                "KVRegistries",
-                "COpenSSL", "Fuzzing", "KVRedis", "KVRegistry", "KVSecurity", "KVSharding", "KVWire",
-                "TestCluster", .argumentParser,
-            ]
-        ),
-        // What the repository says, not what it does.
-        .unitTests("TextTests", ["TestCluster"]),
-        .unitTests("KVHistoryTests", ["KVCore", "KVHistory", "KVSharding"]),
-        .unitTests("KVWireTests", ["CKeyValueProto", "ConformanceVectors", "KVCore", "KVWire", "TestCluster"]),
-        .unitTests("KVShardingTests", ["ConformanceVectors", "KVCore", "KVSharding", "PlannerModel", "TestCluster"]),
-        .unitTests("KVSecurityTests", ["COpenSSL", "KVSecurity", "TestCluster"]),
-        .unitTests("KVMembershipTests", ["KVCore", "KVMembership", "KVRegistry", "KVSharding", "KVWire"]),
-        .unitTests("KVRedisTests", ["KVRedis", "KVSharding", "KVWire", "TestCluster"]),
-        .unitTests("KVStorageTests", ["KVCore", "KVStorage"]),
-        // A process that writes to a registry until it is killed.
-        .program("RegistryWorker", ["KVRegistries", "KVRegistry"], path: "Tests/Support/RegistryWorker"),
-        .processTests("KVRegistryTests", ["KVRegistries", "KVCore", "KVRegistry", "TestCluster", .nioCore]),
-        // A disk in memory that loses, tears and refuses writes.
+        .support("KVHistory", ["KVSharding", "KVWire"]),
+        .support("Fuzzing", ["KVHistory"]),
+        .program("RegistryWorker", ["KVRegistries"], path: "Tests/Support/RegistryWorker"),
         .support("SimulatedDisk", ["KVDiskLog", "KVSharding"]),
-        .unitTests(
-            "KVDiskLogTests",
-            ["CLinux", "KVCore", "KVHistory", "KVDiskLog", "KVSharding", "SimulatedDisk", "TestCluster"]
-        ),
-        .unitTests(
-            "KVNodeTests",
-            [
-                "KVStatus", "Fuzzing", "KVCore", "KVHistory", "KVWire", "KVSecurity", "KVSharding", "KVStorage",
-                "KVRegistry",
-                "KVMembership", "KVNode", "KVDiskLog", "SimulatedDisk",
-            ]
-        ),
-        // Whole clusters in one thread, on a simulated network.
-        .support(
-            "Simulation",
-            [
-                "KVStatus", "KVCore", "KVHistory", "KVRegistry", "KVSecurity", "KVWire", "KVSharding", "KVStorage",
-                "KVDiskLog",
-                "KVMembership", "KVNode", "KVClient", "SimulatedDisk",
-            ]
-        ),
-        // Runs simulated histories from the command line: scripts/simulate.sh.
-        .tool("Simulate", ["KVHistory", "KVNode", "Simulation", .argumentParser]),
-        // Real processes under faults: scripts/chaos.sh.
-        .tool(
-            "Chaos",
-            [
-                "KVRegistries",
-                "KVHistory", "KVRedis", "KVRegistry", "KVSharding", "KVWire", "ShardKV", "TestCluster",
-                .argumentParser, .nioCore, .nioPosix,
-            ]
-        ),
-        .unitTests(
-            "SimulationTests",
-            [
-                "KVStatus", "KVClient", "KVCore", "KVHistory", "KVWire", "KVSharding", "KVMembership", "KVRegistry",
-                "KVNode",
-                "Simulation",
-            ]
-        ),
-        .unitTests("KVScriptingTests", ["KVRedis", "KVScripting", "KVSharding", "KVWire"]),
-        .unitTests("KVClientTests", ["KVCore", "KVWire", "KVSharding", "KVClient"]),
-        .unitTests(
-            "NetworkTests",
-            [
-                "KVCore", "KVWire", "KVSecurity", "KVEventLoop", "KVConnections", "TestCluster", .nioCore,
-                .nioPosix, .logging,
-            ]
-        ),
-        .unitTests(
-            "KVGRPCTests",
-            [
-                "CNghttp2", "KVCore", "KVGRPC", "KVSecurity", "KVSharding", "KVEventLoop", "KVWire", "TestCluster",
-                .logging,
-            ]
-        ),
-        .unitTests(
-            "ShardKVCommandTests",
-            [
-                "KVStatus", "KVCore", "KVDiskLog", "KVNode", "KVSharding", "KVWire", "ShardKV", "ShardKVCommand",
-                "ShardKVServer",
-                "TestCluster", .argumentParser,
-            ]
-        ),
-        .unitTests("FakeClusterTests", ["KVCore", "KVWire", "FakeCluster", "ShardKVCommand", "TestCluster"]),
-        .processTests(
-            "IntegrationTests",
-            [
-                "KVCore", "KVSharding", "KVWire", "ShardKV", "ShardKVCommand", "ShardKVTesting",
-                "TestCluster",
-            ]
-        ),
-        .unitTests(
-            "ShardKVTests",
-            [
-                "KVCore", "KVWire", "KVSharding", "KVClient", "ShardKV", "ShardKVLifecycle", .metrics, .metricsTestKit,
-                .logging, .nioCore, .nioPosix, .serviceLifecycle,
-            ]
-        ),
-        .unitTests("ShardKVTestingTests", ["ShardKV", "ShardKVTesting", .nioCore]),
+        .support("Simulation", ["KVClient", "KVHistory", "KVNode", "SimulatedDisk"]),
+
+        // Tests
+        .unitTests("TextTests", ["TestCluster"]),
+        .unitTests("KVHistoryTests", ["KVHistory"]),
+        .unitTests("KVWireTests", ["ConformanceVectors", "KVWire"]),
+        .unitTests("KVShardingTests", ["ConformanceVectors", "PlannerModel"]),
+        .unitTests("KVSecurityTests", ["KVSecurity", "TestCluster"]),
+        .unitTests("KVMembershipTests", ["KVMembership"]),
+        .unitTests("KVRedisTests", ["KVRedis", "TestCluster"]),
+        .unitTests("KVStorageTests", ["KVStorage"]),
+        .processTests("KVRegistryTests", ["KVRegistries", "TestCluster"]),
+        .unitTests("KVDiskLogTests", ["KVHistory", "SimulatedDisk", "TestCluster"]),
+        .unitTests("KVNodeTests", ["Fuzzing", "KVNode", "SimulatedDisk"]),
+        .unitTests("SimulationTests", ["Simulation"]),
+        .unitTests("KVScriptingTests", ["KVScripting"]),
+        .unitTests("KVClientTests", ["KVClient"]),
+        .unitTests("NetworkTests", ["KVConnections", "KVEventLoop", "TestCluster"]),
+        .unitTests("KVGRPCTests", ["KVGRPC", "KVSharding", "TestCluster"]),
+        .unitTests("ShardKVCommandTests", ["ShardKVCommand", "TestCluster"]),
+        .unitTests("FakeClusterTests", ["FakeCluster", "ShardKVCommand", "TestCluster"]),
+        .processTests("IntegrationTests", ["ShardKVCommand", "ShardKVTesting", "TestCluster"]),
+        .unitTests("ShardKVTests", ["ShardKVLifecycle", .metricsTestKit]),
+        .unitTests("ShardKVTestingTests", ["ShardKVTesting"]),
     ]
 )
+
+// SwiftPM rebuilds a target only when a direct dependency changes, so the indirect ones are made direct.
+let declared = Dictionary(uniqueKeysWithValues: package.targets.map { ($0.name, $0.dependencies) })
+for target in package.targets {
+    var (pending, seen) = (target.dependencies, Set<String>())
+    target.dependencies = []
+    while let next = pending.popLast() {
+        guard seen.insert("\(next)").inserted else { continue }
+        target.dependencies.append(next)
+        if case .byNameItem(let name, _) = next { pending += declared[name] ?? [] }
+    }
+}
 
 // A release build has the switches only on request. Few targets ask for them, so few are built again.
 if Context.environment["SHARDKV_ABLATIONS"] == "1" {
@@ -259,8 +148,12 @@ if Context.environment["SHARDKV_ABLATIONS"] == "1" {
     }
 }
 
-/// Each kind of Swift target, with its folder. The second argument lists its dependencies.
+/// Each kind of target, with its folder. `uses` lists its dependencies.
 extension Target {
+    static func system(_ name: String, pkgConfig: String, apt: [String]) -> Target {
+        .systemLibrary(name: name, pkgConfig: pkgConfig, providers: [.apt(apt)])
+    }
+
     static func module(_ name: String, _ uses: [Dependency] = [], resources: [Resource]? = nil) -> Target {
         .target(name: name, dependencies: uses, resources: resources, swiftSettings: settings)
     }
