@@ -99,6 +99,21 @@ package final class CommandParser {
         at offset: inout Int,
         into number: inout Int
     ) -> Result? {
+        // Nearly all numbers have at most five digits and no leading zero, so one word holds the whole line.
+        if input.count &- offset >= 8 {
+            var word = UInt64(littleEndian: input.loadUnaligned(fromByteOffset: offset, as: UInt64.self))
+            if word & 0xFF == kind.value, (word >> 8 & 0xFF) &- 0x31 < 9 {
+                var (value, end) = (UInt64(0), offset &+ 1)
+                word >>= 8
+                while case let digit = (word & 0xFF) &- 0x30, digit < 10 {
+                    (value, end, word) = (value &* 10 &+ digit, end &+ 1, word >> 8)
+                }
+                if word & 0xFFFF == 0x0A0D {
+                    (offset, number) = (end &+ 2, Int(truncatingIfNeeded: value))
+                    return nil
+                }
+            }
+        }
         guard offset < input.count else { return .incomplete(needed: offset + 1) }
         guard input[offset] == UInt8(ascii: kind) else {
             return .malformed("expected '\(kind)', got '\(Unicode.Scalar(input[offset]))'")
