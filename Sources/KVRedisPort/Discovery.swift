@@ -151,8 +151,8 @@ final class Discovery: Sendable {
         return servers.enumerated().map { index, server in
             let myself = server.name == topology.node ? "myself," : ""
             let (role, slots) = index == 0 ? ("master -", " 0-\(Self.lastSlot)") : ("slave \(members[0].id)", "")
-            return
-                "\(server.id) \(server.address.host):\(server.address.port)@0 \(myself)\(role) 0 0 1 connected\(slots)\n"
+            let address = "\(server.address.host):\(server.address.port)"
+            return "\(server.id) \(address)@0 \(myself)\(role) 0 0 1 connected\(slots)\n"
         }.joined()
     }
 }
