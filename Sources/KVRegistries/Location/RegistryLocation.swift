@@ -61,7 +61,7 @@ package struct RegistryLocation: Sendable {
         return registry
     }
 
-    /// Finds a running cluster that a new map file should join, by rule 2 in this type's description.
+    /// Finds a running cluster that a new map file should join, the second case in this type's description.
     private func livingCluster(beside path: String, node: String, nodes: (String) -> Set<String>?) -> String? {
         guard let wanted = nodes(path), let names = try? Folder(path: root + Self.folder(of: path)).names() else {
             return nil

@@ -247,9 +247,11 @@ extension ProcessTests {
             #expect(try await cluster.run("status").exitCode == 3)
             let preview = try await cluster.run("recover", "--without", "n1", "--json")
             #expect(
-                preview.exitCode == 2 && preview.text.hasSuffix(#""outcome":"older_copy","shard":1}]}\#n"#),
+                preview.exitCode == 2 && preview.text.hasSuffix("}]}\n"),
                 "\(preview)"
             )
+            #expect(preview.text.contains(#""outcome":"older_copy","shard":1}"#), "\(preview)")
+            #expect(!preview.text.contains(#""applied":true"#), "\(preview)")
             #expect(preview.text.hasPrefix(#"{"shards":[{"applied":false,"#), "\(preview)")
             let words = ["recover", "--without", "n1", "--yes", "--shardmap", cluster.mapPath]
             let done = try await RunningProcess(words, environment: cluster.environment).finish()
