@@ -7,6 +7,10 @@ struct RedisCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "redis",
         abstract: "Manage the databases of the Redis port.",
+        discussion: """
+            EXAMPLES
+              shardkv redis shard 1
+            """,
         subcommands: [Shard.self]
     )
 
@@ -17,7 +21,7 @@ struct RedisCommand: ParsableCommand {
                 Keys are then placed by their hash slots, as in Redis Cluster, and a transaction or a script must stay \
                 within one slot. Run this before clients connect to the database. It cannot be undone.
 
-                EXAMPLE
+                EXAMPLES
                   shardkv redis shard 1
                 """
         )
