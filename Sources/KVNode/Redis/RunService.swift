@@ -10,15 +10,21 @@ final class RunService {
     private let writes: WriteService
     private let router: RequestRouter
 
+    // Copied from `loop`, because reaching them through it costs each request a retain and a release.
+    private let frames: ResponseFrames
+    private let responder: Responder
+    private let access: AccessControl
+
     init(_ loop: LoopContext, executor: RunExecutor, writes: WriteService, router: RequestRouter) {
         (self.loop, runs, self.writes, self.router) = (loop, executor, writes, router)
+        (frames, responder, access) = (loop.frames, loop.responder, loop.access)
     }
 
     /// Adds the caller's ACL to the request first, so that every node that gets the Run enforces it.
     @inline(never)
     func run(_ exchange: Exchange) -> Refusal? {
         let original = exchange.request.pointee
-        guard loop.needsTokens, let acl = loop.access.runACL(of: original.connection) else {
+        guard loop.needsTokens, let acl = access.runACL(of: original.connection) else {
             return runWithACL(exchange)
         }
         return (acl + original.payload).withUnsafeBytes { payload in
@@ -58,9 +64,9 @@ final class RunService {
             do throws(Refusal) {
                 let reading = try stream.read(
                     hasLease: loop.table.hasLease(shard, now: now),
-                    heldBytes: loop.responder.heldBytes(of: shard, .commit) + request.payload.count,
+                    heldBytes: responder.heldBytes(of: shard, .commit) + request.payload.count,
                     StreamContext(now: now),
-                    reply: Reply(frames: loop.frames, output: exchange.output, requestID: exchange.id),
+                    reply: Reply(frames: frames, output: exchange.output, requestID: exchange.id),
                     runs.run
                 )
                 guard case .answered(let version) = reading else { return .wrongView(shard: shard) }
@@ -80,8 +86,8 @@ final class RunService {
         guard let wait else { return nil }
         loop.look(at: shard)
         // With an id from this node, the Run is retried at the next primary if this replica leaves meanwhile.
-        let call = options.hasID ? CallID.none : loop.responder.nameCall(of: shard, .commit, began: 0)
-        loop.responder.hold(
+        let call = options.hasID ? CallID.none : responder.nameCall(of: shard, .commit, began: 0)
+        responder.hold(
             request,
             key: runs.tag,
             from: start,
@@ -100,6 +106,6 @@ final class RunService {
     private func auditDenial(of key: [UInt8], _ exchange: Exchange) {
         let (token, key) = (RunACL(runs.request).tokenName, String(decoding: key, as: UTF8.self))
         let error = RPCError(.permissionDenied, "\(token.debugDescription) may not use the key \(key.debugDescription)")
-        loop.responder.meter.fail(.run, loop.access.audited(error, on: exchange.request.pointee.connection).code)
+        responder.meter.fail(.run, access.audited(error, on: exchange.request.pointee.connection).code)
     }
 }

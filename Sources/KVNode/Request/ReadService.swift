@@ -10,7 +10,14 @@ final class ReadService {
     private let loop: LoopContext
     private let router: RequestRouter
 
-    init(_ loop: LoopContext, router: RequestRouter) { (self.loop, self.router) = (loop, router) }
+    // Copied from `loop`, because reaching them through it costs each request a retain and a release.
+    private let frames: ResponseFrames
+    private let responder: Responder
+
+    init(_ loop: LoopContext, router: RequestRouter) {
+        (self.loop, self.router) = (loop, router)
+        (frames, responder) = (loop.frames, loop.responder)
+    }
 
     /// The fast path takes only the stripe's lock. It applies if the replica has a lease and the record is committed.
     func read(_ get: UnsafePointer<Kv__GetRequest>, at target: Target, _ exchange: Exchange) -> Refusal? {
@@ -54,7 +61,7 @@ final class ReadService {
         case .answered(nil, _): return nil
         case .answered(let version?, let generation):
             loop.look(at: target.shard)
-            loop.responder.hold(
+            responder.hold(
                 exchange.request.pointee,
                 key: get.pointee.key.view,
                 from: start,
@@ -108,7 +115,7 @@ final class ReadService {
         }
         needed = max(needed, record?.version ?? .none)
         let mustWait = needed > stream.commit && stream.keeps(.holdRead)
-        let heldBytes = loop.responder.heldBytes(of: stream.shard, .commit) + (record?.value.count ?? 0)
+        let heldBytes = responder.heldBytes(of: stream.shard, .commit) + (record?.value.count ?? 0)
         guard !mustWait || loop.node.budget.admits(shardBytes: heldBytes) else { return .refused(.overloaded) }
         respond(to: get, with: record, exchange)
         guard mustWait else { return .answered(nil, generation: 0) }
@@ -119,10 +126,10 @@ final class ReadService {
     @inline(__always)
     private func respond(to get: UnsafePointer<Kv__GetRequest>, with record: RecordView?, _ exchange: Exchange) {
         guard let record, record.kind == .live, !record.isExpired(at: exchange.now) else {
-            return loop.frames.get(exchange.id, value: nil, wasFound: false, to: exchange.output)
+            return frames.get(exchange.id, value: nil, wasFound: false, to: exchange.output)
         }
         let withMetadata = get.pointee.with_metadata != 0 || get.pointee.metadata_only != 0
-        loop.frames.get(
+        frames.get(
             exchange.id,
             value: get.pointee.metadata_only != 0 ? nil : record.value,
             wasFound: true,

@@ -15,7 +15,15 @@ final class StreamReceiver {
     /// The buffer of the last response, which the next one reuses to avoid an allocation.
     @exclusivity(unchecked) private var spareBytes: [UInt8] = []
 
-    init(_ loop: LoopContext) { (self.loop, node) = (loop, loop.node) }
+    // Copied from `loop`, because reaching them through it costs each request a retain and a release.
+    private let frames: ResponseFrames
+    private let responder: Responder
+    private let pool: MemoryPool
+
+    init(_ loop: LoopContext) {
+        (self.loop, node) = (loop, loop.node)
+        (frames, responder, pool) = (loop.frames, loop.responder, loop.pool)
+    }
 
     /// Applies a Store, and answers with the position of each shard in it: at once, or after a requested flush.
     func receive(_ store: UnsafePointer<Kv__StoreRequest>, _ exchange: Exchange) -> Refusal? {
@@ -39,10 +47,10 @@ final class StreamReceiver {
             response.positions.append(bytesOf: position)
         }
         guard !wantsFlush else {
-            answerAfterFlush(flushes, response.positions, loop.responder.address(of: exchange.request.pointee))
+            answerAfterFlush(flushes, response.positions, responder.address(of: exchange.request.pointee))
             return nil
         }
-        loop.frames.response(exchange.id, response, to: exchange.output)
+        frames.response(exchange.id, response, to: exchange.output)
         response.positions.removeAll(keepingCapacity: true)
         spareBytes = response.positions
         return nil
@@ -90,7 +98,7 @@ final class StreamReceiver {
                     ? 0 : StreamEntry(start: entries.baseAddress!).header.call.client
                 let isWhole = StreamEntry.check(entries) { record in
                     if record.key.count > Limits.largestPayloadBytes { isValid = false }
-                    let hash = loop.pool.hash(record.key)
+                    let hash = pool.hash(record.key)
                     guard let stripe = store?._withUnsafeGuaranteedRef({ $0.stripe(hash) }) else { return }
                     stripe.lock()
                     stripe.prefetchSlot(hash)

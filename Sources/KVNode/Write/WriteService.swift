@@ -10,7 +10,15 @@ final class WriteService {
     private let loop: LoopContext
     private let router: RequestRouter
 
-    init(_ loop: LoopContext, router: RequestRouter) { (self.loop, self.router) = (loop, router) }
+    // Copied from `loop`, because reaching them through it costs each request a retain and a release.
+    private let frames: ResponseFrames
+    private let responder: Responder
+    private let settings: NodeSettings
+
+    init(_ loop: LoopContext, router: RequestRouter) {
+        (self.loop, self.router) = (loop, router)
+        (frames, responder, settings) = (loop.frames, loop.responder, loop.settings)
+    }
 
     /// Returns nil if the write was answered, held or forwarded. Otherwise the caller must answer with the refusal.
     func write(_ mutation: Mutation, at place: KeyPlace, of shard: Int, _ exchange: Exchange) -> Refusal? {
@@ -18,7 +26,7 @@ final class WriteService {
         var write = Write(
             call: options.call,
             hasRequestID: options.hasRequestID,
-            isDurable: loop.settings.isDurable(options.durability),
+            isDurable: settings.isDurable(options.durability),
             isWitnessed: exchange.request.pointee.method == .passOn,
             isNamedHere: !options.hasID
         )
@@ -31,16 +39,16 @@ final class WriteService {
             let isRaised = !write.isDurable && stream.raises(options.durability)
             if isRaised { (write.isDurable, need) = (true, .disks) }
             write.heldBytes =
-                loop.responder.heldBytes(of: shard, need)
+                responder.heldBytes(of: shard, need)
                 + (write.isNamedHere ? exchange.request.pointee.payload.count : 0)
             if write.isNamedHere {
                 let began = max(stream.settings.wall(at: context.now).milliseconds, stream.calls.floor &+ 1)
-                write.call = loop.responder.nameCall(of: shard, need, began: began)
+                write.call = responder.nameCall(of: shard, need, began: began)
             }
             write.diskRefusal = diskRefusal(options.durability, isDurable: write.isDurable, in: stream)
             // R18: the write is durable only until a new view allows its lower level, so a retry will succeed.
             if isRaised, write.diskRefusal != nil { write.diskRefusal = .notReady(shard: shard) }
-            let reply = Reply(frames: loop.frames, output: exchange.output, requestID: exchange.id)
+            let reply = Reply(frames: frames, output: exchange.output, requestID: exchange.id)
             let execution = stream.execute(mutation, at: place, as: write, context, reply: reply)
             guard case .done(let version, let isRepeated) = execution else { return execution }
             guard write.isDurable || version > stream.acknowledged,
@@ -60,7 +68,7 @@ final class WriteService {
         case .refused(let refusal): return refusal
         case .done(let version, _):
             guard let holder else { return nil }
-            loop.responder.hold(
+            responder.hold(
                 exchange.request.pointee,
                 key: mutation.key,
                 from: start,
@@ -83,7 +91,7 @@ final class WriteService {
         let (options, hash) = (Mutation.set(set).options, target.place.hash)
         let write = Write(call: options.call, digest: RequestDigest(.set(set), call: options.call))
         let context = StreamContext(now: exchange.now)
-        let (level, isDurable) = (options.durability, loop.settings.isDurable(options.durability))
+        let (level, isDurable) = (options.durability, settings.isDurable(options.durability))
         let isTaken = loop.withStream(target.shard) { stream in
             guard !isDurable, !stream.raises(level), diskRefusal(level, isDurable: false, in: stream) == nil,
                 !stream.awaitsSeveralKeys
@@ -102,7 +110,7 @@ final class WriteService {
             return !isRepeated || version <= stream.acknowledged
         }
         let response = ReplicateSetResponse(isTaken: isTaken, isDurable: isDurable && level == .ofServer)
-        loop.frames.response(exchange.id, response, to: exchange.output)
+        frames.response(exchange.id, response, to: exchange.output)
         return nil
     }
 
