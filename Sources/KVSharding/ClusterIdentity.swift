@@ -19,7 +19,7 @@ package struct ClusterIdentity: Sendable, Hashable {
 }
 
 extension ClusterIdentity: RegistryValue {
-    package init(from fields: inout RegistryReader) throws(RegistryValueError) {
+    package init(fields: inout RegistryReader) throws(RegistryValueError) {
         name = try fields.take("cluster")
         shardCount = try fields.take("numShards")
         hashTags = try fields.take("hashTags")

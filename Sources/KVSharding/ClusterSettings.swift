@@ -6,7 +6,7 @@ package import KVCore
 /// value by compare-and-set, so neither can overlook the other.
 package struct ClusterSettings: Sendable, Hashable {
     /// Where all replicas have a write when it is acknowledged, from the weakest level to the strongest.
-    package enum Durability: String, Sendable, CaseIterable, Comparable, RegistryField {
+    package enum Durability: String, Sendable, CaseIterable, Comparable, Codable {
         /// In memory.
         case memory
         /// In memory, and on disk within a second.
@@ -144,7 +144,7 @@ package struct SettingsChange: Sendable, Hashable {
 // MARK: As values of the registry
 
 extension ClusterSettings: RegistryValue {
-    package init(from fields: inout RegistryReader) throws(RegistryValueError) {
+    package init(fields: inout RegistryReader) throws(RegistryValueError) {
         durability = try fields.take("durability")
         limits = try Limits(maxKeyBytes: fields.take("maxKeyBytes"), maxValueBytes: fields.take("maxValueBytes"))
         storedLimits = try Limits(
@@ -169,7 +169,7 @@ extension ClusterSettings: RegistryValue {
 }
 
 extension NodeCapacity: RegistryObject {
-    package init(from fields: inout RegistryReader) throws(RegistryValueError) {
+    package init(fields: inout RegistryReader) throws(RegistryValueError) {
         node = try fields.take("node")
         hasDisk = try fields.take("disk")
         requestBytes = try fields.take("requestBytes")
@@ -183,7 +183,7 @@ extension NodeCapacity: RegistryObject {
 }
 
 extension SettingsChange: RegistryValue {
-    package init(from fields: inout RegistryReader) throws(RegistryValueError) {
+    package init(fields: inout RegistryReader) throws(RegistryValueError) {
         durability = try fields.takeIfPresent("durability")
         maxKeyBytes = try fields.takeIfPresent("maxKeyBytes")
         maxValueBytes = try fields.takeIfPresent("maxValueBytes")

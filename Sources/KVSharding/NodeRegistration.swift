@@ -24,7 +24,7 @@ package struct NodeRegistration: Sendable, Hashable {
 }
 
 extension NodeRegistration: RegistryValue {
-    package init(from fields: inout RegistryReader) throws(RegistryValueError) {
+    package init(fields: inout RegistryReader) throws(RegistryValueError) {
         address = NodeAddress(host: try fields.take("address"), port: try fields.take("port"))
         process = try fields.take("process")
         zone = try fields.takeIfPresent("zone")

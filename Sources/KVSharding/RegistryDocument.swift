@@ -1,4 +1,8 @@
-package import KVCore
+#if canImport(FoundationEssentials)
+    internal import FoundationEssentials
+#else
+    internal import Foundation
+#endif
 
 /// A value of the registry: a JSON object with named fields and a format number.
 ///
@@ -6,19 +10,13 @@ package import KVCore
 /// greater format means that older releases would misunderstand the value, so they refuse it.
 package protocol RegistryValue: RegistryObject {}
 
-/// A JSON object in a registry value, or the value itself.
-package protocol RegistryObject: RegistryField {
-    /// The fields that `init(from:)` did not take.
+/// A `Codable` object that keeps the fields that it does not know. It is a registry value, or a part of one.
+package protocol RegistryObject: Codable {
+    /// The fields that `init(fields:)` did not take.
     var unknownFields: UnknownFields { get set }
 
-    init(from fields: inout RegistryReader) throws(RegistryValueError)
+    init(fields: inout RegistryReader) throws(RegistryValueError)
     func write(to fields: inout RegistryWriter)
-}
-
-/// A type that a field of a registry value can have.
-package protocol RegistryField {
-    init(field value: JSONValue) throws(RegistryValueError)
-    var fieldText: String { get }
 }
 
 /// Why a registry value cannot be read.
@@ -26,158 +24,157 @@ package struct RegistryValueError: Error, Sendable, Hashable, CustomStringConver
     package let description: String
 
     package init(_ description: String) { self.description = description }
-
-    fileprivate init(expected: String, found: JSONValue) { self.init("expected \(expected), found \(found.kind)") }
 }
 
-/// Fields that only a later release understands, as JSON text.
+/// Fields that only a later release understands.
 package struct UnknownFields: Sendable, Hashable {
-    fileprivate var members: [String] = []
+    fileprivate var values: [String: OpaqueValue] = [:]
 
     package init() {}
 }
 
-/// Hands out the fields of a JSON object by name, and keeps the rest.
+/// Decodes the fields of an object by name, and remembers which ones were taken.
 package struct RegistryReader {
-    fileprivate var members: [JSONValue.Member]
+    fileprivate let container: KeyedDecodingContainer<FieldName>
+    fileprivate var taken: [String] = []
 
     /// - Throws: if the field is missing, or has another type.
-    package mutating func take<Field: RegistryField>(_ name: String) throws(RegistryValueError) -> Field {
+    package mutating func take<Field: Decodable>(_ name: String) throws(RegistryValueError) -> Field {
         guard let field: Field = try takeIfPresent(name) else { throw RegistryValueError("\"\(name)\" is missing") }
         return field
     }
 
-    /// - Throws: if the field has another type.
-    package mutating func takeIfPresent<Field: RegistryField>(_ name: String) throws(RegistryValueError) -> Field? {
-        guard let index = members.firstIndex(where: { $0.name == name }) else { return nil }
-        do { return try Field(field: members.remove(at: index).value) } catch {
-            throw RegistryValueError("\"\(name)\": \(error)")
+    /// - Throws: if the field has another type, or is a negative number.
+    package mutating func takeIfPresent<Field: Decodable>(_ name: String) throws(RegistryValueError) -> Field? {
+        taken.append(name)
+        do {
+            let field = try container.decodeIfPresent(Field.self, forKey: FieldName(stringValue: name))
+            if Field.self == Int.self, let number = field as? Int, number < 0 {
+                throw RegistryValueError("it is negative")
+            }
+            return field
+        } catch {
+            let reason = (error as? RegistryValueError)?.description ?? "it is not a valid \(Field.self)"
+            throw RegistryValueError("\"\(name)\": \(reason)")
         }
     }
 }
 
-/// Collects the fields of a JSON object.
+/// Collects the fields of an object.
 package struct RegistryWriter {
-    fileprivate var members: [String] = []
+    fileprivate var fields: [(name: String, value: any Encodable)] = []
 
     /// Appends a field, unless its value is nil.
-    package mutating func put(_ name: String, _ field: (some RegistryField)?) {
-        if let field { members.append("\"\(name)\": \(field.fieldText)") }
-    }
-
-    fileprivate func text(with unknown: UnknownFields) -> String {
-        "{\((members + unknown.members).joined(separator: ", "))}"
-    }
-}
-
-extension RegistryValue {
-    private static var format: UInt64 { 1 }
-
-    /// - Throws: if the value is malformed, or has a format that this release does not know.
-    package init(json: [UInt8]) throws(RegistryValueError) {
-        guard case .object(let members)? = try? JSONParser.parse(json) else {
-            throw RegistryValueError("it is not a JSON object")
-        }
-        var fields = RegistryReader(members: members)
-        let format: UInt64 = try fields.take("format")
-        guard format == Self.format else {
-            throw RegistryValueError("it has format \(format), and this release reads format \(Self.format)")
-        }
-        try self.init(field: .object(fields.members))
-    }
-
-    package var json: [UInt8] {
-        var fields = RegistryWriter()
-        fields.put("format", Self.format)
-        write(to: &fields)
-        return Array(fields.text(with: unknownFields).utf8)
+    package mutating func put(_ name: String, _ field: (some Encodable)?) {
+        if let field { fields.append((name, field)) }
     }
 }
 
 extension RegistryObject {
-    package init(field value: JSONValue) throws(RegistryValueError) {
-        guard case .object(let members) = value else { throw RegistryValueError(expected: "an object", found: value) }
-        var fields = RegistryReader(members: members)
-        try self.init(from: &fields)
-        unknownFields.members = fields.members.map(\.text)
+    package init(from decoder: any Decoder) throws {
+        try self.init(reading: RegistryReader(container: decoder.container(keyedBy: FieldName.self)))
     }
 
-    package var fieldText: String {
-        var fields = RegistryWriter()
-        write(to: &fields)
-        return fields.text(with: unknownFields)
-    }
-}
-
-// MARK: The types of fields
-
-extension RegistryField where Self: FixedWidthInteger {
-    package init(field value: JSONValue) throws(RegistryValueError) {
-        guard case .number(let text) = value, let number = Self(text), number >= 0 else {
-            throw RegistryValueError(expected: "a whole number that is not negative", found: value)
+    fileprivate init(reading reader: consuming RegistryReader) throws {
+        try self.init(fields: &reader)
+        for name in reader.container.allKeys where !reader.taken.contains(name.stringValue) {
+            unknownFields.values[name.stringValue] = try reader.container.decode(OpaqueValue.self, forKey: name)
         }
-        self = number
     }
 
-    package var fieldText: String { String(self) }
+    package func encode(to encoder: any Encoder) throws {
+        var (writer, container) = (RegistryWriter(), encoder.container(keyedBy: FieldName.self))
+        write(to: &writer)
+        for (name, value) in unknownFields.values { writer.put(name, value) }
+        for (name, value) in writer.fields { try container.encode(value, forKey: FieldName(stringValue: name)) }
+    }
 }
 
-extension UInt64: RegistryField {}
-extension Int: RegistryField {}
-
-extension RegistryField where Self: RawRepresentable, RawValue: RegistryField {
-    package init(field value: JSONValue) throws(RegistryValueError) {
-        guard let known = Self(rawValue: try RawValue(field: value)) else {
-            throw RegistryValueError("\(JSONText.shortened(value.text)) is not one of its values")
+extension RegistryValue {
+    /// - Throws: if the value is malformed, or has a format that this release does not know.
+    package init(json: [UInt8]) throws(RegistryValueError) {
+        do { self = try JSONDecoder().decode(Formatted<Self>.self, from: Data(json)).value } catch {
+            throw error as? RegistryValueError ?? RegistryValueError("it is not a JSON object")
         }
-        self = known
     }
 
-    package var fieldText: String { rawValue.fieldText }
+    /// Equal values have equal bytes, so a retried write can recognize its own result.
+    package var json: [UInt8] {
+        let encoder = JSONEncoder()
+        encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
+        do { return Array(try encoder.encode(Formatted(value: self))) } catch {
+            preconditionFailure("a registry value has only fields that JSON can express: \(error)")
+        }
+    }
 }
 
-extension Version: RegistryField {}
+/// A value with its format number as one more field.
+private struct Formatted<Value: RegistryValue> {
+    static var format: Int { 1 }
 
-extension Bool: RegistryField {
-    package init(field value: JSONValue) throws(RegistryValueError) {
-        guard case .boolean(let flag) = value else { throw RegistryValueError(expected: "true or false", found: value) }
-        self = flag
+    let value: Value
+}
+
+extension Formatted: Codable {
+    init(from decoder: any Decoder) throws {
+        var reader = RegistryReader(container: try decoder.container(keyedBy: FieldName.self))
+        let format: Int = try reader.take("format")
+        guard format == Self.format else {
+            throw RegistryValueError("it has format \(format), and this release reads format \(Self.format)")
+        }
+        value = try Value(reading: reader)
     }
 
-    package var fieldText: String { String(self) }
+    func encode(to encoder: any Encoder) throws {
+        var container = encoder.container(keyedBy: FieldName.self)
+        try container.encode(Self.format, forKey: FieldName(stringValue: "format"))
+        try value.encode(to: encoder)
+    }
 }
 
-extension String: RegistryField {
-    package init(field value: JSONValue) throws(RegistryValueError) {
-        guard case .string(let text) = value else { throw RegistryValueError(expected: "a string", found: value) }
-        self = text
+private struct FieldName: CodingKey {
+    let stringValue: String
+    var intValue: Int? { nil }
+
+    init(stringValue: String) { self.stringValue = stringValue }
+    init?(intValue: Int) { nil }
+}
+
+/// The value of an unknown field. `Decimal` keeps all digits of a 64-bit number.
+private enum OpaqueValue: Codable, Hashable, Sendable {
+    case null
+    case boolean(Bool)
+    case number(Decimal)
+    case string(String)
+    case array([OpaqueValue])
+    case object([String: OpaqueValue])
+
+    init(from decoder: any Decoder) throws {
+        let container = try decoder.singleValueContainer()
+        if container.decodeNil() {
+            self = .null
+        } else if let flag = try? container.decode(Bool.self) {
+            self = .boolean(flag)
+        } else if let number = try? container.decode(Decimal.self) {
+            self = .number(number)
+        } else if let text = try? container.decode(String.self) {
+            self = .string(text)
+        } else if let items = try? container.decode([OpaqueValue].self) {
+            self = .array(items)
+        } else {
+            self = .object(try container.decode([String: OpaqueValue].self))
+        }
     }
 
-    package var fieldText: String { JSONText.quoted(self) }
-}
-
-extension Array: RegistryField where Element: RegistryField {
-    package init(field value: JSONValue) throws(RegistryValueError) {
-        guard case .array(let items) = value else { throw RegistryValueError(expected: "an array", found: value) }
-        self = try items.map(Element.init(field:))
-    }
-
-    package var fieldText: String { "[\(map(\.fieldText).joined(separator: ", "))]" }
-}
-
-extension JSONValue {
-    fileprivate var text: String {
+    func encode(to encoder: any Encoder) throws {
+        var container = encoder.singleValueContainer()
         switch self {
-        case .null: "null"
-        case .boolean(let flag): String(flag)
-        case .number(let text): text
-        case .string(let text): JSONText.quoted(text)
-        case .array(let items): "[\(items.map(\.text).joined(separator: ", "))]"
-        case .object(let members): "{\(members.map(\.text).joined(separator: ", "))}"
+        case .null: try container.encodeNil()
+        case .boolean(let flag): try container.encode(flag)
+        case .number(let number): try container.encode(number)
+        case .string(let text): try container.encode(text)
+        case .array(let items): try container.encode(items)
+        case .object(let fields): try container.encode(fields)
         }
     }
-}
-
-extension JSONValue.Member {
-    fileprivate var text: String { "\(JSONText.quoted(name)): \(value.text)" }
 }

@@ -185,7 +185,7 @@ package struct ShardView: Sendable, Hashable {
 // MARK: In the registry
 
 extension ShardView: RegistryValue {
-    package init(from fields: inout RegistryReader) throws(RegistryValueError) {
+    package init(fields: inout RegistryReader) throws(RegistryValueError) {
         number = try fields.take("view")
         members = try fields.take("members")
         joining = try fields.takeIfPresent("joining") ?? []
@@ -194,8 +194,8 @@ extension ShardView: RegistryValue {
         lastWritable = try fields.take("lastWritable")
         durableWrites = try fields.take("durableWrites")
         streamStart = try fields.take("streamStart")
-        if let position: Version = try fields.takeIfPresent("restartedAt") {
-            (base, hasEarlierStream) = (position, true)
+        if let position: UInt64 = try fields.takeIfPresent("restartedAt") {
+            (base, hasEarlierStream) = (Version(rawValue: position), true)
         }
         gaps = try fields.takeIfPresent("gaps") ?? []
         loss = try fields.takeIfPresent("loss")
@@ -213,14 +213,14 @@ extension ShardView: RegistryValue {
         fields.put("lastWritable", lastWritable)
         fields.put("durableWrites", durableWrites)
         fields.put("streamStart", streamStart)
-        fields.put("restartedAt", hasEarlierStream ? base : nil)
+        fields.put("restartedAt", hasEarlierStream ? base.rawValue : nil)
         fields.put("gaps", gaps.isEmpty ? nil : gaps)
         fields.put("loss", loss)
     }
 }
 
 extension ShardView.Replica: RegistryObject {
-    package init(from fields: inout RegistryReader) throws(RegistryValueError) {
+    package init(fields: inout RegistryReader) throws(RegistryValueError) {
         node = try fields.take("node")
         incarnation = try fields.take("incarnation")
         process = try fields.take("process")
@@ -238,7 +238,7 @@ extension ShardView.Replica: RegistryObject {
 }
 
 extension ShardView.Former: RegistryObject {
-    package init(from fields: inout RegistryReader) throws(RegistryValueError) {
+    package init(fields: inout RegistryReader) throws(RegistryValueError) {
         replica = try fields.take("replica")
         leftIn = try fields.take("leftIn")
         wallMilliseconds = try fields.take("leftAtMs")
@@ -252,19 +252,19 @@ extension ShardView.Former: RegistryObject {
 }
 
 extension ShardView.Gap: RegistryObject {
-    package init(from fields: inout RegistryReader) throws(RegistryValueError) {
+    package init(fields: inout RegistryReader) throws(RegistryValueError) {
         view = try fields.take("view")
-        position = try fields.take("position")
+        position = Version(rawValue: try fields.take("position"))
     }
 
     package func write(to fields: inout RegistryWriter) {
         fields.put("view", view)
-        fields.put("position", position)
+        fields.put("position", position.rawValue)
     }
 }
 
 extension ShardView.Loss: RegistryObject {
-    package init(from fields: inout RegistryReader) throws(RegistryValueError) {
+    package init(fields: inout RegistryReader) throws(RegistryValueError) {
         kind = try fields.take("kind")
         view = try fields.take("view")
         nodes = try fields.take("nodes")
@@ -281,5 +281,5 @@ extension ShardView.Loss: RegistryObject {
     }
 }
 
-extension ShardView.Loss.Kind: RegistryField {}
-extension ShardView.DurableWrites: RegistryField {}
+extension ShardView.Loss.Kind: Codable {}
+extension ShardView.DurableWrites: Codable {}

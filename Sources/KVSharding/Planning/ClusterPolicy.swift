@@ -38,7 +38,7 @@ package struct ClusterPolicy: Sendable, Hashable {
 }
 
 extension ClusterPolicy: RegistryValue {
-    package init(from fields: inout RegistryReader) throws(RegistryValueError) {
+    package init(fields: inout RegistryReader) throws(RegistryValueError) {
         isPlanned = try fields.take("planned")
         nodeCount = try fields.take("nodes")
         shardCount = try fields.take("numShards")

@@ -22,17 +22,21 @@ import Testing
 
     @Test func fieldsOfALaterReleaseSurviveARewrite() throws {
         let text = Self.view.replacing(#""joined": 2"#, with: #""joined": 2, "rack": "a""#)
-            .replacing(#""streamStart": 2"#, with: #""streamStart": 2, "hints": {"x": [1, null]}"#)
+            .replacing(#""streamStart": 2"#, with: #""streamStart": 2, "hints": {"x": [18446744073709551615, null]}"#)
         var view = try ShardView(json: Array(text.utf8))
         view.number += 1
-        #expect(String(decoding: view.json, as: UTF8.self) == text.replacing(#""view": 7"#, with: #""view": 8"#))
+        let expected =
+            #"{"durableWrites":"all","format":1,"hints":{"x":[18446744073709551615,null]},"lastWritable":7,"#
+            + #""members":[{"incarnation":12,"joined":2,"node":"n1","process":4711,"rack":"a"}],"#
+            + #""minMembers":1,"streamStart":2,"view":8}"#
+        #expect(String(decoding: view.json, as: UTF8.self) == expected)
     }
 
     @Test(arguments: [
         [#""format": 1"#, #""format": 2"#, "it has format 2, and this release reads format 1"],
         [#""view": 7, "#, "", #""view" is missing"#],
-        [#""process": 4711"#, #""process": -1"#, #""members": "process": expected a whole number"#],
-        [#""all""#, #""most""#, #""durableWrites": "most" is not one of its values"#],
+        [#""process": 4711"#, #""process": -1"#, #""members": "process": it is not a valid UInt64"#],
+        [#""all""#, #""most""#, #""durableWrites": it is not a valid DurableWrites"#],
         [Self.replica, "\(Self.replica), \(Self.replica)", "it names a node twice"],
     ]) func aMalformedValueIsAnErrorThatNamesTheField(change: [String]) {
         let json = Array(Self.view.replacing(change[0], with: change[1]).utf8)

@@ -231,7 +231,7 @@ import Testing
         let story = try story()
         let cluster = story.cluster
         let entry = try #require(cluster.registry.table.entries(since: 0).first { $0.key == "shard/1" })
-        let newer = String(decoding: entry.value, as: UTF8.self).replacing(#""format": 1"#, with: #""format": 2"#)
+        let newer = String(decoding: entry.value, as: UTF8.self).replacing(#""format":1"#, with: #""format":2"#)
         _ = cluster.registry.table.replace([
             RegistryChange(key: entry.key, expected: entry.revision, value: Array(newer.utf8))
         ])
