@@ -14,6 +14,8 @@ package protocol Keyspace: AnyObject {
     var maxValueBytes: Int { get }
     /// The Run has written so much that it should end after the current command, unless it is atomic.
     var isFull: Bool { get }
+    /// False for a hash slot of a sharded database, which keeps each script once and not in every slot.
+    var storesScripts: Bool { get }
 
     /// Why the caller may not use a key or a channel; nil if it may. Ask before reading or writing.
     func obstacle(to key: Bytes, writing: Bool) -> KeyObstacle?
@@ -24,6 +26,10 @@ package protocol Keyspace: AnyObject {
     /// Changes the expiry of a record that exists, which replicates without the value.
     func expire(_ name: Bytes, in space: RecordSpace, at expiresAt: Int64)
     func delete(_ name: Bytes, in space: RecordSpace)
+}
+
+extension Keyspace {
+    package var storesScripts: Bool { true }
 }
 
 /// A value in a `Keyspace`.

@@ -9,6 +9,10 @@ struct BlockingPop {
     private let database: Database
     private let deadline: MonotonicTime
     private var client: Client { database.client }
+    /// The list's record, which changes if the database becomes sharded.
+    private var key: [UInt8] {
+        RecordSpace.key.prefix(in: database.partition(slot: command.words[1].hashSlot)) + command.words[1]
+    }
 
     /// The interpreter checks the arguments, at the first attempt.
     init(_ info: CommandInfo, _ arguments: Arguments, in database: Database) {
@@ -28,8 +32,6 @@ struct BlockingPop {
                 case .error(let text) where hasWaited && text.starts(with: "WRONGTYPE".utf8): break
                 default: return client.replies.append(reply)
                 }
-                let name = command.words[1]
-                let key = RecordSpace.key.prefix(in: database.partition(slot: name.hashSlot)) + name
                 wait(WatchRequest(key: key, after: response.version, withExisting: response.version.isNone))
             }
         }
@@ -43,7 +45,9 @@ struct BlockingPop {
         client.calls.send(watch, for: .waiting) { result in
             switch result {
             case .success(let answer) where !answer.beginAgain && answer.changes.allSatisfy(\.deleted):
-                wait(WatchRequest(key: watch.key, cursor: answer.cursor))
+                database.learnLayout {
+                    key == watch.key ? wait(WatchRequest(key: key, cursor: answer.cursor)) : attempt(hasWaited: true)
+                }
             case .failure(let error) where error.code != .unavailable:
                 client.fail(ErrorReply(error, mayHaveWritten: false))
             default: attempt(hasWaited: true)

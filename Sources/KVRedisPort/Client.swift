@@ -5,6 +5,8 @@ internal import KVWire
 final class Client {
     let number: UInt64
     let port: RedisPort
+    /// The largest request. It also limits a transaction, and a reply that the port assembles.
+    let limit: RequestLimit
     let calls = Calls()
     let queue = CommandQueue()
     let replies = OutputBuffer(capacity: OutputBuffer.sessionBytes)
@@ -21,9 +23,10 @@ final class Client {
     private var token: [UInt8]?
     @exclusivity(unchecked) private var wasKnown = false
 
-    init(number: UInt64, port: RedisPort, authenticator: (any Authenticator)?) {
+    init(number: UInt64, port: RedisPort, limit: RequestLimit, authenticator: (any Authenticator)?) {
         self.number = number
         self.port = port
+        self.limit = limit
         self.authenticator = authenticator
     }
 

@@ -49,6 +49,9 @@ final class Database {
             switch result {
             case .success(let response):
                 if writes, (response as? MutationResponse)?.mayHaveDeleted == true { hasWritten = true }
+                if !writes, isSharded, client.collectedBytes > 2 * client.limit.bytes {
+                    failure = failure ?? .longReply
+                }
                 if failure == nil { next(response) }
             case .failure(let error) where error.reason == .shardedDatabase && resend != nil:
                 client.port.layouts.markSharded(number)
@@ -193,7 +196,7 @@ final class Database {
         forEach(misses) { [self] miss, done in
             let command = commands[miss.index]
             let isLookup = command.info.session == .evalsha
-            let words = [Array("script".utf8), Array((isLookup ? "show" : "load").utf8), command.words[1]]
+            let words = [Array("script".utf8), Array((isLookup ? "show" : "cache").utf8), command.words[1]]
             var request = RunRequest(database: number, commands: Command.encode(words), readOnly: isLookup)
             request.partition = partition(slot: nil).number
             // A token that may only read cannot store a script.
@@ -209,7 +212,7 @@ final class Database {
                 done()
             }
         } then: { [self] in
-            guard resolved.reduce(0, { $0 + $1.heldBytes }) <= Limits.largestPayloadBytes else {
+            guard resolved.reduce(0, { $0 + $1.heldBytes }) <= client.limit.bytes else {
                 return fail(ErrorReply("ERR the transaction is too large with the sources of its scripts: split it"))
             }
             next(resolved)

@@ -7,10 +7,10 @@ final class Dispatcher {
     private let client: Client
     private let transaction: Transaction
 
-    init(_ client: Client, limit: RequestLimit) {
+    init(_ client: Client) {
         self.client = client
         subscriptions = Subscriptions(client)
-        transaction = Transaction(client, limit: limit)
+        transaction = Transaction(client)
     }
 
     var heldBytes: Int { transaction.heldBytes }
@@ -22,6 +22,7 @@ final class Dispatcher {
     /// Replies to a command, or begins the calls that will.
     /// - Parameter info: nil if the command is unknown.
     func dispatch(_ info: CommandInfo?, _ arguments: Arguments) {
+        client.collectedBytes = 0
         // A web page can make a browser send an HTTP request here, with commands in its body.
         if arguments[0].spells("post") || arguments[0].spells("host:") {
             return client.close(with: ErrorReply("ERR Protocol error: this port speaks RESP, not HTTP"))

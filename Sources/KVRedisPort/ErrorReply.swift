@@ -38,6 +38,7 @@ struct ErrorReply: Error {
     static let syntax = Self("ERR syntax error")
     static let notAnInteger = Self("ERR value is not an integer or out of range")
     static let crossSlot = Self("CROSSSLOT Keys in request don't hash to the same slot")
+    static let longReply = Self("ERR the command needs too much memory: use fewer keys or scripts at once")
     static let notExecuted = Self("TRYAGAIN not executed, because an earlier command of this pipeline has failed")
 
     static func unknownSubcommand(_ arguments: Arguments) -> Self {

@@ -18,6 +18,9 @@ package struct RedisPort: Port {
         authenticator: (any Authenticator)?,
         configuration: ServerConfiguration
     ) -> any PortSession {
-        RedisSession(Client(number: connection, port: self, authenticator: authenticator), configuration)
+        RedisSession(
+            Client(number: connection, port: self, limit: configuration.requestLimit, authenticator: authenticator),
+            configuration
+        )
     }
 }

@@ -28,7 +28,7 @@ final class RedisSession: PortSession {
         self.client = client
         self.configuration = configuration
         pipeline = Pipeline(client)
-        dispatcher = Dispatcher(client, limit: configuration.requestLimit)
+        dispatcher = Dispatcher(client)
     }
 
     deinit { client.calls.removeAll() }

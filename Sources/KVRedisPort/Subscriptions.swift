@@ -8,6 +8,7 @@ internal import KVWire
 final class Subscriptions {
     private struct Channel {
         let name: [UInt8]
+        let partition: RedisPartition
         var watch: WatchRequest
         /// The key of the last message. The keys of a channel's messages ascend.
         var lastKey: [UInt8] = []
@@ -74,11 +75,12 @@ final class Subscriptions {
 
     private func begin(_ name: [UInt8], in database: Database, then next: @escaping () -> Void) {
         database.learnLayout { [self] in
-            let space = RecordSpace.message.prefix(in: database.partition(slot: name.hashSlot))
+            let partition = database.partition(slot: name.hashSlot)
+            let space = RecordSpace.message.prefix(in: partition)
             let watch = WatchRequest(key: space + RecordSpace.messagePrefix(ofChannel: name), isPrefix: true)
             database.send(watch) { [self] answer in
                 confirm("subscribe", name, isNew: true)
-                deliver(answer, of: Channel(name: name, watch: watch))
+                deliver(answer, of: Channel(name: name, partition: partition, watch: watch))
                 next()
             }
         }
@@ -108,7 +110,15 @@ final class Subscriptions {
             channel.lastKey = change.key
         }
         (channel.watch.cursor, channel.answeredAt) = (answer.cursor, SteadyClock().now)
-        poll(channel)
+        answer.changes.isEmpty && !channel.partition.isSharded ? checkLayout(of: channel) : poll(channel)
+    }
+
+    /// A channel may be silent because its database has become sharded, so that its messages go to other records.
+    private func checkLayout(of channel: Channel) {
+        let probe = RunRequest(database: channel.partition.database, readOnly: true)
+        calls[channel.name] = client.calls.send(probe, for: .subscription) { [self] in
+            if case .failure(let error) = $0, error.reason == .shardedDatabase { end(Self.gap) } else { poll(channel) }
+        }
     }
 
     /// In RESP3 the client would take the error for the reply to a command that is under way.

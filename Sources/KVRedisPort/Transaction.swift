@@ -26,22 +26,18 @@ final class Transaction {
     )
 
     private let client: Client
-    private let limit: RequestLimit
     private var queue = Queue(database: 0)
     private var watches = Watches()
     @exclusivity(unchecked) private(set) var isOpen = false
     @exclusivity(unchecked) private(set) var heldBytes = 0
 
-    init(_ client: Client, limit: RequestLimit) {
-        self.client = client
-        self.limit = limit
-    }
+    init(_ client: Client) { self.client = client }
 
     func reset() { (isOpen, queue, watches, heldBytes) = (false, Queue(database: 0), Watches(), 0) }
 
     private func charge(_ command: Command) throws(ErrorReply) {
-        guard heldBytes + command.heldBytes <= limit.bytes else {
-            throw ErrorReply("ERR the transaction takes more than \(limit.bytes) bytes: split it")
+        guard heldBytes + command.heldBytes <= client.limit.bytes else {
+            throw ErrorReply("ERR the transaction takes more than \(client.limit.bytes) bytes: split it")
         }
         heldBytes += command.heldBytes
     }

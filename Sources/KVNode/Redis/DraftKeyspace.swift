@@ -72,6 +72,7 @@ final class DraftKeyspace: Keyspace {
     var now: Int64 { state.pointee.now }
     var version: UInt64 { state.pointee.draft.version.rawValue }
     var maxValueBytes: Int { state.pointee.limits.maxValueBytes }
+    var storesScripts: Bool { state.pointee.partition.slot == nil }
     var isFull: Bool { state.pointee.writtenBytes >= maxValueBytes / 4 || state.pointee.workBytes >= 4 << 20 }
 
     func obstacle(to key: Bytes, writing: Bool) -> KeyObstacle? {
@@ -107,6 +108,10 @@ final class DraftKeyspace: Keyspace {
         }
         state.pointee.writtenBytes += item.pointee.key.count + value.count
         state.pointee.workBytes += value.count
+        // The arena also keeps the values that later commands replace.
+        if memory.extraBytes > 0, memory.extraBytes > max(settings.maxEntryBytes, settings.budget.workingBytes / 4) {
+            return fail(.longRun)
+        }
         // The request outlives the draft, so a value that lies within it needs no copy.
         let isInRequest = state.pointee.request.pointee.commands.view.encloses(value)
         state.pointee.draft.set(
@@ -207,6 +212,8 @@ private struct RunMemory: ~Copyable {
     private var moreBlocks: [UnsafeMutableRawPointer] = []
     private var next: UnsafeMutableRawPointer
     private var freeBytes = blockBytes
+    /// The size of `moreBlocks`.
+    private(set) var extraBytes = 0
 
     init() { next = firstBlock }
 
@@ -217,7 +224,7 @@ private struct RunMemory: ~Copyable {
 
     mutating func reset() {
         while !moreBlocks.isEmpty { moreBlocks.removeLast().deallocate() }
-        (next, freeBytes) = (firstBlock, Self.blockBytes)
+        (next, freeBytes, extraBytes) = (firstBlock, Self.blockBytes, 0)
     }
 
     @inline(__always)
@@ -227,6 +234,7 @@ private struct RunMemory: ~Copyable {
             freeBytes = max(bytes, Self.blockBytes)
             next = .allocate(byteCount: freeBytes, alignment: 8)
             moreBlocks.append(next)
+            extraBytes += freeBytes
         }
         defer { (next, freeBytes) = (next + bytes, freeBytes - bytes) }
         return next.bindMemory(to: Element.self, capacity: count)

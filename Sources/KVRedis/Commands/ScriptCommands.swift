@@ -8,7 +8,9 @@ enum ScriptCommands {
         let keyCount = try keyCount(call)
         try call.budget.spend(call[1].count / 8)
         try call[1].sha1Hex.withUnsafeBytes { sha in
-            if call.info.writes { try keep(call[1], as: sha, until: call.keyspace.now + retention, call) }
+            if call.info.writes, call.keyspace.storesScripts {
+                try keep(call[1], as: sha, until: call.keyspace.now + retention, call)
+            }
             try run(call[1], sha: sha, keyCount: keyCount, call)
         }
     }
@@ -24,9 +26,10 @@ enum ScriptCommands {
 
     static func manage(_ call: Call) throws {
         switch call[1] {
-        case "load" where call.count == 3:
-            let sha = call[2].sha1Hex
-            try sha.withUnsafeBytes { try keep(call[2], as: $0, until: 0, call) }
+        // CACHE is the port's way to keep the source of an EVAL in a sharded database.
+        case "load" where call.count == 3, "cache" where call.count == 3:
+            let (sha, deadline) = (call[2].sha1Hex, call[1].spells("load") ? 0 : call.keyspace.now + retention)
+            try sha.withUnsafeBytes { try keep(call[2], as: $0, until: deadline, call) }
             call.reply.bulk(sha)
         case "exists" where call.count > 2:
             call.reply.array(call.count - 2)

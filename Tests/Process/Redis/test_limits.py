@@ -1,0 +1,67 @@
+"""No command takes a multiple of the node's memory. One node with 64 MiB, and without etcd."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import pytest
+import redis
+from harness import Cluster, HarnessError
+from servers import connect
+from wire import Wire
+
+
+@pytest.fixture(scope="module")
+def small() -> Iterator[Cluster]:
+    policy = {"shards": 4, "replicas": 1}
+    with Cluster(1, redis=True, etcd_members=0, policy=policy, options={"max_memory": "64MiB"}) as started:
+        started.run("redis", "shard", 1)
+        yield started
+
+
+def test_a_sharded_database_keeps_each_script_once_and_for_a_day(small: Cluster) -> None:
+    with connect(small, db=1) as client:
+        client.script_flush()
+        assert [client.eval("return 7", 1, key) for key in "abcdef"] == [7] * 6
+    (record,) = (key for key in small.run("keys", "{db1").split() if "!s" in key)
+    assert "none" not in small.run("ttl", record.strip("'\""))
+
+
+def test_small_requests_cannot_take_much_memory(small: Cluster) -> None:
+    with connect(small, db=1) as client:
+        keys = [str(number) for number in range(64)]
+        for key in keys:
+            client.set(key, "v" * 20_000)
+        with pytest.raises(redis.ResponseError, match="too much memory"):
+            client.mget(keys * 50)
+        sha, transaction = client.script_load("return 1 --" + "x" * 200_000), client.pipeline()
+        for _ in range(300):
+            transaction.evalsha(sha, 1, "k")
+        with pytest.raises(redis.ResponseError, match=r"too much memory|too large"):
+            transaction.execute()
+    with connect(small) as client:
+        transaction = client.pipeline().setrange("k", 1 << 20, "x")
+        for _ in range(50):
+            transaction.append("k", "x")
+        with pytest.raises(redis.ResponseError, match="nothing was written"):
+            transaction.execute()
+        assert not client.exists("k")
+
+
+def test_only_an_empty_database_can_be_sharded(small: Cluster) -> None:
+    with connect(small, db=2) as client:
+        client.set("k", "v")
+        with pytest.raises(HarnessError, match="has keys"):
+            small.run("redis", "shard", 2)
+        assert client.get("k") == b"v"
+
+
+def test_waiters_notice_that_their_database_becomes_sharded(small: Cluster) -> None:
+    with Wire(small) as subscriber, Wire(small) as waiter, connect(small, db=3) as client:
+        subscriber.ask("SELECT 3", "SUBSCRIBE news")
+        waiter.ask("SELECT 3")
+        waiter.send("BLPOP jobs 0")
+        small.run("redis", "shard", 3)
+        client.rpush("jobs", "one")
+        assert waiter.read() == "[jobs one]"
+        assert "may have missed messages" in subscriber.read()
