@@ -14,6 +14,8 @@ package final class ScriptWorkers: ScriptRunner {
     private let supervisor: ScriptSupervisor
     private var worker: ScriptSupervisor.Worker?
     private var spentInPass: UInt64 = 0
+    /// After a slow script the loop starts no other for as long again, so that its peers do not find it late.
+    private var restsUntil = StopwatchTime.zero
     private var spentInRun: UInt64 = 0
     private var cpuTimeBeforeRun: StopwatchTime?
     private var hasLostWorkerInRun = false
@@ -24,6 +26,7 @@ package final class ScriptWorkers: ScriptRunner {
 
     /// If no worker can start, scripts are let through to get that error.
     package var isReady: Bool {
+        guard StopwatchTime(of: CLOCK_MONOTONIC) >= restsUntil else { return false }
         do { return try spentInPass < Self.passNanoseconds && currentWorker() != nil } catch { return true }
     }
 
@@ -71,6 +74,9 @@ package final class ScriptWorkers: ScriptRunner {
             let spent = StopwatchTime(of: CLOCK_MONOTONIC).nanoseconds(since: start)
             spentInPass += spent
             spentInRun += spent
+            if spentInRun >= Self.runNanoseconds / 2 {
+                restsUntil = start.later(byNanoseconds: spent + min(spentInRun, Self.runNanoseconds))
+            }
             supervisor.noteScript(nanoseconds: spent)
         }
         do {
