@@ -30,6 +30,9 @@ package final class Interpreter {
         self.maxCollectionBytes = maxCollectionBytes
     }
 
+    /// The work of the last Run, in steps of roughly 10 ns.
+    package var steps: Int { budget.steps }
+
     /// Executes the commands of a Run, and writes one reply for each. A Run that is not atomic ends early if it grows
     /// large, or before a script that may not start yet.
     /// - Returns: the number of commands at the end that did not run.

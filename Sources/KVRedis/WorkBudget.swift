@@ -5,7 +5,7 @@ final class WorkBudget {
     /// The cost of parsing or printing one floating-point number.
     static var floatSteps: Int { 64 }
 
-    @exclusivity(unchecked) private var steps = 0
+    @exclusivity(unchecked) private(set) var steps = 0
 
     /// A Run that is not atomic should end.
     var isLow: Bool { steps > 500_000 }

@@ -18,7 +18,7 @@ struct BlockingPop {
     init(_ info: CommandInfo, _ arguments: Arguments, in database: Database) {
         command = Command(info, arguments)
         self.database = database
-        let seconds = Double(arguments[arguments.count - 1].text) ?? 0
+        let seconds = Double(arguments[arguments.count - 1].word) ?? 0
         deadline = seconds > 0 && seconds < 1e12 ? SteadyClock().now + UInt64((seconds * 1000).rounded(.up)) : .max
     }
 

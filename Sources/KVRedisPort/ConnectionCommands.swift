@@ -26,7 +26,7 @@ struct ConnectionCommands {
                 options.removeFirst()
                 try client.logIn(token: options.removeFirst())
             case "setname" where !options.isEmpty: name = try Self.name(options.removeFirst())
-            default: throw ErrorReply("ERR Syntax error in HELLO option '\(option.text.prefix(128))'")
+            default: throw ErrorReply("ERR Syntax error in HELLO option '\(option.word)'")
             }
         }
         try client.requireToken()

@@ -66,7 +66,7 @@ final class Discovery: Sendable {
             return .array(try Self.databaseNames.indices.flatMap(masterNames).map(describeMaster))
         }
         guard arguments.count == 3 else { throw .unknownSubcommand(arguments) }
-        let name = arguments[2].text
+        let name = arguments[2].word
         remember(name)
         let topology = topology(ofMaster: name)
         let master = try servers(in: topology)[0].address

@@ -42,7 +42,7 @@ struct ErrorReply: Error {
     static let notExecuted = Self("TRYAGAIN not executed, because an earlier command of this pipeline has failed")
 
     static func unknownSubcommand(_ arguments: Arguments) -> Self {
-        let name = String(decoding: arguments[1].prefix(128), as: UTF8.self)
+        let name = arguments[1].word
         return Self(
             "ERR unknown subcommand '\(name)' or wrong number of arguments: docs/redis.md lists what ShardKV supports "
                 + "of \(arguments[0].text.uppercased())"

@@ -29,7 +29,7 @@ struct Introspection {
             ("Cluster", ["cluster_enabled:0"]),
             ("Keyspace", []),
         ]
-        let wanted = Set(arguments.dropFirst().map { $0.text.lowercased() })
+        let wanted = Set(arguments.dropFirst().prefix(16).map { $0.word.lowercased() })
         let wantsAll = wanted.isEmpty || !wanted.isDisjoint(with: ["all", "default", "everything"])
         let texts = sections.filter { wantsAll || wanted.contains($0.0.lowercased()) }.map { name, fields in
             (["# \(name)"] + fields).map { $0 + "\r\n" }.joined()
@@ -46,10 +46,10 @@ struct Introspection {
     }
 
     func config(_ arguments: Arguments) throws(ErrorReply) {
-        guard arguments[1].spells("get"), (3...64).contains(arguments.count) else {
+        guard arguments[1].spells("get"), (3...18).contains(arguments.count) else {
             throw .unknownSubcommand(arguments)
         }
-        let patterns = arguments.dropFirst(2).compactMap { Array($0.text.lowercased().utf8).withUnsafeBytes(Glob.init) }
+        let patterns = arguments.dropFirst(2).compactMap { Array($0.word.lowercased().utf8).withUnsafeBytes(Glob.init) }
         let found = Self.settings.filter { name, _ in patterns.contains { Array(name.utf8).withUnsafeBytes($0.matches) }
         }
         Reply.map(found.map { ($0, .text($1)) }).write(to: client.reply)

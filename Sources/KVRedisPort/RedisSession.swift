@@ -6,6 +6,7 @@ internal import KVWire
 /// One connection of the Redis port, without I/O. It decides when the next command may run, and applies the limits.
 /// Data commands go to its `Pipeline`, and all others to its `Dispatcher`.
 final class RedisSession: PortSession {
+    private static var maxTurnMilliseconds: UInt64 { 5 }
     private static var maxAnonymousBytes: Int { 2048 }
     /// Reading pauses while this many bytes are queued behind a command that is under way.
     private static var maxBacklogBytes: Int { 1 << 20 }
@@ -56,6 +57,8 @@ final class RedisSession: PortSession {
                 return 1
             }
             guard canBeginCommand, commandsInTurn < configuration.maxRequestsPerTurn else { break }
+            // Slow commands must not keep the loop from its other connections and its heartbeats.
+            if commandsInTurn > 0, SteadyClock().now > now + Self.maxTurnMilliseconds { break }
             beginCommand()
         }
         return 0

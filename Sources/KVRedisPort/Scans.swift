@@ -18,14 +18,14 @@ struct Scans {
     // MARK: Reading
 
     func scan(_ arguments: Arguments) throws(ErrorReply) {
-        guard let cursor = UInt64(arguments[1].text), cursor < 1 << 53 else { throw ErrorReply("ERR invalid cursor") }
+        guard let cursor = UInt64(arguments[1].word), cursor < 1 << 53 else { throw ErrorReply("ERR invalid cursor") }
         var (pattern, count, type) = (Glob?.none, 10, String?.none)
         var options = arguments.dropFirst(2)
         while let option = options.popFirst() {
             guard let value = options.popFirst() else { throw .syntax }
             switch option {
             case "match": pattern = try Self.glob(value)
-            case "type": type = value.text.lowercased()
+            case "type": type = value.word.lowercased()
             case "count":
                 guard let number = value.integer else { throw .notAnInteger }
                 guard number > 0 else { throw .syntax }

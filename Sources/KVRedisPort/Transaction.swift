@@ -28,18 +28,24 @@ final class Transaction {
     private let client: Client
     private var queue = Queue(database: 0)
     private var watches = Watches()
+    /// An upper bound on the size of the commands and watched keys in the request.
+    private var encodedBytes = 0
     @exclusivity(unchecked) private(set) var isOpen = false
     @exclusivity(unchecked) private(set) var heldBytes = 0
 
     init(_ client: Client) { self.client = client }
 
-    func reset() { (isOpen, queue, watches, heldBytes) = (false, Queue(database: 0), Watches(), 0) }
+    func reset() { (isOpen, queue, watches, heldBytes, encodedBytes) = (false, Queue(database: 0), Watches(), 0, 0) }
 
     private func charge(_ command: Command) throws(ErrorReply) {
-        guard heldBytes + command.heldBytes <= client.limit.bytes else {
+        let encoded = encodedBytes + command.words.reduce(8) { $0 + 6 + String($1.count).count + $1.count }
+        // A watched key takes more room in the request than in its command.
+        let extra = command.info.session == .watch ? 12 * command.words.count : 0
+        guard encoded + extra <= client.limit.bytes, heldBytes + command.heldBytes <= max(client.limit.bytes, 1 << 20)
+        else {
             throw ErrorReply("ERR the transaction takes more than \(client.limit.bytes) bytes: split it")
         }
-        heldBytes += command.heldBytes
+        (heldBytes, encodedBytes) = (heldBytes + command.heldBytes, encoded + extra)
     }
 
     // MARK: WATCH

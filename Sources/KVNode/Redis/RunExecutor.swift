@@ -47,6 +47,9 @@ final class RunExecutor {
     @exclusivity(unchecked) private var location: Location
     /// No Run has been executed in this pass of the event loop yet.
     @exclusivity(unchecked) private var isNewPass = true
+    @exclusivity(unchecked) private var stepsInPass = 0
+    /// About 100 ms of work. Further Runs are then retried in a later pass of the event loop, so that heartbeats go on.
+    private static var maxStepsInPass: Int { 10_000_000 }
 
     init(_ support: RedisSupport, _ table: ShardTable) {
         self.table = table
@@ -89,7 +92,12 @@ final class RunExecutor {
     @discardableResult
     func run(in draft: inout Draft, _ response: Draft.Response) throws(Refusal) -> Version {
         if !location.partition.isSharded { try checkLayout(in: draft.store) }
-        if exchange(&isNewPass, with: false) { scripts?.beginPass() }
+        if exchange(&isNewPass, with: false) {
+            scripts?.beginPass()
+            stepsInPass = 0
+        }
+        guard stepsInPass < Self.maxStepsInPass else { throw .notReady(shard: shard) }
+        defer { stepsInPass += interpreter.steps + keyspace.steps }
         scripts?.beginRun()
         keyspace.begin(request, in: location.partition, tag: tag, on: draft)
         do throws(RunFailure) {

@@ -82,3 +82,32 @@ struct RedisCommand: ParsableCommand {
         }
     }
 }
+
+/// Keeps a restore from mixing the records of an ordinary and a sharded Redis database, which would hide keys.
+struct RedisLayoutCheck {
+    private let access: KeyValueAccess
+    /// The key prefixes that the restore has not met yet.
+    private var unchecked = (0..<RedisPartition.databaseCount).map(RedisPartition.init(whole:)).flatMap {
+        [
+            (prefix: RecordSpace.key.prefix(in: $0), partition: $0, isSharded: false),
+            (prefix: RecordSpace.layout.prefix(in: $0), partition: $0, isSharded: true),
+            (prefix: Array("{db\($0.database).".utf8), partition: $0, isSharded: true),
+        ]
+    }
+
+    init(_ access: KeyValueAccess) { self.access = access }
+
+    /// - Throws: if the record belongs to a database that has the other layout in the cluster.
+    mutating func admit(_ key: [UInt8]) async throws {
+        guard key.starts(with: "{db".utf8), let index = unchecked.firstIndex(where: { key.starts(with: $0.prefix) })
+        else { return }
+        let (_, partition, isSharded) = unchecked.remove(at: index)
+        for try await _ in try access.keys(withPrefix: (isSharded ? RecordSpace.key : .layout).prefix(in: partition)) {
+            let problem =
+                isSharded
+                ? "is sharded in the backup, and has ordinary keys in the cluster: empty it first"
+                : "is sharded in the cluster, but not in the backup: restore into another cluster"
+            throw CommandFailure("Redis database \(partition.database) \(problem)")
+        }
+    }
+}

@@ -96,6 +96,7 @@ struct RestoreCommand: AsyncParsableCommand {
         do {
             return try await withThrowingTaskGroup(of: Outcome.self) { group in
                 var batches = batches
+                var layouts = RedisLayoutCheck(KeyValueAccess(client, options))
                 var window = TransferWindow(mostBytes: Self.maxBytesInFlight)
                 var inFlight = (calls: 0, bytes: 0)
                 var count = (set: 0, left: 0)
@@ -106,6 +107,7 @@ struct RestoreCommand: AsyncParsableCommand {
                 }
                 while let batch = try await batches.next() {
                     for record in batch.records {
+                        try await layouts.admit(record.key)
                         while inFlight.calls >= Self.maxCallsInFlight || inFlight.bytes + record.bytes > window.bytes,
                             let outcome = try await group.next()
                         {

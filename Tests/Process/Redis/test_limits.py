@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 import redis
@@ -65,3 +66,20 @@ def test_waiters_notice_that_their_database_becomes_sharded(small: Cluster) -> N
         client.rpush("jobs", "one")
         assert waiter.read() == "[jobs one]"
         assert "may have missed messages" in subscriber.read()
+
+
+def test_a_restore_hides_no_keys(small: Cluster, tmp_path: Path) -> None:
+    with connect(small, db=4) as client:
+        client.set("k", "v")
+        small.run("backup", tmp_path / "backup")
+        client.flushdb()
+    small.run("redis", "shard", 4)
+    with pytest.raises(HarnessError, match="database 4 is sharded in the cluster"):
+        small.run("restore", tmp_path / "backup")
+
+
+def test_a_long_word_is_not_normalized(small: Cluster) -> None:
+    """Comparing all of these combining marks as text would take hours."""
+    word = "a" + "\u0301" * 400_000 + "\u0316" * 400_000
+    with Wire(small) as wire:
+        assert wire.ask(f"INFO {word}", f"SENTINEL master {word}", f"SCAN 0 TYPE {word}", "PING")[-1] == "+PONG"
