@@ -223,7 +223,7 @@ fi
 kept="Its data is lost then; --data-dir DIR would keep it."
 [ -z "$data" ] || kept="Its data stays in $data."
 if [[ $("$shardkv" status --shardmap "$map" --json) == *'"kind":"records_lost"'* ]]; then
-    kept+=$'\n'"Data of the last run is gone, so shardkv status reports a loss for ten minutes."
+    kept+=$'\n'"shardkv status still reports that an earlier run lost its data, as every run without --data-dir does."
 fi
 cat <<END
 ready

@@ -62,7 +62,7 @@ def chart() -> str:
     """The panel of lost writes is left out until they have been measured."""
     setups = {
         "ShardKV, default: waits for 3 disks": "all disks before.*ShardKV",
-        "Valkey, default: waits for no replica": "within a second.*does not wait",
+        "Valkey with AOF: waits for no replica": "within a second.*does not wait",
         "ShardKV, told not to wait for disks": "within a second.*ShardKV",
         "Valkey, told to wait for 3 disks": "all disks before.*Valkey",
     }
