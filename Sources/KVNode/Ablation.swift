@@ -6,6 +6,9 @@ import KVMembership
 /// A view is a shard's replica list, and its members are the in-sync replicas. A member's read lease needs a grant from
 /// every other replica. The call table deduplicates retries. A witness is a replica that holds a Set sent directly by a
 /// replicating client until the primary replicates it.
+///
+/// An entry is one write in a shard's replication log, and is committed once all replicas have it. A recovery restarts
+/// a shard that has lost all members from one node's copy; a copy's position is its last version.
 package enum Ablation: String, Sendable, CaseIterable {
     /// R1: any connection may call the methods that are reserved for servers.
     case membership
@@ -13,17 +16,17 @@ package enum Ablation: String, Sendable, CaseIterable {
     case lease
     /// R7: a grant is timed from its arrival, instead of from its request.
     case sentAt = "sent-at"
-    /// R7: a grant of any process of a node counts for that node's replica.
+    /// R7: a grant counts even if it comes from a different process of the node than the one that the view names.
     case twins
-    /// R8: a silent member is dropped though it may still read.
+    /// R8: an unresponsive member is dropped before its read lease has expired.
     case wait
     /// R8: a replica that is being dropped goes on getting grants.
     case regrant
-    /// R8: a node knows only its own links.
+    /// R8: a node ignores what other nodes report about the health of their connections.
     case rows
     /// R8: in a partition, a member does not let a better-connected group act first.
     case betterGroup = "better-group"
-    /// R8: the wait for a better group also runs while the registry is away.
+    /// R8: the wait for a better-connected group also elapses while the registry is unreachable.
     case registryWait = "registry-wait"
     /// R8: heartbeats are never padded, so a link that loses large packets looks healthy.
     case padding
@@ -47,7 +50,7 @@ package enum Ablation: String, Sendable, CaseIterable {
     case missingDisks = "missing-disks"
     /// R11: a member removes tombstones that are not committed.
     case committedTombstones = "committed-tombstones"
-    /// R12: a process starts without asking the running ones.
+    /// R12: a process starts without asking the running nodes whether the registry is stale.
     case admission
     /// R13: a replica rejects entries when it is at its memory limit.
     case fullReplica = "full-replica"
@@ -103,7 +106,7 @@ package enum Ablation: String, Sendable, CaseIterable {
     case emptyEntry = "empty-entry"
     /// S7: a new primary accepts writes before it has collected the other replicas' entries.
     case gather
-    /// S8: a joining replica does not skip to a greater commit.
+    /// S8: a joining replica does not skip ahead when its primary's committed version is beyond its own last entry.
     case skipAhead = "skip-ahead"
     /// S8: a joining replica removes tombstones.
     case joinerTombstones = "joiner-tombstones"

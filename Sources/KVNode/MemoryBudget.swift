@@ -46,7 +46,7 @@ package final class MemoryBudget: Sendable {
         reserveBytes = Atomic(max(4 << 20, pool.limitBytes / 3))
     }
 
-    /// Sets the limit for records, where 0 means no limit, and the size of the reserve.
+    /// Sets the limit for records, where 0 means no limit, and the working memory that is reserved for everything else.
     package func divide(recordBytes: Int, reserveBytes: Int) {
         pool.limitBytes = recordBytes
         self.reserveBytes.store(reserveBytes, ordering: .relaxed)
@@ -96,7 +96,7 @@ package final class MemoryBudget: Sendable {
 
     /// Whether a call table, which keeps results for retries, may take another call. Clients that hold more are refused
     /// first.
-    /// - Parameter clientBytes: see `CallTable.bytes(with:)`.
+    /// - Parameter clientBytes: the memory that this client's results would need, or 0 if the table need not grow.
     @inline(__always)
     func admitsCall(clientBytes: Int) -> Bool {
         clientBytes == 0 || 16 * clientBytes <= maxCallBytes - calls.load(ordering: .relaxed)
@@ -113,7 +113,7 @@ package final class MemoryBudget: Sendable {
     var maxForwardedBytes: Int { min(256 << 20, workingBytes / 8) }
 
     /// Whether tombstones take more memory than is left for records. They are then removed as soon as that is safe
-    /// (R11).
+    /// (rule R11 of docs/replication.md).
     var hasCrowdedTombstones: Bool {
         pool.limitBytes > 0 && pool.tombstoneBytes > max(0, pool.limitBytes - pool.allocatedBytes)
     }

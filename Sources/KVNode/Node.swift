@@ -186,7 +186,7 @@ package final class Node: Sendable {
     /// The Redis ports of the cluster's nodes, by name.
     package var redisAddresses: [String: NodeAddress] { membership.read { $0.redisAddresses } }
 
-    /// The members of the key's shard, the primary first.
+    /// The nodes with in-sync replicas (members) of the key's shard, the primary first.
     package func members(holding key: [UInt8]) -> [String] {
         directory.view(of: key.withUnsafeBytes(cluster.routing.shard))?.members.map(\.node) ?? []
     }
@@ -237,7 +237,8 @@ package final class Node: Sendable {
     /// The id of the node's data directory, or nil if it has none.
     package var diskID: UInt64? { log?.label.id }
 
-    /// Labels the disk with this process's incarnation. Other nodes may rely on the disk only afterwards.
+    /// Writes this process's incarnation, the number under which it has registered, to the disk. Call it before
+    /// serving: the next process reads that number to tell which process the data came from.
     /// - Returns: false if the disk fails.
     package func claimDisk(incarnation: UInt64) -> Bool { disk.claim(incarnation: incarnation) }
 
@@ -249,8 +250,8 @@ package final class Node: Sendable {
     @discardableResult
     package func flushLog() -> Bool { disk.flushLog() }
 
-    /// Does one step of the disk's background work, and blocks meanwhile. It saves a copy that has to be set aside, or
-    /// else advances a checkpoint if one is due.
+    /// Does one step of the disk's background work, and blocks meanwhile. It saves a copy with writes that its shard
+    /// lost in a recovery, or else advances a checkpoint if one is due.
     /// - Parameter isWanted: start a checkpoint however short the log is.
     /// - Returns: whether there is more to do now.
     package func advanceCheckpoint(isWanted: Bool = false) -> Bool {
@@ -273,7 +274,8 @@ package final class Node: Sendable {
     /// The problems that this node can detect on its own, in the order of `shardkv status`.
     package var problems: [Problem] { reporter.problems }
 
-    /// Read it several times a second, because it also measures how long the node has been unable to serve.
+    /// Whether the node is ready for traffic. Read it several times a second, because reading also measures how long
+    /// the node has been unable to serve.
     package var readiness: Readiness { reporter.readiness }
 
     package var replicationGauges: ReplicationGauges { reporter.replicationGauges }

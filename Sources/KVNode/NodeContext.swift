@@ -42,7 +42,8 @@ final class NodeContext: Sendable {
 
     var shardCount: Int { cluster.shardCount }
 
-    /// The current time, in the form that streams take. Event loops use the time of their pass instead.
+    /// The current time, in the form that `ShardStream` takes. Event loops use the time of their current iteration
+    /// instead.
     var streamContext: StreamContext { StreamContext(now: environment.now) }
 
     /// How much of their memory limit the records use, or 0 if there is no limit.
@@ -50,7 +51,8 @@ final class NodeContext: Sendable {
         pool.limitBytes == 0 ? 0 : Int(100 * Double(pool.allocatedBytes) / Double(pool.limitBytes))
     }
 
-    /// Whether the records are below their memory limit, with a margin for the writes in flight (rule R13).
+    /// Whether the records are below their memory limit, with a margin for the writes in flight (rule R13 of
+    /// docs/replication.md).
     var hasRoom: Bool { pool.limitBytes == 0 || pool.allocatedBytes < pool.limitBytes - pool.limitBytes / 64 }
 
     /// The element at `index` of a random sequence that is seeded with `process`, so simulations are reproducible.

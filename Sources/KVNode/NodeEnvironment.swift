@@ -9,13 +9,13 @@ package import KVWire
 package protocol NodeEnvironment: Sendable {
     /// The monotonic clock.
     var now: MonotonicTime { get }
-    /// A steady clock for how long things take.
+    /// A monotonic clock in nanoseconds, for measuring durations.
     var stopwatch: StopwatchTime { get }
     /// The CPU time of the calling thread, in nanoseconds.
     var workNanoseconds: UInt64 { get }
     /// The wall clock, in milliseconds since 1970.
     var wall: WallTime { get }
-    /// Only the simulation has one.
+    /// An observer of the writes that the node executes as a primary. It is nil outside the simulation.
     var streamObserver: (any StreamObserver)? { get }
 
     func after(milliseconds: UInt64, _ body: @escaping @Sendable () -> Void)
@@ -33,7 +33,7 @@ package protocol NodeEnvironment: Sendable {
         _ completion: @escaping @Sendable (Result<[RegistryOutcome], RegistryError>) -> Void
     )
 
-    /// All entries; nothing is reported while the registry is away.
+    /// Reads all entries of the registry. `completion` is not called if the registry is unreachable.
     func readRegistry(_ completion: @escaping @Sendable ([RegistryEntry]) -> Void)
 
     func findEnded(_ processes: [UInt64], _ completion: @escaping @Sendable (Set<UInt64>) -> Void)
@@ -50,7 +50,7 @@ package protocol NodeEnvironment: Sendable {
         _ completion: @escaping @Sendable (Result<PolicyReport, RPCError>) -> Void
     )
 
-    /// Runs the planner on what the node knows, off the event loops, and writes nothing.
+    /// Previews the shard moves that the planner would make, without changing anything. It runs off the event loops.
     func forecast(
         _ request: GetPlanRequest,
         at node: Node,

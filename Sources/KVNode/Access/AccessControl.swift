@@ -8,7 +8,7 @@ import Synchronization
 final class AccessControl: Authenticator {
     enum Verdict {
         case allowed
-        /// The caller is limited to prefixes, so `allows` has to pass each key of the request.
+        /// The caller may use only certain key prefixes, so each key of the request must be checked with `allows`.
         case limited
         case denied
     }
@@ -66,7 +66,7 @@ final class AccessControl: Authenticator {
         update(connection) { $0.token = token.map(TokenDigest.init(of:)) }
     }
 
-    /// A server that needs no token accepts every token.
+    /// Adopts the connection's token, and throws if it is unknown. A server without an ACL accepts every token.
     func authenticate(_ request: AuthenticateRequest, on connection: UInt64) throws(RPCError) {
         guard rules != nil else { return }
         present(token: Array(request.token.utf8), on: connection)

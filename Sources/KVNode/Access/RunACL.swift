@@ -37,7 +37,8 @@ struct RunACL {
         hasPrefix(in: database, writing: writing) { _ in true }
     }
 
-    /// Whether each ACL has a prefix that reaches into the database, and whose part after `database` passes a test.
+    /// Whether each ACL has a prefix that can match keys of the database, and whose part after `database` passes
+    /// `test`.
     private func hasPrefix(in database: [UInt8], writing: Bool, where test: (Slice<Bytes>) -> Bool) -> Bool {
         lists.allSatisfy { list in
             guard let list = list?.pointee else { return false }

@@ -4,7 +4,7 @@ import KVWire
 import Synchronization
 
 /// Updates a returning replica's old copy of a shard in place, from a member (an in-sync replica). A record is removed
-/// only when the member shows it to be wrong, so the copy never gets worse (R9).
+/// only when the member shows it to be wrong, so the copy never gets worse (rule R9 of docs/replication.md).
 ///
 /// 1. Copy the records that are newer than the mark, the version up to which the old copy is trusted.
 /// 2. Find the suspects: the old records that may be wrong. An exact mark lists them, unless the member has removed a
@@ -24,7 +24,7 @@ final class CatchUp: Sendable {
     private let view: UInt64
     /// The suspects' keys and versions.
     private let suspects: ShardStore
-    /// The buckets to copy.
+    /// The buckets (groups of keys by hash, each with one digest) to copy from the member.
     private let buckets = Mutex(BucketSet(bits: []))
     /// The version of the newest tombstone that the member has removed. The replica may lack tombstones up to this
     /// version.
@@ -126,7 +126,7 @@ final class CatchUp: Sendable {
         }
     }
 
-    // MARK: The member's word
+    // MARK: Resolving suspects
 
     /// Resolves the suspects in a page from the member. The page is already merged, so a suspect that is still stored
     /// is either correct or hides the correct record.

@@ -5,7 +5,7 @@ import Synchronization
 
 /// Builds a GetShardContents response in small steps, for clients and for servers that copy the shard.
 ///
-/// Like any read, the page is sent only once all replicas have its newest record (S4).
+/// Like any read, the page is sent only once all replicas have its newest record (rule S4 of docs/replication.md).
 final class ContentsAnswer: LongAnswer {
     static let maxPageBytes = 4 << 20
     /// An upper bound on a record's encoding overhead, in addition to its key and value.
@@ -26,7 +26,7 @@ final class ContentsAnswer: LongAnswer {
     /// long.
     private var stepsLeft: Int
     private var newest = Version.none
-    /// The page was too large, and is written again with one record.
+    /// Whether the page was too large, and is being written again with one record.
     private var isRetry = false
     /// Where the response begins in the output.
     private var start: Int?

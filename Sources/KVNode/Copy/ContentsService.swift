@@ -30,7 +30,8 @@ struct ContentsService {
             ($0.store, $0.generation, $0.view, $0.role.isMember)
         }
         if let copy = request.copy {
-            // R9: the source of a copy must be a member whose view includes the joining replica.
+            // The source of a copy must be in sync, and must already know the view (replica list) that added the
+            // joining replica. Otherwise it could lack writes that were never sent to that replica (R9).
             guard isMember, view >= copy.view else {
                 throw node.directory.notReady(shard)
             }
@@ -70,9 +71,11 @@ struct ContentsService {
     /// Whether this replica may answer a client's request for a page itself (S6).
     private func mayShow(_ request: GetShardContentsRequest, isRouted: Bool, now: MonotonicTime) -> Bool {
         guard loop.table.hasLease(request.shard, now: now) else { return false }
-        // A routed scan stays at the primary, whichever node gets the request for its next page.
+        // A page token is valid only at the replica that issued it. So requests that nodes may forward (routed ones)
+        // are always answered by the primary.
         if isRouted && !loop.withStream(request.shard, { $0.role.isPrimary }) { return false }
-        // A witnessed Set may already be acknowledged, and a scan must show all writes acknowledged before it began.
+        // Do not start a scan while a Set that a client sent directly to this replica is still unapplied. It may
+        // already be acknowledged, and a scan must show all writes acknowledged before it began.
         return PageToken(request.pageToken) != nil
             || !loop.table.gate(request.shard).pointee.hasWitnessed.load(ordering: .acquiring)
     }
@@ -122,8 +125,9 @@ struct ContentsService {
         )
     }
 
-    /// Answers with the digests, or with one part of the call table. For the call table, the cursor's `stripe` is the
-    /// index of the part, and its `position` is the number of parts.
+    /// Answers with the digests (hashes by which replicas compare their records), or with one part of the call table
+    /// (the results kept for retries). For the call table, the cursor's `stripe` is the index of the part, and its
+    /// `position` is the number of parts.
     private func answerWithoutRecords(
         _ request: GetShardContentsRequest,
         _ frame: RequestFrame,

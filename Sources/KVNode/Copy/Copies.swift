@@ -51,12 +51,13 @@ final class Copies: Sendable {
     func progress(of shard: Int) -> Progress? { running.withLock { $0[shard] } }
 
     /// How many milliseconds a copy must wait after a page of this size.
-    /// - Parameter isRepair: the shard lacks a replica.
+    /// - Parameter isRepair: whether the copy replaces a missing replica, and so runs at the full rate.
     func pause(after bytes: Int, isRepair: Bool, now: MonotonicTime) -> UInt64 {
         pacer.withLock { $0.pause(after: isRepair ? bytes : bytes * Self.balancingSlowdown, now: now) }
     }
 
-    /// Runs `body` when few enough long copies run. The copy calls `endTurn` at its end.
+    /// Runs `body` once fewer than `longCopiesMax` multi-page copies are running. The copy must call `endTurn` when it
+    /// ends.
     /// - Parameter members: the shard's number of in-sync replicas. The shards with the fewest go first.
     func takeTurn(members: Int, _ body: @escaping @Sendable () -> Void) {
         let isFree = turns.withLock { turns in

@@ -6,21 +6,24 @@ import KVStorage
 import KVWire
 import Synchronization
 
-/// How far the data that a node kept after leaving a shard can be trusted when the node rejoins (R9).
+/// How far the data that a node kept after leaving a shard can be trusted when the node rejoins (rule R9 of
+/// docs/replication.md).
 struct CopyMark: Sendable {
-    /// The copy has most records up to this version.
+    /// The version above which a catch-up fetches all records. Older ones may be missing too, unless `isExact` is set.
     var version: Version
     /// Whether `version` was known to be committed while the replica was in sync. If so, the copy has all records up to
     /// it, and only `suspects` may be wrong.
     var isExact = false
-    /// The records of the entries that were not committed when the replica ended.
+    /// The keys and versions of the writes that were uncommitted when the replica was dropped. The shard may never have
+    /// committed them.
     var suspects: [[UInt8]: Version] = [:]
     /// Whether the expiry times came from disk, and have not been checked against another replica's clock.
     var hasDiskDeadlines = false
     /// The Sets from replicating clients that were still pending when the replica was last in sync.
     var sets: [KeptSet] = []
     /// An upper bound on the start times of all calls applied to the copy, in wall-clock milliseconds, or nil if it is
-    /// unknown. After a recovery, later calls cannot be duplicates (S5).
+    /// unknown. If the shard is recovered from the copy, a call (a client's write) that began later cannot be a retry
+    /// of one of them (S5).
     var callCeiling: UInt64?
 }
 
@@ -52,7 +55,8 @@ struct KeptCopy: Sendable {
     /// The version of its newest record or entry.
     let newest: Version
     var mark: CopyMark
-    /// No replica of this process has used the store, so its deadlines are by the wall clock.
+    /// Whether the store's deadlines are still wall-clock times, as loaded from disk, because no replica of this
+    /// process has used it.
     var isByWallClock = false
 
     var state: CopyState { CopyState(position: position, newest: newest, hasWitnessedSets: !mark.sets.isEmpty) }
@@ -90,7 +94,7 @@ extension ShardStream {
     /// its view, because only then does it know all calls.
     var callCeiling: UInt64? { role.isMember && !opening.isNone ? max(calls.floor, calls.newestBegan) : nil }
 
-    /// The mark that this replica's records have if it ends now.
+    /// The `CopyMark` to keep with this replica's records if it is dropped now.
     var markAtEnd: CopyMark {
         var next = role.isMember ? CopyMark(version: commit, isExact: true) : mark ?? CopyMark(version: .none)
         (next.sets, next.callCeiling) = (keptSets, callCeiling)

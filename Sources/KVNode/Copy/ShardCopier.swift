@@ -6,6 +6,9 @@ import KVWire
 
 /// Fills a joining replica from a member on another node, page by page, with GetShardContents. Rules such as S8 are
 /// those of docs/replication.md.
+///
+/// A member is an in-sync replica, and a view is a numbered list of the shard's replicas. During the copy, new writes
+/// arrive separately, as entries of the primary's stream.
 struct ShardCopier: Sendable {
     typealias Completion = ReplicaHandle.Completion
     typealias Step = @Sendable (@escaping Completion) -> Void
@@ -42,11 +45,12 @@ struct ShardCopier: Sendable {
         self.urgency = urgency
     }
 
-    /// False once a later copy of the shard has started, for example because the source was dropped.
+    /// Whether this is still the shard's latest copy. Another may replace it, for example if the source is dropped.
     private var isCurrent: Bool { copies.progress(of: shard)?.id == id }
 
     /// Runs the whole copy (S8, S9). The replica first catches up with the primary's stream, and only then copies the
-    /// records and the call table. By then the source has every entry that the stream did not deliver here.
+    /// records and the call table (the results kept for retries). By then the source has every entry that the stream
+    /// did not deliver here.
     func fill(_ completion: @escaping Completion) {
         copies.begin(shard, id: id, from: source, now: node.environment.now)
         let fetch: [Step] = [
@@ -70,7 +74,7 @@ struct ShardCopier: Sendable {
         }
     }
 
-    /// Copies all records, or only the missing ones if the replica started from a kept copy.
+    /// Copies all records, or only the differences if the node still has an older copy of the shard.
     private func copyRecords(_ completion: @escaping Completion) {
         let (kept, opening, streamStart) = replica.replicas.withStream(shard) {
             ($0.mark, $0.opening, $0.replicaState?.streamStart ?? 0)
@@ -115,7 +119,8 @@ struct ShardCopier: Sendable {
                 let (members, isRepair) = urgency()
                 @Sendable func next() {
                     guard !page.nextPageToken.isEmpty else { return completion(.success(())) }
-                    // A replica that catches up needs little, so it does not wait behind whole copies.
+                    // Only a full copy queues for a turn, after its first page. Other transfers are small, and should
+                    // not wait behind it.
                     guard token.isEmpty, part.part == .records, part.since.isNone, part.buckets.isEmpty else {
                         return copy(part, from: page.nextPageToken, visit: visit, completion)
                     }
@@ -132,8 +137,8 @@ struct ShardCopier: Sendable {
         }
     }
 
-    /// Copies all records. The source's horizon is adopted only with the last page, because it claims that the replica
-    /// is complete for all older versions.
+    /// Copies all records. The source's horizon (its newest removed tombstone) is adopted only with the last page,
+    /// because it claims that the replica is complete for all older versions.
     func copyAll(view: UInt64, _ completion: @escaping Completion) {
         copy(
             ShardCopy(part: .records, view: view),
@@ -166,7 +171,8 @@ struct ShardCopier: Sendable {
         }
         let (context, pool) = (node.streamContext, node.pool)
         for value in page.values {
-            // R13: the replicas of a full shard may hold a little more than the limit, and so may this one.
+            // Allow an eighth more than the memory limit. The source may be slightly over its own limit, and a full
+            // shard could otherwise never be copied (R13).
             let hasRoom = pool.allocatedBytes < pool.limitBytes + pool.limitBytes / 8
             guard let isStored = replica.change({ $0.put(value, in: $1, ignoresLimit: hasRoom, context) }) else {
                 throw .replicaEnded

@@ -4,6 +4,9 @@ import KVWire
 
 /// Fetches, for a new primary, the entries that one other replica has and the primary lacks (rule S7 of
 /// docs/replication.md).
+///
+/// Entries are the writes in the shard's replication log, and a replica's tail is those that it does not yet know to be
+/// on all replicas. A view is a numbered list of the shard's replicas.
 struct TailGatherer: Sendable {
     private let replica: ReplicaHandle
     private let source: String
@@ -26,6 +29,7 @@ struct TailGatherer: Sendable {
     /// - Parameter isLarge: allows the time of a bulk transfer, after a first attempt got no response.
     func fetch(isLarge: Bool = false) {
         let (after, entry) = replica.replicas.withStream(replica.shard) { ($0.last, $0.replicaState?.viewEntry) }
+        // The source adopts `views` before it answers, so the old primary cannot add entries to it afterwards.
         let request = GatherRequest(
             shard: replica.shard,
             view: view,
@@ -39,7 +43,7 @@ struct TailGatherer: Sendable {
                     return end(isDone: false)
                 }
                 guard isLarge else { return fetch(isLarge: true) }
-                // R8: a replica that answers heartbeats, but gives no tail, is dropped all the same.
+                // Report a source that keeps timing out, so that it is dropped even if it answers heartbeats (R8).
                 if error.code == .deadlineExceeded, replica.replicas.withStream(replica.shard, { $0.view == view }) {
                     step(.unanswered(node: source))
                 }

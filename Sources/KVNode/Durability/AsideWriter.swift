@@ -6,7 +6,8 @@ import KVStatus
 import KVStorage
 import Synchronization
 
-/// The folder for the copies that a node sets aside. Each copy is a directory in the format of a backup.
+/// The folder in which a node sets aside (saves) copies of shards that have writes which a recovery lost. Each copy is
+/// a directory in the format of a backup.
 package protocol AsideFolder: Sendable {
     /// The folder's path, for messages.
     var path: String { get }
@@ -29,8 +30,8 @@ package struct AsideName: Sendable, Hashable {
     package let text: String
 
     /// - Parameters:
-    ///   - view: the view in which the shard continued without the copy.
-    ///   - incarnation: the incarnation of this process, which makes the name unique.
+    ///   - view: the number of the replica list with which the shard continued without the copy.
+    ///   - incarnation: this process's registration number, which makes the name unique.
     init(shard: Int, view: UInt64, incarnation: UInt64) {
         self.shard = shard
         text = "\(Self.prefix)\(shard)-\(view)-\(incarnation)"
@@ -45,8 +46,8 @@ package struct AsideName: Sendable, Hashable {
     }
 }
 
-/// Saves a kept copy as a backup if it has writes that its shard lost in a recovery, so that an operator can still
-/// restore them (rule R16 of docs/replication.md).
+/// Saves a kept copy (the data of a shard that the node has left) as a backup if it has writes that its shard lost in a
+/// recovery, so that an operator can still restore them (rule R16 of docs/replication.md).
 final class AsideWriter: Sendable {
     private struct Work {
         var queue: [AsideName] = []

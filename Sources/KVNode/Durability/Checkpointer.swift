@@ -4,7 +4,8 @@ import KVSharding
 import KVStorage
 import Synchronization
 
-/// How long the slices of all checkpoints took. A slice locks one stripe at a time, which delays requests for it.
+/// Timing statistics for the slices (short steps) in which checkpoints are written. A slice locks one stripe of a
+/// shard's hash table at a time, which delays requests for that stripe.
 package struct CheckpointSlices: Sendable {
     package private(set) var count = 0
     /// How many slices took more than a millisecond.
@@ -73,7 +74,8 @@ final class Checkpointer: Sendable {
             }
             do throws(DiskError) {
                 if try !advance(&run!) { return true }
-                // The checkpoint may contain part of an entry. Once its shard's lock is free, the log has all of it.
+                // The checkpoint may contain part of a multi-key write that is still being applied. Taking each shard's
+                // lock waits until all of that write is in the log.
                 for shard in 1...node.shardCount { replicas.withStream(shard) { _ in } }
                 try run!.files.finish()
                 log.checkpointIsInstalled(run!.number)
@@ -153,8 +155,9 @@ final class Checkpointer: Sendable {
         run.cursor = next ?? .start
         guard next == nil else { return false }
         run.store = nil
-        // Read the horizon last, so that it covers the tombstones that were removed during the scan. The log replays
-        // all changes of the position since the checkpoint's beginning.
+        // Read the horizon (the newest removed tombstone) last, so that it covers removals during the scan. The
+        // position (the copy's last version) may be read at any time, because a restart replays all its changes since
+        // the checkpoint began.
         if let copy = membership.copy(of: run.shard) {
             run.appender.append(ShardEvent(copy.loggedPosition), of: run.shard)
             run.appender.append(.horizon(copy.store.horizon), of: run.shard)

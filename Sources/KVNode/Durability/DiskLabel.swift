@@ -5,8 +5,8 @@ import KVSharding
 import KVWire
 import Synchronization
 
-/// Tells a data directory from any other one that its node has had. A volume that is not mounted must not pass for an
-/// empty copy (R10).
+/// Identifies a data directory among all that its node has had. Without it, a recovery could mistake an unmounted
+/// volume for a disk whose shards are empty (rule R10 of docs/replication.md).
 struct DiskLabel: Sendable {
     /// The random id of the first process that used the directory.
     let id: UInt64
@@ -30,7 +30,8 @@ extension DiskLabel {
 struct CleanStop: Sendable {
     /// The earliest incarnation since which each process of the node has stopped in this way.
     let intactSince: UInt64
-    /// For each shard, an upper bound on the start times of its applied calls (see `CopyMark.callCeiling`).
+    /// For each shard, an upper bound on the times at which clients began the writes that it has applied (see
+    /// `CopyMark.callCeiling`).
     var callCeilings: [UInt64?] = []
 
     var bytes: [UInt8] { NodeNote.bytes([intactSince] + callCeilings.map { $0 ?? .max }) }
@@ -46,7 +47,8 @@ extension CleanStop {
 }
 
 /// A Set from a replicating client that the primary had not yet replicated here when the process shut down (S13). It
-/// stays valid for as long as the shard's copy on the disk stays at its position, even if later processes crash.
+/// stays valid for as long as the shard's copy on the disk stays at the version `position`, even if later processes
+/// crash.
 struct SavedSet {
     /// The Set, with its arrival time converted to the wall clock.
     let set: KeptSet

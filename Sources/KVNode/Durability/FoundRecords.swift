@@ -5,6 +5,8 @@ package import KVStorage
 import KVWire
 
 /// The shard data that a node loads from its disk at startup. The membership rules later decide whether it is used.
+///
+/// A copy is the data of one shard, and its position is the version of the last write that it reflects.
 package struct FoundRecords: Sendable {
     /// The state of one shard at the current point of the replay.
     private struct Trace {
@@ -29,7 +31,7 @@ package struct FoundRecords: Sendable {
     package let incarnation: UInt64
     /// The incarnation since which the node has always shut down cleanly, or nil if the last shutdown was not clean.
     let intactSince: UInt64?
-    /// The log was closed cleanly and is whole: it has all that the last process had in memory.
+    /// Whether the log was closed cleanly and is undamaged, so that it has all that the last process had in memory.
     package let wasClosed: Bool
 
     /// The position of each shard's copy. On a damaged disk, all copies are marked inconsistent and have no version.

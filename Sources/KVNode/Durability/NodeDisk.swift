@@ -14,7 +14,7 @@ final class NodeDisk: Sendable {
     private let replicas: LocalReplicas
     private let membership: MembershipDriver
     private let checkpointer: Checkpointer?
-    /// The operator has been told that the disk fails, and not yet that it has recovered.
+    /// Whether a disk failure has been reported to the operator, and its end has not.
     private let isFailureReported = Atomic(false)
 
     init(_ node: NodeContext, replicas: LocalReplicas, membership: MembershipDriver, checkpointer: Checkpointer?) {
@@ -87,7 +87,8 @@ final class NodeDisk: Sendable {
 
     // MARK: Start and stop
 
-    /// Labels the disk with this process's incarnation, and returns false if that fails.
+    /// Writes this process's incarnation (its registration number) to the disk, and clears the previous clean-stop
+    /// note. Returns false if that fails.
     func claim(incarnation: UInt64) -> Bool {
         guard let log else { return true }
         log.records.setNote(NodeNote.label, to: DiskLabel(id: log.label.id, incarnation: incarnation).bytes)
@@ -95,8 +96,9 @@ final class NodeDisk: Sendable {
         return log.records.flush(now: node.environment.now.milliseconds)
     }
 
-    /// Saves the state that only a clean stop preserves: witnessed Sets (S13), and the time of each shard's newest
-    /// call (S5).
+    /// Saves the state that only a clean stop preserves: the Sets that clients sent directly to this node and that are
+    /// not applied yet (S13), and the start time of each shard's newest write, which limits the retries that a recovery
+    /// must reject (S5).
     func noteCleanStop() {
         guard let log else { return }
         let stop = membership.withCoordinator { coordinator in
@@ -121,7 +123,7 @@ final class NodeDisk: Sendable {
 }
 
 extension RPCError {
-    /// A durable write is in the memories of all replicas, but not on all disks.
+    /// The error for a durable write that all replicas have in memory, but not all have on disk.
     static let notDurable = RPCError(
         .unknown,
         "the write is done, but may not outlive a power cut: a disk fails (shardkv status)",

@@ -3,13 +3,14 @@ import KVDiskLog
 import KVSharding
 import Synchronization
 
-/// The node's log, and what waits for it.
+/// The node's write-ahead log, with the callbacks that wait for its flushes. It also converts expiry times (deadlines)
+/// to the wall clock for the disk.
 final class NodeLog: Sendable {
     /// A callback that waits until all earlier records of the log are on the disk.
     private struct Barrier: Sendable {
-        /// A durable write waits, and not a copy.
+        /// Whether the callback is for a durable write, rather than for a shard that has been copied to this node.
         let isForWrite: Bool
-        /// The flushes that had begun before.
+        /// The number of flushes that had begun when the callback was added. Only a later flush covers its records.
         let flushCount: Int
         let completion: @Sendable (_ isDurable: Bool) -> Void
     }
@@ -19,15 +20,15 @@ final class NodeLog: Sendable {
         var flushCount = 0
         /// The flushes that have failed in a row.
         var failureCount = 0
-        /// Something has asked for the next flush.
+        /// Whether the next flush has already been requested.
         var isFlushWanted = false
         /// For how long durable writes have waited without the end of a flush, in milliseconds.
         var waited: UInt64 = 0
-        /// A moving average of the flushes for durable writes, in milliseconds, and when the last one ended.
+        /// A moving average of the duration of flushes for durable writes, and when the last one ended.
         var flushTime = (milliseconds: 0.0, at: MonotonicTime.zero)
-        /// The checkpoints that have begun.
+        /// The number of checkpoints begun so far.
         var checkpointCount = 0
-        /// The checkpoint that writes all deadlines anew, because the wall clock was set.
+        /// After a jump of the wall clock, the number of the checkpoint that will rewrite all deadlines. Otherwise nil.
         var clockCheckpoint: Int?
         var wakeUp: (@Sendable () -> Void)?
     }
@@ -36,17 +37,19 @@ final class NodeLog: Sendable {
     let label: DiskLabel
     private let appenders: [LogAppender]
     private let state = Mutex(State())
-    /// When the disk last had everything.
+    /// The start time of the last flush that left the log healthy. The disk has everything that was logged before it.
     private let completeAt: Atomic<MonotonicTime>
 
-    /// How far the wall clock is ahead of the steady one, in milliseconds. The disk has deadlines by the wall clock,
-    /// because the next process has another steady clock.
+    /// How far the wall clock is ahead of the monotonic clock, in milliseconds. Deadlines on disk use the wall clock,
+    /// because monotonic times mean nothing to the next process.
     private let wallAhead = Atomic<Int64>(0)
-    /// The same when all deadlines were last written. A greater difference than the tolerance is worth a checkpoint.
+    /// The value of `wallAhead` that the deadlines on disk assume. If the two differ by more than
+    /// `wallToleranceMilliseconds`, a checkpoint rewrites the deadlines.
     private let wallAheadOnDisk = Atomic<Int64>(0)
-    /// Enough that event loops rarely meet at one. One for each of thousands of shards would make small frames.
+    /// The maximum number of appenders, which the shards share. It is high enough that event loops rarely contend,
+    /// while one appender for each shard would split the log into many small frames.
     private static let maxAppenders = 8
-    /// Writes wait for so many flushes that fail.
+    /// The number of consecutive failed flushes after which the waiting callbacks are told of the failure.
     private static let maxFailures = 4
     private static let wallToleranceMilliseconds: UInt64 = 1000
 
@@ -71,7 +74,7 @@ final class NodeLog: Sendable {
     func onWaiting(_ wakeUp: (@Sendable () -> Void)?) { state.withLock { $0.wakeUp = wakeUp } }
 
     /// Calls back after the next flush that covers all that is in the log now.
-    /// - Parameter completion: false = the disk fails, or lacks records until a checkpoint is complete.
+    /// - Parameter completion: receives false if the disk fails, or lacks records until a checkpoint is complete.
     func whenFlushed(isForWrite: Bool, _ completion: @escaping @Sendable (_ isDurable: Bool) -> Void) {
         state.withLock { state in
             state.barriers.append(Barrier(isForWrite: isForWrite, flushCount: state.flushCount, completion: completion))
@@ -112,7 +115,7 @@ final class NodeLog: Sendable {
         for barrier in barriers { barrier.completion(isDurable) }
     }
 
-    /// How long flushes for durable writes usually take; 0 = there was none in the last seconds.
+    /// The average duration of flushes for durable writes, or 0 if there was none in the last two seconds.
     func flushMilliseconds(now: MonotonicTime) -> UInt64 {
         state.withLock { now > $0.flushTime.at + 2000 ? 0 : UInt64($0.flushTime.milliseconds) }
     }
@@ -120,7 +123,8 @@ final class NodeLog: Sendable {
     /// How long the disk has been behind the memory, in milliseconds.
     func unflushed(now: MonotonicTime) -> UInt64 { now.milliseconds(since: completeAt.load(ordering: .relaxed)) }
 
-    /// Counts running time, so that a pause of the process is not taken for one of the disk.
+    /// Adds one timer tick to the time that durable writes have waited. It counts ticks instead of reading the clock,
+    /// so that a paused process is not mistaken for a hung disk.
     /// - Returns: for how long durable writes have waited without the end of a flush, in milliseconds.
     func countWaiting(milliseconds: UInt64) -> UInt64 {
         state.withLock { state in
@@ -150,7 +154,7 @@ final class NodeLog: Sendable {
 
     // MARK: Checkpoints
 
-    /// The deadlines on the disk are wrong.
+    /// Whether a checkpoint must rewrite the deadlines on disk, because the wall clock has jumped.
     var needsCheckpoint: Bool { state.withLock { $0.clockCheckpoint != nil } }
 
     /// - Returns: the checkpoint's number.

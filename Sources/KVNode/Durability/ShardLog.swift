@@ -27,7 +27,7 @@ struct ShardLog {
     @inline(never)
     func append(_ event: ShardEvent) { appender.takeUnretainedValue().append(event, of: shard) }
 
-    /// Puts all records of an entry into one frame, so that a crash leaves all of them or none.
+    /// Puts all records of one atomic write into one log frame, so that a crash leaves all of them or none.
     @inline(never)
     func appendRecords(of streamEntry: StreamEntry) {
         var entries: [LogEntry] = []

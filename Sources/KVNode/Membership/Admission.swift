@@ -4,7 +4,7 @@ import KVSharding
 package import KVWire
 
 /// Decides whether a new process may register. It asks the running servers and its own disk whether the registry is up
-/// to date (R12), and whether its node runs already (R10).
+/// to date (rule R12 of docs/replication.md), and whether its node runs already (R10).
 package struct Admission: Sendable {
     private let node: String
     private let registry: String

@@ -12,6 +12,9 @@ import Synchronization
 /// `step` gives the coordinator one input, and performs the actions that it returns. Changes to local replicas happen
 /// in order, under the coordinator's lock. I/O starts after the lock is released, and its result is a later input.
 /// Rules such as R10 are those of docs/replication.md.
+///
+/// A view is a numbered list of a shard's replicas, and a shard's stream is its log of writes (entries). A kept copy is
+/// the data that remains after a replica is dropped; a copy's position is its last version.
 final class MembershipDriver: Sendable {
     /// The coordinator's response, if the input of a step was a request.
     private struct Outcome {
@@ -26,7 +29,7 @@ final class MembershipDriver: Sendable {
     private let aside: AsideWriter
     private let coordinator: Mutex<ReplicationCoordinator>
 
-    /// - Parameter intactSince: see `FoundRecords.intactSince`.
+    /// - Parameter intactSince: the registration number since which the node has always shut down cleanly, or nil.
     init(
         _ node: NodeContext,
         replicas: LocalReplicas,

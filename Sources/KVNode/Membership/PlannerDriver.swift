@@ -19,7 +19,7 @@ struct PlannerDriver: Sendable {
     func planIfDue() {
         guard var round = membership.beginPlanning() else { return }
         round.planner.hashTags = node.cluster.hashTags
-        // A large plan must not delay the heartbeats.
+        // Plan asynchronously, so that a large plan does not delay the timer tick that also sends heartbeats.
         node.environment.after(milliseconds: 0) { [round] in self.run(round) }
     }
 
@@ -83,7 +83,7 @@ private final class Survey: Sendable {
 
     init(awaited: Int) { state = Mutex((awaited, [])) }
 
-    /// - Returns: all answers, after the last one.
+    /// Records one node's response, or nil for a failure. Returns all responses once no node is outstanding.
     func take(_ status: GetStatusResponse?) -> [GetStatusResponse]? {
         state.withLock { state in
             if let status { state.statuses.append(status) }

@@ -5,7 +5,8 @@ import KVStorage
 import KVWire
 
 /// Lets Redis commands read and write a `Draft`, the pending writes of one call. It turns Redis keys into record keys
-/// and wall-clock times into deadlines, and bounds the work of one Run. It is valid only under the shard's lock.
+/// and wall-clock times into deadlines, and bounds the work of one Run (a batch of commands). It is valid only under
+/// the shard's lock.
 final class DraftKeyspace: Keyspace {
     /// The state of the Run in progress.
     private struct State {
@@ -23,7 +24,7 @@ final class DraftKeyspace: Keyspace {
         var failure: Refusal?
     }
 
-    /// Limits the time for which one Run holds its shard to a fraction of a lease.
+    /// The limit on `workBytes`. It keeps the time for which a Run locks its shard well below that of a read lease.
     private static var maxWorkBytes: Int { 128 << 20 }
     /// The cost of looking up a key, expressed in bytes of work.
     private static var lookupWorkBytes: Int { 512 }
@@ -110,7 +111,7 @@ final class DraftKeyspace: Keyspace {
         }
         state.pointee.writtenBytes += item.pointee.key.count + value.count
         state.pointee.workBytes += value.count
-        // The arena also keeps the values that later commands replace.
+        // Limit the arena's size too: it never frees overwritten values, so it can grow far beyond the final writes.
         if memory.extraBytes > 0, memory.extraBytes > max(settings.maxEntryBytes, settings.budget.workingBytes / 4) {
             return fail(.longRun)
         }
@@ -125,7 +126,8 @@ final class DraftKeyspace: Keyspace {
 
     func expire(_ name: Bytes, in space: RecordSpace, at expiresAt: Int64) {
         guard let item = writableItem(name, in: space), item.pointee.hasValue else { return }
-        // While a replica joins, the entry carries the value too.
+        // Count the value too: while a new replica is copying the shard, a change of expiry is replicated with its
+        // value.
         state.pointee.writtenBytes += item.pointee.key.count + item.pointee.value.count
         state.pointee.draft.renew(item, ttlMilliseconds: ttl(until: expiresAt))
     }

@@ -1,7 +1,7 @@
 package import KVRedis
 import Synchronization
 
-/// What a server lends its node for Redis commands: their limits, and a way to run Lua scripts.
+/// The configuration that a server gives its node for Redis commands: their limits, and a way to run Lua scripts.
 package final class RedisSupport: Sendable {
     package typealias ScriptRunnerFactory = @Sendable () -> any ScriptRunner
 

@@ -8,9 +8,10 @@ import Synchronization
 
 /// Executes the Runs of one event loop, one at a time. A Run is a batch of Redis commands for one shard.
 ///
-/// `decode` makes a request the current Run. The shard's stream then calls `run` with a draft, as for any other write.
+/// `decode` makes a request the current Run. The shard's stream then calls `run` with a `Draft`, which collects the
+/// pending writes, as for any other write.
 final class RunExecutor {
-    /// Where the records of a partition live.
+    /// Where the records of a partition live. A partition is an unsharded Redis database, or a part of a sharded one.
     private final class Location {
         let partition: RedisPartition
         /// The key of the record that says whether the database is sharded. It begins with the partition's hash tag.
@@ -45,7 +46,7 @@ final class RunExecutor {
 
     @exclusivity(unchecked) private var current: UnsafePointer<Kv__RunRequest>?
     @exclusivity(unchecked) private var location: Location
-    /// No Run has been executed in this pass of the event loop yet.
+    /// Whether no Run has been executed yet in this iteration of the event loop.
     @exclusivity(unchecked) private var isNewPass = true
     @exclusivity(unchecked) private var stepsInPass = 0
     /// About 100 ms of work. Further Runs are then retried in a later pass of the event loop, so that heartbeats go on.
@@ -143,8 +144,8 @@ final class RunExecutor {
         }
     }
 
-    /// Refuses to use the ordinary layout of a database that is sharded, or is about to be. A `changing` record counts
-    /// until its tombstone arrives, whatever this node's clock says, because the next primary may still find it alive.
+    /// Refuses to treat a database as unsharded if its layout record says that it is sharded or `changing`. An expired
+    /// `changing` record counts until it is deleted, because it may not have expired by the next primary's clock.
     private func checkLayout(in store: ShardStore) throws(Refusal) {
         let hash = location.layoutPlace.hash
         guard let record = store.stripe(hash).find(location.layoutKey, hash: hash), record.kind == .live else { return }
@@ -163,11 +164,12 @@ final class RunExecutor {
             digest.add(watched.pointee.key)
             digest.add(watched.pointee.version)
         }
-        // A token with prefixes must not get the replies of another token's Run.
+        // Include the name of a restricted token, so that it cannot read another token's stored replies by reusing an
+        // id.
         if run.n_acls > 0 { for byte in RunACL(request).tokenName.utf8 { digest.add(byte) } }
     }
 
-    /// Shows the first key of each of the first 128 commands, for `shardkv top`.
+    /// Calls `body` with the first key of each of the first 128 commands, for `shardkv top`.
     func forEachCommand(_ body: (_ key: Bytes, _ isWrite: Bool) -> Void) {
         guard var rest = current?.pointee.commands.view else { return }
         let prefix = RecordSpace.key.prefix(in: location.partition)

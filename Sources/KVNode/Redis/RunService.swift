@@ -53,7 +53,7 @@ final class RunService {
             return .notHosted(shard: runs.shard)
         }
         guard runs.request.pointee.read_only == 0 else { return readRun(of: runs.shard, mutation.options, exchange) }
-        // A Run hashes its keys as it meets them.
+        // The key hashes are placeholders, because a Run finds and hashes its keys as it executes.
         return writes.write(mutation, at: KeyPlace(hash: 0, fingerprint: 0), of: runs.shard, exchange)
     }
 
@@ -85,7 +85,8 @@ final class RunService {
         }
         guard let wait else { return nil }
         loop.look(at: shard)
-        // With an id from this node, the Run is retried at the next primary if this replica leaves meanwhile.
+        // Give a Run without an id one, so that this node retries it at the primary if the local replica is dropped
+        // meanwhile.
         let call = options.hasID ? CallID.none : responder.nameCall(of: shard, .commit, began: 0)
         responder.hold(
             request,

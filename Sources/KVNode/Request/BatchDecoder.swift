@@ -38,7 +38,8 @@ final class BatchDecoder {
             (commands + count).initialize(to: command(requests[count]))
             if case .refused = commands[count], decoder.isFull, count > 0 { break }
             count += 1
-            // The permissions of the next requests depend on this one.
+            // End the batch after an Authenticate, because the permissions of the following requests depend on its
+            // result.
             if requests[count - 1].method == .authenticate { break }
         }
         // A single request has no other cache misses to overlap with.
@@ -78,7 +79,8 @@ final class BatchDecoder {
         if verdict == .limited, !mutation.allKeys(satisfy: { access.allows($0, to: .write, on: request.connection) }) {
             return .denied
         }
-        // A Set that a witness passes on may already be acknowledged, so no size limit may reject it now.
+        // PassOn forwards a Set that a client sent directly to another replica. The client may already consider it
+        // done, so no size limit may reject it now.
         let limits = request.method == .passOn ? Limits(maxKeyBytes: .max, maxValueBytes: .max) : settings.limits
         return command(mutation, within: limits)
     }
@@ -92,7 +94,7 @@ final class BatchDecoder {
         return locate(mutation.key) { .write(mutation, $0) }
     }
 
-    /// Validates a key, and finds its shard and stripe.
+    /// Validates a key, and finds its shard and its stripe (a separately locked part of the shard's hash table).
     @inline(__always)
     private func locate(_ key: UnsafeRawBufferPointer, _ command: (Target) -> Command) -> Command {
         if key.isEmpty { return .refused(.emptyKey) }

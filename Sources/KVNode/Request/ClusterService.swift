@@ -6,6 +6,9 @@ import KVWire
 
 /// Answers the requests that concern the cluster instead of keys: handshakes, the shard map, views, and the questions
 /// that replicas ask each other. Rules such as R1 are those of docs/replication.md.
+///
+/// A view is a numbered list of a shard's replicas. An entry is one write in the shard's replication log, and the
+/// commit is the newest version that all replicas have.
 struct ClusterService {
     private let loop: LoopContext
     private var node: Node { loop.node }
@@ -116,7 +119,8 @@ struct ClusterService {
 
     /// Makes the shard's future versions greater than those of a backup. It fails as "not ready" until that is done.
     ///
-    /// A new cluster's view numbers start at the seconds since 2026, so a version many years ahead of that is rejected.
+    /// The upper half of a version is its view's number, so this raises the view number. A new cluster starts its view
+    /// numbers at the seconds since 2026; a number many years ahead of that is implausible, and is rejected.
     func raiseVersions(_ request: RaiseVersionsRequest) throws(RPCError) -> RaiseVersionsResponse {
         try node.check(shard: request.shard)
         let (view, isPrimary) = node.replicas.withStream(request.shard) { ($0.view, $0.role.isPrimary) }

@@ -3,10 +3,10 @@ import KVMembership
 import KVStatus
 import KVWire
 
-/// A method off the hot path: decodes its request, answers it, and allocates as it likes.
+/// The handler of an RPC method that is off the hot path, and so may allocate while it decodes and answers a request.
 struct ColdMethod: Sendable {
-    /// Appends one RESPONSE frame to the output, sends one later, returns what writes it in steps, or throws the error
-    /// to answer.
+    /// Answers a request in one of four ways: it appends a RESPONSE frame to the output, arranges to send one later,
+    /// returns a `LongAnswer` that writes it in steps, or throws the error to send.
     typealias Answer =
         @Sendable (NodeHandler, RequestFrame, _ now: MonotonicTime, OutputBuffer) throws(RPCError) -> (any LongAnswer)?
 
@@ -147,11 +147,11 @@ struct ColdMethod: Sendable {
         },
     ]
 
-    /// The methods that `NodeHandler` answers in batches, beside the writes.
+    /// The methods other than writes that are on the hot path, and so need no handler here.
     private static let hot: Set<Method> = [.get, .replicateSet, .store]
 
-    /// The handler of every method of the generated service descriptors that is not of the hot path. A method without
-    /// one is our bug, found when the first handler is made.
+    /// Returns the handlers of all methods off the hot path. It traps if a method of the generated service descriptors
+    /// has none, which reveals the omission at startup.
     static func table() -> [Method: ColdMethod] {
         var table: [Method: ColdMethod] = [:]
         for (method, name) in Method.all where !hot.contains(method) && method.writeRequest == nil {

@@ -28,7 +28,7 @@ final class Forwarder: Sendable {
     private let budget: MemoryBudget
     private let ablations: Ablations
     /// The client number in the ids that this node gives to writes without one, so that its retries are deduplicated
-    /// (S5).
+    /// (rule S5 of docs/replication.md).
     private let client: UInt64
     private let series = Mutex<[Int: CallSeries]>([:])
 
@@ -54,7 +54,8 @@ final class Forwarder: Sendable {
         self.ablations = ablations
     }
 
-    /// Whether another request may wait here. Large requests block only other large requests.
+    /// Whether there is memory to forward a request of `added` bytes. Small requests have twice the limit, so that
+    /// large ones cannot crowd them out.
     func hasRoom(for added: Int) -> Bool {
         budget.forwarded.load(ordering: .relaxed) < budget.maxForwardedBytes * (added > Self.requestBytes ? 1 : 2)
     }
@@ -106,7 +107,7 @@ final class Forwarder: Sendable {
         var request: Request
         /// Whether this node assigned the write's id. The caller then cannot retry it safely; only this node can.
         let isNamedHere: Bool
-        /// An attempt may have been executed, or may still be.
+        /// Whether an earlier attempt may have been executed, or may still be.
         var isInDoubt: Bool
         var lastError: RPCError?
         /// When a Lock stops waiting.
@@ -158,8 +159,8 @@ final class Forwarder: Sendable {
         }
     }
 
-    /// Releases a lock that was acquired for a caller that has disconnected (L3). Use it only for calls without a
-    /// caller's id, because a retry would be told that it holds the lock.
+    /// Releases a lock that was acquired for a caller that has disconnected (L3). Use it only if the caller sent no id.
+    /// With an id it could retry, get the stored result, and believe that it holds the released lock.
     private func release(_ key: [UInt8], after response: MutationResponse, _ caller: Caller) -> Bool {
         guard !response.isConditionFailed, !response.wasFound, !ablations.contains(.abandonedLock),
             caller.connection?.hasEnded.load(ordering: .relaxed) == true

@@ -8,9 +8,11 @@ import KVWire
 /// One event loop's access to the node's shards, and the objects that all parts of its `NodeHandler` share. Only that
 /// loop's thread may use it.
 ///
-/// It also lists the shards that the loop must visit before its pass ends, to send entries or release held answers.
+/// It also lists the shards that the loop must visit before its pass (iteration) ends, to replicate new writes or to
+/// send the answers that were held until all replicas had a write.
 final class LoopContext {
-    /// The estimated work of one step of a long answer, in nanoseconds. Other requests wait that long.
+    /// The limit on the estimated time of one step of a `LongAnswer`, in nanoseconds. Other requests wait during a
+    /// step.
     static let stepBudget = 4000
 
     let node: Node

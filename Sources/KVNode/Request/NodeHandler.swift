@@ -8,9 +8,10 @@ package import KVWire
 
 /// Answers the requests of one event loop, by dispatching each to the service for its method.
 ///
-/// Gets, writes and Stores are the hot path: `BatchDecoder` decodes them in batches, and they allocate nothing. All
-/// other methods are listed in `ColdMethod`. At the end of each pass of the loop, the handler sends new entries to the
-/// other replicas, and releases the held answers that have been committed.
+/// Gets, writes and Stores (replication requests) are the hot path: `BatchDecoder` decodes them in batches, and they
+/// allocate nothing. All other methods are listed in `ColdMethod`. At the end of each pass (iteration) of the loop, the
+/// handler sends new entries (writes) to the other replicas. It also sends the held answers whose writes are now
+/// committed, which means that all replicas have them.
 package final class NodeHandler: RequestHandler {
     let node: Node
     let loop: LoopContext
@@ -26,7 +27,7 @@ package final class NodeHandler: RequestHandler {
     private let runExecutor: RunExecutor
     private let receiver: StreamReceiver
     private let coldMethods = ColdMethod.table()
-    /// Only the node's first loop sends the replication streams.
+    /// Replicates the node's writes. It is nil on all event loops but the first.
     private let sender: StreamSender?
     private let commitQuestions: CommitQuestions
     private let maintenance: LoopMaintenance

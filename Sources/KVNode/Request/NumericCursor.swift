@@ -2,21 +2,23 @@ import KVStorage
 
 /// The form of a `ScanToken` for Redis' SCAN: a number of 53 bits, which a double can hold. 0 is the start.
 ///
-/// From the top it has 16 bits that identify the table, 6 for the stripe, and 31 for the shard and the upper bits of
-/// the position. As a page token it is 8 bytes in little-endian order, whose highest bit is `isForwarded`.
+/// From the top it has 16 bits that identify the replica's hash table, 6 for the stripe (a part of that table), and 31
+/// for the shard and the upper bits of the position in the stripe. As a page token it is 8 bytes in little-endian
+/// order, whose highest bit is `isForwarded`.
 struct NumericCursor {
     private let firstShard: Int
     private let positionBits: Int
 
-    /// Returns nil if the token has another form.
-    /// - Parameter shards: all that the scan covers.
+    /// Returns nil unless `token` is a numeric cursor, which is 8 bytes long.
+    /// - Parameter shards: the shards that the scan covers.
     init?(likeToken token: [UInt8], shards: ClosedRange<Int>) {
         guard token.count == 8 else { return nil }
         firstShard = shards.lowerBound
         positionBits = 31 - (Int.bitWidth - (shards.count - 1).leadingZeroBitCount)
     }
 
-    /// - Returns: a token whose page has its table's `identity` as the incarnation, and 0 as the store.
+    /// Decodes a numeric cursor. It has no room for full ids, so the result's `page.incarnation` holds the table's
+    /// 16-bit `identity`, and `page.store` is 0.
     func decode(_ bytes: [UInt8]) -> ScanToken {
         let number = UInt64(littleEndian: bytes.withUnsafeBytes { $0.loadUnaligned(as: UInt64.self) })
         let cursor = ScanCursor(stripe: UInt32(number >> 31 & 63), position: number << (64 - positionBits))
@@ -36,16 +38,18 @@ struct NumericCursor {
         return withUnsafeBytes(of: number.littleEndian) { [UInt8]($0) }
     }
 
-    /// Never 0. The successive tables of one process differ; those of two processes agree once in 65,535 times.
+    /// Returns a nonzero 16-bit id for a replica's hash table. Successive tables of one process get different ids;
+    /// those of two processes collide once in 65,535 times.
     static func identity(process: UInt64, generation: UInt64) -> UInt64 { (process &+ generation) % 0xFFFF + 1 }
 
-    /// Visits the few records from `cursor` up to the next position that a number can express. So no key comes twice.
-    /// - Returns: that position; nil at the end of the store.
+    /// Rounds `cursor` up to a position whose low bits are zero, and visits the few records in between. Encoding drops
+    /// those bits, which would otherwise move the cursor back and return keys twice.
+    /// - Returns: the rounded position, or nil at the end of the store.
     func advance(_ cursor: ScanCursor, in store: ShardStore, _ visit: (RecordView) -> Bool) -> ScanCursor? {
         let lowBits = UInt64.max >> positionBits
         let (sum, overflow) = cursor.position.addingReportingOverflow(lowBits)
         let end = ScanCursor(stripe: cursor.stripe + (overflow ? 1 : 0), position: sum & ~lowBits)
-        // Only a record beyond the end counts, and so stops the scan.
+        // Only a record beyond `end` returns true, which uses up `maxBytes` and stops the scan.
         _ = store.scan(from: cursor, maxBytes: 1, budget: .max) { record in
             guard store.isScanned(store.pool.hash(record.key), at: end) else { return true }
             _ = visit(record)

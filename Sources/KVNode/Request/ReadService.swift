@@ -5,7 +5,8 @@ import KVStorage
 import KVWire
 import Synchronization
 
-/// Answers Get on any member that has a lease (rule S6 of docs/replication.md).
+/// Answers Get on any in-sync replica that has a read lease (rule S6 of docs/replication.md). A record is revealed only
+/// once it is committed, which means that all replicas have it.
 final class ReadService {
     private let loop: LoopContext
     private let router: RequestRouter
@@ -19,11 +20,13 @@ final class ReadService {
         (frames, responder) = (loop.frames, loop.responder)
     }
 
-    /// The fast path takes only the stripe's lock. It applies if the replica has a lease and the record is committed.
+    /// Answers a Get. The fast path locks only the key's stripe, a part of the shard's hash table. It applies if the
+    /// replica has a lease and the record is committed.
     func read(_ get: UnsafePointer<Kv__GetRequest>, at target: Target, _ exchange: Exchange) -> Refusal? {
         let gate = loop.table.gate(target.shard)
         target.stripe.lock()
-        // Check for witnessed Sets before reading the record: a witness forgets a Set only once it is in the table.
+        // Check for witnessed Sets (sent here directly by clients, and not yet applied) before reading the record. Such
+        // a Set is forgotten only once it is in the table, so this order cannot miss it.
         let isClear =
             gate.pointee.store.load(ordering: .sequentiallyConsistent) == target.store
             && loop.table.hasLease(target.shard, now: exchange.now)
@@ -98,7 +101,7 @@ final class ReadService {
         var needed = Version.none
         if stream.role.isPrimary, isExpired || !hasLease && stream.keeps(.emptyEntry) {
             guard stream.hasRoom else { return .refused(.overloaded) }
-            // Committing either entry also proves that this replica is still the primary.
+            // Replicate a tombstone or an empty write. If the other replicas accept it, this one is still the primary.
             if isExpired {
                 stream.expire([Array(key)], StreamContext(now: now))
             } else {

@@ -38,9 +38,10 @@ enum Refusal: Error {
     case severalShards
     case longResult(bytes: Int)
     case longEntry(bytes: Int)
-    /// Redis commands that must be atomic have used more keys or bytes than one pass of the event loop should.
+    /// Redis commands that must be atomic have used more keys or bytes than are allowed in one iteration of the event
+    /// loop.
     case longRun
-    /// The replies of a Run do not fit into one response.
+    /// The replies of a Run (a batch of Redis commands) do not fit into one response.
     case longReply
     case shardedDatabase
     /// The caller of a Run may not store scripts in its database.
@@ -50,7 +51,7 @@ enum Refusal: Error {
     case lockIsHeld
     case overflow(counter: Int64)
     /// The shard can no longer tell whether this call is a retry, or the call's start time is in the future. The shard
-    /// accepts new calls that began after `floor` (S5).
+    /// accepts new calls that began after `floor` (rule S5 of docs/replication.md).
     case tooOld(floor: UInt64)
     /// The two cases of `tooOld` for a `request_id`, with the id's time in milliseconds since 1970.
     case forgotten(idTime: UInt64)
@@ -67,7 +68,7 @@ enum Refusal: Error {
     case noDisk(shard: Int)
     /// The write must be durable, but this node's disk is not accepting writes.
     case diskFails
-    /// Too much of the shard waits for its other replicas, or too many requests wait for a primary.
+    /// Too much memory is taken by writes and answers that wait for other replicas, or by forwarded requests.
     case overloaded
     /// Watchers and lock waiters have taken their share of the memory.
     case tooManyWaiters

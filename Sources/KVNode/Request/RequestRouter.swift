@@ -14,11 +14,13 @@ final class RequestRouter {
 
     init(_ loop: LoopContext, waiting: LazyWaitingRoom) { (self.loop, node, self.waiting) = (loop, loop.node, waiting) }
 
-    /// Answers a request with the error for `refusal`. A routed request for another node's shard is forwarded instead.
+    /// Answers a request with the error for `refusal`. A request for another node's shard is forwarded instead, if it
+    /// allows that (`isRouted`).
     @inline(never)
     func refuse(_ refusal: Refusal, _ exchange: Exchange) {
         var refusal = refusal
-        // A Run is forwarded only together with its caller's ACL, which this request lacks.
+        // Do not forward a Run (Redis commands) from here: it must travel with its caller's ACL, which this frame
+        // lacks.
         if case .notHosted(let shard) = refusal, exchange.request.pointee.isRouted,
             exchange.request.pointee.method != .run
         {

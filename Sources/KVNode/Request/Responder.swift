@@ -4,8 +4,8 @@ import KVWire
 
 /// Keeps track of one event loop's late answers: the responses that are not ready by the end of their batch.
 ///
-/// A response is either encoded at once and held until its version is committed (rule S4 of docs/replication.md), or
-/// produced later and sent to a `ReplyAddress`.
+/// A response is either encoded at once and held until its version is committed, meaning on all replicas (rule S4 of
+/// docs/replication.md), or produced later and sent to a `ReplyAddress`.
 final class Responder {
     /// The timeout of a request that names none, in milliseconds.
     private static var defaultTimeout: UInt64 { 5000 }
@@ -78,8 +78,9 @@ final class Responder {
         held.pointee.nameCall(of: shard, need, began: began)
     }
 
-    /// Removes the response that begins at `start` from `output`, and holds it until `version` meets `need`. The caller
-    /// must have set this loop's bit in the stream's `LoopSignals.waiting`, or must schedule a visit to the shard.
+    /// Removes the response that begins at `start` from `output`, and holds it until `version` meets `need`. For the
+    /// loop to notice that moment, the caller must have set this loop's bit in the stream's `LoopSignals.waiting`, or
+    /// must schedule a visit to the shard.
     @inline(__always)
     func hold(
         _ request: RequestFrame,

@@ -8,7 +8,7 @@ struct ScanToken {
     var shard: Int
     /// The position within the shard, or nil at its beginning.
     var page: PageToken?
-    /// Another node has forwarded the request, so its recipient must not forward it again.
+    /// Whether another node has forwarded the request, in which case its recipient must not forward it again.
     var isForwarded = false
 
     func isOfTable(process: UInt64, generation: UInt64) -> Bool {
@@ -37,7 +37,7 @@ extension ScanToken {
 /// Builds one page of a Scan in small steps. It continues into the next shard if the page has room and this node can
 /// serve that shard.
 ///
-/// Like any read, the page is sent only once all replicas have its newest record (S4).
+/// Like any read, the page is sent only once all replicas have its newest record (rule S4 of docs/replication.md).
 final class ScanAnswer: LongAnswer {
     struct Place {
         let shard: Int
@@ -58,7 +58,7 @@ final class ScanAnswer: LongAnswer {
     /// The request's frame, without its payload.
     private let frame: RequestFrame
     private let lastShard: Int
-    /// Nil unless the caller wants its tokens in that form.
+    /// The encoder of Redis-style numeric page tokens, or nil if the caller uses ordinary tokens.
     private let numeric: NumericCursor?
     private let endAt: MonotonicTime
     private var place: Place
@@ -120,7 +120,7 @@ final class ScanAnswer: LongAnswer {
         guard let from = place.cursor, loop.table.store(place.shard)?.takeUnretainedValue() === place.store else {
             return false
         }
-        // A very large value needs a page of its own.
+        // If the first records overflow the response, try again with a single record.
         for maxBytes in [request.maxPageBytes - bytes, 1] {
             var (part, added) = (ScanResponse(), 0)
             func take(_ record: RecordView) -> Bool {

@@ -29,7 +29,7 @@ package final class NodeSettings: Sendable {
         publish(value)
     }
 
-    /// The level of writes that name none.
+    /// The durability level of writes that do not specify one.
     @inline(__always)
     package var durability: ClusterSettings.Durability {
         switch level.load(ordering: .relaxed) {
@@ -45,7 +45,7 @@ package final class NodeSettings: Sendable {
         Limits(maxKeyBytes: maxKeyBytes.load(ordering: .relaxed), maxValueBytes: maxValueBytes.load(ordering: .relaxed))
     }
 
-    /// No stored key or value exceeds these limits.
+    /// Upper bounds on the sizes of stored keys and values. They exceed `limits` after a limit has been lowered.
     @inline(__always)
     var storedLimits: Limits {
         Limits(

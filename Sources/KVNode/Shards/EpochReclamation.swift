@@ -22,7 +22,7 @@ final class EpochReclamation: Sendable {
         }
     }
 
-    /// A store that waits for the read sections under way when it was taken out.
+    /// A removed store, and the read sections that must end before it can be freed.
     private struct Retired {
         let store: ShardStore
         var awaited: [(section: ReadSection, count: UInt64)]
@@ -68,7 +68,7 @@ final class EpochReclamation: Sendable {
         }
     }
 
-    /// Works about `budget` nanoseconds at freeing retired stores; true when none is left.
+    /// Frees retired stores for about `budget` nanoseconds. Returns true if none is left.
     func release(budget: Int) -> Bool {
         let next: Retired? = state.withLock { state in
             for index in state.retired.indices {

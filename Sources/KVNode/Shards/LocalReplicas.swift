@@ -7,7 +7,7 @@ import KVWire
 import Synchronization
 
 /// The shard data on this node. For each shard it has a replica, a copy that it has kept from an earlier replica, or
-/// nothing.
+/// nothing. A replica's stream (`ShardStream`) is its replication state, and a view is the shard's list of replicas.
 ///
 /// Only `MembershipDriver` creates, changes and drops replicas, and requests continue meanwhile. Event loops reach the
 /// replicas through their `LoopContext`; other threads use `withStream` and `withStores`. Rules such as R15 are those
@@ -22,7 +22,7 @@ final class LocalReplicas: Sendable {
     /// The number of buckets in each store's digests.
     private let bucketCount: Int
     private let kept: KeptCopies
-    /// Shared by all threads that are not event loops.
+    /// The read section that keeps stores alive during `withStores`. All threads that are not event loops share it.
     private let readSection: Mutex<EpochReclamation.ReadSection>
     private let housekeepingAt = Atomic(MonotonicTime.zero)
 
@@ -94,7 +94,8 @@ final class LocalReplicas: Sendable {
     func drop(_ shard: Int) {
         table.gate(shard).pointee.readsUntil.store(.zero, ordering: .relaxed)
         guard let copy = replace(shard, with: nil) else { return }
-        // A read that found the store before notices under its stripe's lock that the table has changed.
+        // Wait for the reads that hold one of the store's locks. Later reads check under that lock whether the store is
+        // still in the table.
         copy.store.fence()
         kept.set(copy, of: shard)
     }
@@ -119,7 +120,7 @@ final class LocalReplicas: Sendable {
             stream.mark = copy?.mark
             let address = store.map { UInt(bitPattern: Unmanaged.passUnretained($0).toOpaque()) } ?? 0
             gate.pointee.store.store(address, ordering: .sequentiallyConsistent)
-            // S4: the event loops fail the answers that they hold for the old replica.
+            // Wake the waiting event loops, so that they fail the answers that they hold back for the old replica (S4).
             stream.loops = loops
             stream.loops.notifyWaiting()
             return old
@@ -131,7 +132,7 @@ final class LocalReplicas: Sendable {
     /// The records that remain of a shard while this node has no replica of it.
     func keptCopy(of shard: Int) -> KeptCopy? { kept[shard] }
 
-    /// The position of the shard's replica or kept copy, or nil if the node has neither.
+    /// How up to date the shard's replica or kept copy is, or nil if the node has neither.
     func copyState(of shard: Int) -> CopyState? { kept[shard]?.state ?? withStream(shard) { $0.copyState } }
 
     /// Whether the store's deadlines are wall-clock times, as on the disk, instead of monotonic ones.
@@ -176,8 +177,9 @@ final class LocalReplicas: Sendable {
         return true
     }
 
-    /// Sends the primary the witnessed Sets that its stream has not delivered in time (S11). The responses are
-    /// ignored, because a witness may forget a Set only when the stream delivers it.
+    /// Forwards to the primary the Sets that clients sent directly to this replica, and that the primary has not
+    /// replicated in time (S11). The responses are ignored, because this replica must keep each Set until it is
+    /// replicated here.
     private func passOnOverdueSets(of shard: Int) {
         guard let primary = directory.view(of: shard)?.members.first?.node else { return }
         let now = node.environment.now

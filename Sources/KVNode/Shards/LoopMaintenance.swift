@@ -28,7 +28,8 @@ final class LoopMaintenance {
             trimAt = now + Housekeeping.period
         }
         let pause = sweepIfDue(now: now)
-        // Expiry appends entries after the loop's pass has ended, so another pass must send them.
+        // The sweep runs after the event loop has sent this iteration's writes. Wake the loop again to replicate the
+        // tombstones of expired values.
         if loop.hasDueShards { loop.responder.answers.wake() }
         return isReleased ? pause : min(pause, 1)
     }

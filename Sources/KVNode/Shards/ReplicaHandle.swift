@@ -19,10 +19,11 @@ struct ReplicaHandle: Sendable {
         generation = replicas.generation(of: shard)
     }
 
-    /// False once the replica has been dropped.
+    /// Whether the replica still exists, and has not been dropped.
     var exists: Bool { replicas.generation(of: shard) == generation }
 
-    /// Lets a copy change the store and the log. It holds the shard's lock, so both see changes in the same order.
+    /// Runs `body` to put records copied from another node into the store and the write-ahead log. It holds the shard's
+    /// lock, so both see changes in the same order.
     /// - Returns: nil if the replica was dropped, or another copy has completed it.
     func change<Result>(_ body: (inout ShardStream, ShardStore) -> Result) -> Result? {
         replicas.withStream(shard) { stream in
@@ -41,7 +42,8 @@ struct ReplicaHandle: Sendable {
         replicas.withStores { replicas.withStream(shard) { $0.generation == generation ? $0.store : nil }.map(body) }
     }
 
-    /// Completes when all of the replica's records are on the disk (rule R14). It retries while the disk fails.
+    /// Completes when all of the replica's records are on the disk (rule R14 of docs/replication.md). It retries while
+    /// the disk fails.
     func flush(_ completion: @escaping Completion) {
         guard exists else { return completion(.failure(.replicaEnded)) }
         guard let log = node.log, !node.ablations.contains(.kept) else { return completion(.success(())) }

@@ -7,7 +7,8 @@ struct ReadGate: ~Copyable {
     /// The address of the replica's store, or 0 if the node has none. `EpochReclamation` needs its loads and stores to
     /// be sequentially consistent.
     let store = Atomic<UInt>(0)
-    /// The end of the replica's lease. Until then it may serve reads without asking the other replicas (R7).
+    /// The end of the replica's lease. Until then it may serve reads without asking the other replicas (rule R7 of
+    /// docs/replication.md).
     let readsUntil = Atomic(MonotonicTime.zero)
     let commit = Atomic<UInt64>(0)
     /// Whether the replica holds a Set from a replicating client that the primary has not yet replicated.
@@ -72,7 +73,8 @@ struct ShardTable: @unchecked Sendable {
         now < gate(shard).pointee.readsUntil.load(ordering: .relaxed)
     }
 
-    /// Prefetches a client's part of the shard's call table. It does nothing if `client` is 0 or the shard is locked.
+    /// Prefetches a client's part of the shard's call table, which keeps results for retries. It does nothing if
+    /// `client` is 0 or the shard is locked.
     @inline(__always)
     func prefetchCall(_ part: CallTable.Prefetch, of client: UInt64, in shard: Int) {
         guard client != 0, case let slot = slots + (shard - 1), slot.pointee.lock._unsafeTryLock() else { return }

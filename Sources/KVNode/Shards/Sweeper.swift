@@ -12,7 +12,7 @@ struct Sweeper {
     private var slices = 0
     private var slicesOfLastPass = 1
     private var passStartedAt = MonotonicTime.zero
-    /// The last slice found many records that were due.
+    /// Whether the last slice found many records to expire, remove or move.
     private var hasBacklog = false
 
     /// How long a tombstone is kept, in milliseconds: longer than a write can be under way.

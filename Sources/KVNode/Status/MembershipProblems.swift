@@ -51,7 +51,8 @@ struct MembershipProblems {
         }
     }
 
-    /// Blames the wall clocks that differ from the median. Of two nodes, it names both.
+    /// Reports the nodes whose wall clocks differ from the median. With only two nodes either may be wrong, so it names
+    /// both.
     private func clockProblems(_ status: MembershipStatus) -> [Problem] {
         var clocks = [(node: node.name, ahead: Int64(0))]
         for other in status.map?.nodeNames ?? [] where !status.isLost(other) {

@@ -6,14 +6,14 @@ import Synchronization
 /// What a node reports to clients and operators. No rule of replication depends on it.
 final class NodeInfo: Sendable {
     let serverVersion: String
-    /// Where the views are kept.
+    /// The location of the registry, the cluster's metadata store.
     let registry: String
     let startedAt: MonotonicTime
     let load: Mutex<LoadHistory>
     private let meters = Mutex<[RequestMeter]>([])
     let slowLog = SlowLog()
     private let samples = Mutex<[RequestSamples]>([])
-    /// The map that a client got last, and its epoch.
+    /// The cached JSON of the last shard map that a client requested, and that map's number.
     private let mapJSON = Mutex<(epoch: UInt64, text: [UInt8])>((0, []))
 
     init(serverVersion: String, registry: String, startedAt: MonotonicTime) {
@@ -43,7 +43,8 @@ final class NodeInfo: Sendable {
         return new
     }
 
-    /// With several threads, a key or a client may get several rows.
+    /// Adds the sampled and the slow requests to `top`. Each thread reports separately, so a key or a client may get
+    /// several rows.
     func reportRequests(in top: inout GetTopResponse, now: MonotonicTime) {
         for loop in samples.withLock(\.self) { loop.report(in: &top, now: now) }
         top.slowRequests = slowLog.requests(now: now)

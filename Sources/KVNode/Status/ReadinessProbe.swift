@@ -17,8 +17,8 @@ package struct Readiness: Sendable, Hashable {
 /// Decides whether the node is ready. It tolerates short interruptions, such as the failover of another node.
 final class ReadinessProbe: Sendable {
     private struct History {
-        /// The node has been ready once. Shards that move to it later do not make it unready, because each change of
-        /// the shard map would otherwise take all nodes out of service.
+        /// Whether the node has ever been ready. Shards that move to it later do not make it unready, because each
+        /// change of the shard map would otherwise take all nodes out of service.
         var hasStarted = false
         /// When the node became unable to serve, or nil if it can serve.
         var unableSince: MonotonicTime?
@@ -30,7 +30,8 @@ final class ReadinessProbe: Sendable {
 
     init(_ node: NodeContext, membership: MembershipDriver) { (self.node, self.membership) = (node, membership) }
 
-    /// Call it several times a second, because it also measures how long the node has been unable to serve.
+    /// Returns the node's readiness. Call it several times a second, because it also measures how long the node has
+    /// been unable to serve.
     func check(isDraining: Bool) -> Readiness {
         if isDraining { return Readiness(obstacles: ["the node is draining"]) }
         let hasStarted = history.withLock { $0.hasStarted }
@@ -51,7 +52,8 @@ final class ReadinessProbe: Sendable {
                 return Readiness(obstacles: ["the node has started, and still copies \(missing.listedShards)"])
             }
             if canServe { history.hasStarted = true }
-            // The failure of another node stops shards for a moment, at all nodes at once.
+            // Stay ready through a brief interruption. One node's failure pauses shards on all the others, which must
+            // not all be taken out of service.
             let isBrief = history.hasStarted && now <= (history.unableSince ?? now) + node.times.isolation
             return Readiness(obstacles: canServe || isBrief ? [] : [Problem.cannotServe(node.name).statement])
         }

@@ -10,7 +10,7 @@ package struct ReplicationGauges: Sendable, Hashable {
     package var underReplicatedShards = 0
     /// Shards that may have lost acknowledged writes, until an operator acknowledges that.
     package var emptiedShards = 0
-    /// The keys and values that copies have brought since the start, in bytes.
+    /// The bytes of keys and values that this node has received in shard transfers since it started.
     package var copiedBytes = 0
     /// The other nodes of the shard map.
     package var peers: [String: Peer] = [:]

@@ -3,7 +3,8 @@ import KVStorage
 import KVWire
 import Synchronization
 
-/// Builds a GetStatus response in small steps. Each step covers a few shards, or a part of one shard's digest.
+/// Builds a GetStatus response in small steps. Each step covers a few shards, or a part of one shard's digest (a hash
+/// for comparing replicas).
 final class StatusAnswer: LongAnswer {
     /// The work of looking at a shard, and of reporting one without its digest, in nanoseconds by estimate.
     private static let (lookCost, reportCost) = (100, 2000)

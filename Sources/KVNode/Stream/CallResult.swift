@@ -37,7 +37,7 @@ struct KeptResponse: BitwiseCopyable {
     /// The response, or the address of its block.
     private var words: (UInt64, UInt64, UInt64, UInt64) = (0, 0, 0, 0)
 
-    /// The call has taken effect, and its response is no longer known.
+    /// A placeholder for the response of a call that has taken effect, when that response is no longer known.
     static var forgotten: KeptResponse { KeptResponse() }
 
     private init() {}
@@ -149,7 +149,8 @@ struct KeptResponse: BitwiseCopyable {
         return response.encoded()
     }
 
-    /// The parts of a `CallResult`, for a replica that has the same records, or nil if the response is forgotten.
+    /// Returns the response in the form of a `CallResult`, to be copied to a replica that has the same records. Returns
+    /// nil if the response is forgotten.
     func portable(in store: ShardStore?) -> (response: [UInt8], references: [UInt8])? {
         if isForgotten { return nil }
         var references: [UInt8] = []
@@ -164,10 +165,12 @@ struct KeptResponse: BitwiseCopyable {
 }
 
 /// Tracks when the newest call of each lane began. A lane is a client's sequence of calls that never overlap, so a
-/// newer call proves that earlier results can be freed (S5). A hash collision evicts a lane, which only delays that.
+/// newer call proves that earlier results can be freed (rule S5 of docs/replication.md). A hash collision evicts a
+/// lane, which only delays that.
 final class Lanes: @unchecked Sendable {
     private static let count = 8192
-    /// A word has the time in these bits, and a part of the lane's number above them.
+    /// The bits of a `words` element that hold the newest call's start time. The bits above them hold the high bits of
+    /// the lane's number, to detect collisions.
     private static let timeMask: UInt64 = 1 << 42 - 1
 
     private let words = UnsafeMutablePointer<Atomic<UInt64>>.allocate(capacity: count)
@@ -185,7 +188,7 @@ final class Lanes: @unchecked Sendable {
         words[Int(call.lane % UInt64(Self.count))].store(word, ordering: .relaxed)
     }
 
-    /// Whether a later call of the lane has shown that this one has ended.
+    /// Whether a later call has begun in the lane, which proves that the call that started at `began` has ended.
     @inline(__always)
     func isOver(lane: UInt64, began: UInt64) -> Bool {
         let word = words[Int(lane % UInt64(Self.count))].load(ordering: .relaxed)

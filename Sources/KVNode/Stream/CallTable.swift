@@ -3,11 +3,13 @@ import Glibc
 import KVCore
 import KVStorage
 
-/// Deduplicates a shard's writes by keeping the results of calls that clients may still retry (S5; RIFL, SOSP 2015).
+/// Deduplicates a shard's writes by keeping the results of calls that clients may still retry (rule S5 of
+/// docs/replication.md; RIFL, SOSP 2015).
 ///
-/// A call that the table lacks is new, unless its client has closed it (promised not to retry it) or it began at or
-/// before the floor, a cutoff time. The table forgets only such calls and rejects them as too old, so no call takes
-/// effect twice. It may drop a large response earlier; a retry of that call is then too old as well.
+/// A call is one write together with its retries, which share an id. A call that the table lacks is new, unless its
+/// client has closed it (promised not to retry it) or it began at or before the floor, a cutoff time. The table forgets
+/// only such calls and rejects them as too old, so no call takes effect twice. It may drop a large response earlier; a
+/// retry of that call is then too old as well.
 struct CallTable: ~Copyable {
     enum Finding {
         case new
@@ -65,8 +67,8 @@ struct CallTable: ~Copyable {
         var responseBytes: UInt32 = 0
     }
 
-    /// A call that comes out of order moves its client's later ones. Once so many were moved between two rounds of
-    /// housekeeping, a call that would move over a thousand more is refused.
+    /// Limits the cost of keeping outcomes sorted: inserting a call out of order shifts its client's later outcomes.
+    /// After this many shifts since the last housekeeping, a call that would shift over 1,024 more is refused.
     private static let maxMoves = 1 << 19
 
     /// The number of outcomes that out-of-order calls have moved since the last round of housekeeping.
@@ -116,7 +118,7 @@ struct CallTable: ~Copyable {
     /// What `prefetch` loads. The outcomes are found through the slot, so they come second.
     enum Prefetch { case slot, outcomes }
 
-    /// Begins to load what the next call of a client will need.
+    /// Prefetches into the CPU cache the memory that the client's next call will need.
     @inline(__always)
     func prefetch(_ part: Prefetch, of id: UInt64) {
         guard let base = slots.baseAddress else { return }
@@ -244,7 +246,8 @@ struct CallTable: ~Copyable {
 
     // MARK: Copies
 
-    /// How many parts a copy needs if each is to have at most about `partBytes`.
+    /// Returns the number of parts into which the serialised table must be split to keep each near or below
+    /// `partBytes`.
     func partCount(partBytes: Int, in store: ShardStore? = nil) -> Int {
         let line = MemoryLayout<Line>.size
         let total = slots.reduce(clientCount * line) { total, client in

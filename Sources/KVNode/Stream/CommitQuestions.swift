@@ -3,7 +3,7 @@ import KVMembership
 import KVWire
 
 /// Asks primaries whether the versions that one event loop's reads and watchers wait for are committed, which means
-/// that all replicas have them (S3).
+/// that all replicas have them (rule S3 of docs/replication.md).
 ///
 /// One question is under way to each node at a time, so a busy replica asks for many shards at once. The completions
 /// run on the loop.
@@ -17,7 +17,8 @@ final class CommitQuestions: @unchecked Sendable {
 
     init(_ loop: LoopContext) { self.loop = loop }
 
-    /// Queues a request for the commit of the replica's newest entry. The caller holds the shard's lock.
+    /// Queues a request that the primary report when the replica's newest entry (write) is committed. The caller holds
+    /// the shard's lock.
     func ask(for stream: inout ShardStream) {
         guard stream.last > max(stream.commit, stream.awaited) else { return }
         if stream.role.isPrimary { return stream.awaitCommit(of: stream.last) }

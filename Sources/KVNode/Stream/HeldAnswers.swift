@@ -3,7 +3,7 @@ import KVWire
 import Synchronization
 
 /// One event loop's encoded responses that are held back until the writes they depend on are committed, which means
-/// that all replicas have them (S4).
+/// that all replicas have them (rule S4 of docs/replication.md).
 struct HeldAnswers: ~Copyable {
     /// The condition that a response waits for. Each shard has one queue for each condition.
     enum Need: Int, CaseIterable {
@@ -57,7 +57,7 @@ struct HeldAnswers: ~Copyable {
 
     enum Outcome {
         case ready
-        /// A durable write is in all memories, but a disk has failed.
+        /// A durable write is in the memory of all replicas, but one of them has failed to flush it.
         case notDurable
         /// This node will not learn whether the version is committed, or not in time.
         case abandoned
@@ -106,8 +106,8 @@ struct HeldAnswers: ~Copyable {
         bytes(of: shard, .commit) + bytes(of: shard, .members) + bytes(of: shard, .disks) > 0
     }
 
-    /// Returns an id for a write that came without one, so that the node can retry it safely (S5). Each queue counts as
-    /// a client, because its calls end in order.
+    /// Returns an id for a write that came without one, so that the node can retry it safely (S5). An id includes a
+    /// client and its oldest unfinished write. Each queue acts as one client, because its writes finish in order.
     func nameCall(of shard: Int, _ need: Need, began: UInt64) -> CallID {
         let queue = queue(shard, need)
         queue.pointee.namedCount += 1

@@ -6,7 +6,8 @@ import Synchronization
 struct LoopSignals {
     static var sender: UInt64 { 1 }
 
-    /// The loops that hold responses for the shard, and must be notified of its next progress.
+    /// The loops that hold back responses for the shard, and must be notified when more writes are committed or
+    /// flushed.
     var waiting: UInt64 = 0
     private var due: UInt64 = 0
     /// The loops that have been notified, but have not looked at the shard yet.
@@ -61,6 +62,8 @@ final class LoopInboxes: Sendable {
         }
     }
 
+    /// Adds the shard to the inboxes of the loops in the bit set `loops`, and wakes them.
+    ///
     /// - Parameter caller: the index of a loop that needs no notification.
     func tell(_ loops: UInt64, of shard: Int, except caller: Int? = nil) {
         for (index, inbox) in state.withLock({ $0.inboxes }).enumerated()

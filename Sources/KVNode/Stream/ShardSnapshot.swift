@@ -22,7 +22,7 @@ final class ShardSnapshot {
     static let maxCount = 4
     static let idleMilliseconds: UInt64 = 60_000
     private static let maxPageBytes = 1 << 20
-    /// The work of one page's scan, in nanoseconds by estimate. Writes to the shard wait that long.
+    /// The limit on the estimated time of one page's scan, in nanoseconds. Writes to the shard wait during the scan.
     private static let scanBudget = 16_000
 
     /// Identifies the snapshot in page tokens.
@@ -38,7 +38,7 @@ final class ShardSnapshot {
     private var savedBytes = 0
     private(set) var pageCount: UInt64 = 0
     private(set) var readAt: MonotonicTime
-    /// Writes have replaced more records than the node may keep for snapshots. This one is of no use any more.
+    /// Whether the snapshot was abandoned because saving the replaced records took more memory than the node allows.
     private(set) var hasOverflowed = false
 
     init(id: UInt64, of store: ShardStore, at version: Version, settings: StreamSettings, now: MonotonicTime) {
@@ -51,7 +51,7 @@ final class ShardSnapshot {
 
     deinit { count(bytes: -savedBytes) }
 
-    /// The reader has all records.
+    /// Whether the reader has received all records.
     var isComplete: Bool { cursor == nil && saved.isEmpty }
 
     /// Saves a record that a write is about to replace, if the snapshot still needs it.

@@ -12,13 +12,14 @@ struct Write {
     var hasRequestID = false
     var isDurable = false
     /// Whether a replica got this Set directly from a replicating client. The client may consider it done, so no limit
-    /// may refuse it (S12).
+    /// may refuse it (rule S12 of docs/replication.md).
     var isWitnessed = false
     /// Whether this node assigned the id, because the caller sent none.
     var isNamedHere = false
     /// The reason why the disks cannot provide the write's durability level, if any.
     var diskRefusal: Refusal?
-    /// The bytes of responses that the event loop holds for this shard, plus those that it will keep of this request.
+    /// The bytes of this shard's responses that the event loop holds back until their commit, plus the size of this
+    /// request if the loop keeps it for a retry. They count towards the shard's memory limit.
     var heldBytes = 0
 }
 
@@ -40,7 +41,7 @@ struct Reply {
 
 /// Time limits for the call tables that deduplicate retried writes, in milliseconds.
 enum CallTimes {
-    /// How long a call's result is kept at least, unless its client closes it.
+    /// The minimum time for which a call's result is kept, unless its client promises not to retry the call.
     static let retention: UInt64 = 60_000
     /// How far a call's time may be ahead of the primary's wall clock.
     static let ahead: UInt64 = 5000
@@ -49,12 +50,14 @@ enum CallTimes {
     static let afterLoss = 2 * ahead
 }
 
-/// The primary executes each write, and appends its effects to the shard's stream as an entry (S1). The tail holds the
-/// entries that are not yet on all replicas. The call table's floor is the start time up to which unknown calls are
-/// rejected.
+/// The primary executes each write, and appends its effects to the shard's stream (its replication log) as an entry
+/// (S1). An entry is committed once all replicas have it; until then it is in the tail.
+///
+/// A call is a request together with its retries. The call table keeps results to answer those retries, and rejects
+/// unknown calls that began at or before a cutoff time, its floor. A `Draft` collects a call's reads and writes.
 extension ShardStream {
     enum Execution {
-        /// The version of the call's entry, and whether the call table had it.
+        /// The write has taken effect with this version. `isRepeated` is true if it was a retry and did not run again.
         case done(Version, isRepeated: Bool)
         case refused(Refusal)
     }
@@ -106,8 +109,9 @@ extension ShardStream {
         let renews = !hasJoiningReplica || !keeps(.wholeRecords)
         let (totals, isSingle) = (draft.totals(response, renews: renews), draft.count == 1)
         if !write.isWitnessed, let refusal = refusal(of: totals, isSingle: isSingle) {
-            // The entry is too large only because a joining replica needs whole values. A retry succeeds once it has
-            // joined.
+            // A change of deadline is normally replicated without the value (`renews`), but a joining replica may lack
+            // the value and must be sent it. If only that makes the entry too large, a retry after the join will
+            // succeed.
             if case .longEntry = refusal, draft.totals(response, renews: true).entryBytes <= settings.maxEntryBytes {
                 throw .notReady(shard: shard)
             }
@@ -190,7 +194,8 @@ extension ShardStream {
         if totals.growth > 0, role.isFull { return .replicaFull(shard: shard) }
         guard !isSingle, totals.growth > 0 || totals.resizesValue, case let limit = settings.pool.limitBytes, limit > 0
         else { return nil }
-        // A smaller value needs a new block before the slab of the old one is free.
+        // Allow a write that adds no data to exceed the limit slightly: even a smaller value needs a new block, and the
+        // old block's memory is returned only when its entire slab is free.
         let room = totals.growth > 0 ? limit - totals.growth : limit + limit / 16
         return settings.pool.allocatedBytes <= room ? nil : .memoryFull
     }
@@ -223,8 +228,9 @@ extension ShardStream {
         case needsPrimary
     }
 
-    /// Runs a read-only call on any in-sync replica (S14). It makes an entry only at the primary, and only where a
-    /// lease and the commit do not show that all its records were current at one moment.
+    /// Runs a read-only call on any in-sync replica (S14). Usually the replica's read lease and committed version prove
+    /// that all the records were current at one moment. Otherwise the primary must run the call and append an empty
+    /// entry, whose commit gives that proof.
     /// - Parameters:
     ///   - heldBytes: the size of the shard's replies that this loop already holds.
     ///   - body: reads the keys, fills in the response, and returns the version of the newest record that it has seen.
@@ -298,7 +304,8 @@ extension ShardStream {
         showCopy(stream: replicaState.streamStart, now: context.now)
         replayWitnessed(context)
         var floor = hasLostCalls ? (settings.wall(at: context.now) + CallTimes.afterLoss).milliseconds : 0
-        // If the recovered copy has all earlier writes, the start time of its last call is a tighter bound.
+        // If the shard was recovered from a copy with all earlier writes, no call that began after that copy's newest
+        // one has taken effect, so the floor need not be higher.
         if let ceiling = inheritedCallCeiling, !replicaState.isAfterGap { floor = min(floor, ceiling) }
         append(flags: .opening, floor: floor, context)
         announceCommit(of: last)

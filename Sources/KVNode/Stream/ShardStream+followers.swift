@@ -3,6 +3,9 @@ import KVMembership
 
 /// The primary's record of another replica's progress. The primary replicates with Store requests, which carry a run (a
 /// batch of entries and the commit) for each shard.
+///
+/// An entry is one write in the shard's replication log. The commit is the newest version that all replicas have, and a
+/// view is one numbered list of the shard's replicas. Rules such as S4 are those of docs/replication.md.
 struct Follower {
     enum State {
         /// The primary does not know which entries the follower has: in a new view, and after a Store has failed.
@@ -19,7 +22,8 @@ struct Follower {
     /// The index of the follower's link in the `StreamSender`, or nil until the sender has assigned one.
     var link: Int?
     var state = State.unknown
-    /// Counts the failures, so that the other Stores that were under way then are not taken for new failures.
+    /// The number of failures so far. Each run carries it, so that runs sent before a failure do not count as new
+    /// failures.
     var round: UInt64 = 0
     /// The buffer position of the first entry not yet sent to the follower, and the version of the entry before it.
     var position = 0
@@ -28,7 +32,7 @@ struct Follower {
     var flushAsked = Version.none
     /// The newest version sent in a run that the follower acknowledges without waiting for its disk.
     var probed = Version.none
-    /// The number of the last flushing Store that has entries of the shard.
+    /// The sequence number of the last Store that both asked for a disk flush and carried entries of this shard.
     var flushingStore: UInt64 = 0
     /// Whether the sender has queued an empty, non-urgent run for this follower.
     var isQueued = false
@@ -67,7 +71,8 @@ extension ShardStream {
         )
     }
 
-    /// R17: a replica whose disk has failed is about to leave. The durable writes then succeed without it.
+    /// Whether a replica whose disk has failed is about to leave the view (R17). Durable writes wait for that, and then
+    /// succeed without it.
     private var awaitsLeaving: Bool {
         guard let replicaState else { return false }
         return replicaState.mayLeave && !disk.lost.isNone
@@ -107,7 +112,7 @@ extension ShardStream {
         var next = UnsafeRawBufferPointer(start: nil, count: 0)
         if followers[index].state == .streaming, maxBytes > 0 {
             let position = max(followers[index].position, tail.start)
-            // Only the first entry of a message may be larger than the message should be.
+            // Only the first entry of a message may exceed `maxBytes`.
             if let (bytes, last) = entries(from: position, maxBytes: maxBytes), bytes.count <= maxBytes || runs.isEmpty
             {
                 next = bytes

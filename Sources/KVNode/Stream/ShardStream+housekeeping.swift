@@ -4,7 +4,8 @@ import Synchronization
 
 /// The history from which a replica decides when old tombstones and the results kept for retries can be removed.
 struct Housekeeping {
-    /// The primary's call table at one moment.
+    /// A sample of the primary's table of results for retries. After the retention time, the calls (writes) that it
+    /// covers can be forgotten.
     struct CallSample {
         let at: MonotonicTime
         let newestBegan: UInt64
@@ -19,7 +20,8 @@ struct Housekeeping {
     var commits = (newer: Version.none, older: Version.none)
     /// The version of the newest entry at the last round.
     var last = Version.none
-    /// The latest time until which a Lock with a call id may be queued. Its id must not expire before it has run (L1).
+    /// The latest time until which a Lock with a call id may be queued. Its id must not expire before it has run (rule
+    /// L1 of docs/replication.md).
     var lockWaitsUntil = MonotonicTime.zero
     /// The table scans (passes) that watchers have in progress. Each needs all tombstones after the version in its key;
     /// the range says when it was first and last seen (W1).
@@ -37,7 +39,7 @@ struct Housekeeping {
         passes = passes.filter { now < $1.upperBound + Sweeper.tombstoneRetentionMilliseconds }
     }
 
-    /// The newest tombstone that no pass needs. A pass that takes over an hour does not count.
+    /// The version up to which no watcher's scan needs the tombstones. A scan that takes over an hour does not count.
     var unneededTombstones: Version {
         passes.reduce(commits.older) { least, pass in
             pass.value.upperBound < pass.value.lowerBound + Self.longestPass ? min(least, pass.key) : least

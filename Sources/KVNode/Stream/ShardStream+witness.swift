@@ -6,7 +6,7 @@ import KVWire
 import Synchronization
 
 /// The Sets that replicating clients have sent directly to this replica. The replica acts as their witness: it keeps
-/// them until the primary's stream of writes delivers them (S10; CURP, NSDI 2019).
+/// them until the primary's stream of writes delivers them (rule S10 of docs/replication.md; CURP, NSDI 2019).
 struct WitnessedSets {
     struct Witnessed {
         let request: SetRequest
@@ -36,7 +36,8 @@ struct WitnessedSets {
 }
 
 extension ShardStream {
-    /// S10: a replica other than the primary takes a replicated Set, or declines.
+    /// Keeps a replicating client's Set on a replica other than the primary (S10). Returns false if the replica
+    /// declines it.
     /// - Parameter level: the durability level that the client asked for. Whichever primary executes the Set gives it
     ///   that level.
     mutating func witness(
@@ -48,8 +49,8 @@ extension ShardStream {
         _ context: StreamContext
     ) -> Bool {
         let (key, value) = (set.pointee.key.view, set.pointee.value.view)
-        // Require an entry of the current view. Until then the replica may not know which calls a recovery has made too
-        // old.
+        // Require that the replica has applied an entry of its current view (replica list). Until then it may accept a
+        // call id that the primary, after a recovery, rejects as too old.
         guard named == view && last.view == view || !keeps(.witnessView), replicaState?.isFirstMember == false,
             !opening.isNone,
             refusal(of: write, context) == nil,
@@ -79,8 +80,8 @@ extension ShardStream {
         return true
     }
 
-    /// S10: the primary has an uncommitted write of the key. The other replicas may lack it, and could not order the
-    /// two.
+    /// Whether the primary has an uncommitted write of the key. It then declines a direct Set, because the other
+    /// replicas may lack that write and could not order the two (S10).
     func awaitsWrite(of key: UnsafeRawBufferPointer, hash: UInt64) -> Bool {
         commit < last && store?.version(of: key, hash: hash) ?? .none > commit && keeps(.witnessConflict)
     }
@@ -93,7 +94,8 @@ extension ShardStream {
         if sets.isEmpty { gate.pointee.hasWitnessed.store(false, ordering: .releasing) }
     }
 
-    /// S11: the Sets that the stream has not brought in time, each client's in order. They are due again at `retryAt`.
+    /// Returns the Sets to forward to the primary because the stream has not delivered them in time, each client's in
+    /// order (S11). They are due again at `retryAt`.
     mutating func overdueSets(now: MonotonicTime, retryAt: MonotonicTime) -> [SetRequest] {
         guard keeps(.witnessPasses) else { return [] }
         var overdue: [SetRequest] = []

@@ -21,7 +21,7 @@ final class StreamSettings: Sendable {
     let seed: UInt64
     let budget: MemoryBudget
     let cluster: NodeSettings
-    /// How many snapshots there have been.
+    /// The number of snapshots begun so far, from which their ids are made.
     let snapshotCount = Atomic<UInt64>(0)
     /// Converts monotonic time to wall time. It is updated at each timer tick.
     let clockOffset = ClockOffset()
@@ -73,16 +73,18 @@ final class StreamSettings: Sendable {
 ///
 /// The primary of the shard's view (its replica list) orders writes into a stream of entries, and starts each view with
 /// an empty opening entry. An entry is committed once all replicas have it; the uncommitted entries form the tail.
-/// Members are in sync, while a joining replica still copies older records in pages.
+/// Members are in sync, while a joining replica still copies older records in pages. A call is a client's write
+/// together with its retries; `calls` keeps its result, so that it takes effect only once.
 ///
 /// `ShardTable` holds the stream under the shard's lock. The primary's part is in the files `+execute` and
 /// `+followers`.
 struct ShardStream: ~Copyable {
-    /// How the store relates to the stream. The log is told of each change.
+    /// Whether the store's records match a version of the stream. Changes are recorded in the write-ahead log.
     private enum Phase {
         /// The store is as the replica found it.
         case unchanged
-        /// A joining replica takes pages and entries in any order.
+        /// The store matches no single version, because a joining replica applies copied pages and new entries in any
+        /// order.
         case mixed
         /// The store is exactly the shard after `last`, but the disk may not know that yet.
         case flushing
@@ -93,7 +95,7 @@ struct ShardStream: ~Copyable {
     let settings: StreamSettings
     /// The state that reads check without taking the shard's lock.
     let gate: UnsafePointer<ReadGate>
-    /// Counts the replicas that the node has had of the shard.
+    /// Distinguishes this replica from the node's earlier and later replicas of the same shard.
     let generation: UInt64
     /// The shard's records, or nil if the node has no replica.
     let store: ShardStore?
@@ -115,7 +117,7 @@ struct ShardStream: ~Copyable {
     private(set) var commit = Version.none
     /// The commit when the shard last had its minimum of members: the writes up to it may be answered.
     private(set) var acknowledged = Version.none
-    /// The first opening entry of a view that names this replica.
+    /// The version of the first opening entry of a view that includes this replica, or `.none` until it is applied.
     private(set) var opening = Version.none
     /// The newest entry whose call has read or written several keys.
     private var severalKeys = Version.none
@@ -131,9 +133,9 @@ struct ShardStream: ~Copyable {
     /// If the shard was recovered from this node's copy, an upper bound on the start times of the calls applied to that
     /// copy.
     private(set) var inheritedCallCeiling: UInt64?
-    /// A joining replica has copied all records and calls.
+    /// Whether a joining replica has copied all records and the call table.
     var hasAllPages = false
-    /// The position of the copy with which the replica began.
+    /// How up to date the store's existing records were when this replica was created.
     private let startPosition: CopyPosition
     private var phase = Phase.unchanged
 
@@ -145,7 +147,8 @@ struct ShardStream: ~Copyable {
     /// The newest version whose commit a response needs without a flush. On a replica other than the primary, it is the
     /// newest version whose commit has been requested.
     var awaited = Version.none
-    /// The primary sends each commit up to this one at once.
+    /// The version up to which the primary announces commits to the other replicas at once, instead of with a later
+    /// entry.
     var commitWanted = Version.none
 
     /// The other replicas, while this one is the primary.
@@ -173,7 +176,9 @@ struct ShardStream: ~Copyable {
         gate.pointee.hasWitnessed.store(false, ordering: .releasing)
     }
 
-    /// Updates the node's memory budget with the replica's usage, or releases all of it if `isEnding` is set.
+    /// Updates the node's memory budget with the replica's usage.
+    ///
+    /// - Parameter isEnding: whether the replica is being removed from this node, which releases all of its usage.
     @inline(__always)
     mutating func countBytes(isEnding: Bool = false) {
         let now = isEnding ? (calls: 0, stream: 0) : (calls: calls.bytes, stream: tail.capacity + witnessed.bytes)
@@ -182,6 +187,7 @@ struct ShardStream: ~Copyable {
         counted = now
     }
 
+    /// Whether a replication rule is enabled. It is always true outside mutation tests.
     @inline(__always)
     func keeps(_ rule: Ablation) -> Bool { !settings.ablations.contains(rule) }
 
@@ -284,8 +290,8 @@ struct ShardStream: ~Copyable {
         else {
             return StreamPosition()
         }
-        // S8: the stream of a joining replica begins at the primary's commit, and its pages bring the rest.
-        // Once it is complete, every commit has waited for it.
+        // A joining replica skips ahead to the primary's commit, because the pages that it copies cover the earlier
+        // entries (S8). A complete replica never needs to skip: nothing is committed without it.
         if !isExact, last.isNone || run.commit > last && keeps(.skipAhead) { last = run.commit }
         extend(entries, shift: shift, context)
         raiseCommit(to: min(run.commit, last))
@@ -374,8 +380,8 @@ struct ShardStream: ~Copyable {
         return true
     }
 
-    /// Logs the new position after an entry without records. A recovery waits for former replicas until some disk shows
-    /// a later view, so an opening entry is flushed at once.
+    /// Logs the new position after an entry without records. An opening entry is flushed at once: unless some disk
+    /// shows that the new view began, a recovery has to wait for the replicas that left before it.
     @inline(never)
     private func logWithoutRecords(_ header: StreamEntry.Header) {
         guard isExact, keeps(.positionRecord) else { return }
@@ -432,7 +438,7 @@ struct ShardStream: ~Copyable {
         return durableWrites == .all && keeps(.loweredLevel)
     }
 
-    /// A flush begins that covers all entries so far.
+    /// Notes the start of a flush of all entries so far. Pass the result to `end` when the flush has finished.
     mutating func beginFlush() -> ShardFlush {
         flushAsked = last
         return ShardFlush(shard: shard, generation: generation, last: last)

@@ -2,7 +2,8 @@ import Glibc
 import KVCore
 import KVStorage
 
-/// Tracks the stored values that appear in write results which a shard keeps to answer retries (S5).
+/// Tracks the stored values that appear in write results which a shard keeps to answer retries (rule S5 of
+/// docs/replication.md).
 ///
 /// Such a result refers to the value instead of keeping a copy. Only when a write replaces the value, it is copied:
 /// once for all results that refer to it.
@@ -35,7 +36,7 @@ struct SharedValues: ~Copyable {
     /// Frees only the index. The call table that owns this struct frees the values.
     deinit { buckets.deallocate() }
 
-    /// Refers to the value that the key has now. `release` must follow.
+    /// Returns a counted reference to the key's current value. Balance it with `release`.
     mutating func share(_ key: UnsafeRawBufferPointer, hash: UInt64) -> Pointer {
         if count >= buckets.count { resize(to: max(8, 2 * buckets.count)) }
         let link = link(to: key, hash: hash)
@@ -73,7 +74,7 @@ struct SharedValues: ~Copyable {
     /// Gives the memory of an empty index back.
     mutating func trim() { if count == 0 { resize(to: 0) } }
 
-    /// Where the pointer to the key's value is, or belongs.
+    /// Returns the link in the bucket's chain that points to the key's value, or the chain's final nil link.
     private func link(to key: UnsafeRawBufferPointer, hash: UInt64) -> UnsafeMutablePointer<Pointer?> {
         var link = buckets.baseAddress.unsafelyUnwrapped + Int(hash >> 32) & (buckets.count - 1)
         while let value = link.pointee, value.pointee.hash != hash || !value.key.hasSameBytes(as: key) {

@@ -3,8 +3,8 @@ import KVCore
 // A shard's replication stream has the same format in memory and on the wire: these structs, little-endian and without
 // padding. docs/replication.md describes them.
 
-/// One atomic change of a shard. Its records follow the header, then the references of its result, and then that
-/// result.
+/// One atomic change of a shard, usually made by a call (a client's write). The header is followed by the written
+/// records, the `Reference`s of the call's result, and the result itself.
 struct StreamEntry {
     struct Header: BitwiseCopyable {
         /// The entry's total size, including the header, all records and the result.
@@ -172,7 +172,7 @@ struct StreamEntry {
         return true
     }
 
-    /// Whether `bytes` are whole entries with whole records. `body` sees each record.
+    /// Returns whether `bytes` consists of entries in which nothing is truncated. Calls `body` with each record.
     @inline(__always)
     static func check(_ bytes: UnsafeRawBufferPointer, _ body: (Record) -> Void = { _ in }) -> Bool {
         var isWhole = true

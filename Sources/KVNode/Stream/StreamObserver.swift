@@ -2,12 +2,12 @@ package import KVCore
 import KVStorage
 import KVWire
 
-/// Sees every entry that a node appends as a primary. The simulation rebuilds the shards' streams from that, and checks
-/// recoveries against them. Servers have no observer.
+/// Sees every entry (write) that a node appends to a shard's stream (replication log) as its primary. The simulation
+/// rebuilds the shards' streams from that, and checks recoveries against them. Servers have no observer.
 ///
 /// It is called under the shard's lock, and must not call the node.
 package protocol StreamObserver: Sendable {
-    /// The node is about to append its first entry of a view.
+    /// Called before the node appends its first entry in a view, a new list of the shard's replicas.
     /// - Parameters:
     ///   - stream: the view in which the shard's stream began.
     ///   - last: the version that the entry will follow.
@@ -59,7 +59,7 @@ extension ShardStream {
         settings.observer?.didAppend(observed, shard: shard)
     }
 
-    /// Shows the observer, if there is one, the copy with which a primary opens its view.
+    /// Reports all live records to the observer, if there is one, before the primary's first entry in a view.
     func showCopy(stream: UInt64, now: MonotonicTime) {
         guard let observer = settings.observer, let store else { return }
         var values: [ObservedRecord] = []

@@ -6,6 +6,8 @@ import KVWire
 
 /// A replica's side of the replication stream: it applies the entries that primaries send in Store requests (rule S2 of
 /// docs/replication.md).
+///
+/// An entry is one write. A Store has a run, a batch of entries, for each of its shards.
 final class StreamReceiver {
     /// How many records are prefetched together.
     private static var prefetchedCount: Int { 32 }
@@ -25,7 +27,8 @@ final class StreamReceiver {
         (frames, responder, pool) = (loop.frames, loop.responder, loop.pool)
     }
 
-    /// Applies a Store, and answers with the position of each shard in it: at once, or after a requested flush.
+    /// Applies a Store, and answers with each shard's newest applied and flushed versions. If the Store asks for a
+    /// flush, the answer waits for it.
     func receive(_ store: UnsafePointer<Kv__StoreRequest>, _ exchange: Exchange) -> Refusal? {
         let runs = store.pointee.runs.view
         guard checkAndPrefetch(runs) else { return .malformed }
@@ -74,7 +77,7 @@ final class StreamReceiver {
     }
 
     /// Returns whether the Store's runs of entries are well formed. Also prefetches the records and the slots of the
-    /// call table that they will change.
+    /// call table (the results kept for retries) that they will change.
     private func checkAndPrefetch(_ runs: UnsafeRawBufferPointer) -> Bool {
         var (isValid, count) = (true, 0)
         let capacity = Self.prefetchedCount
@@ -92,7 +95,7 @@ final class StreamReceiver {
             let isWhole = Run.forEach(in: runs) { run, entries in
                 guard run.shard >= 1, run.shard <= loop.table.shardCount else { return isValid = false }
                 let store = runs.count > 4 * StreamEntry.headerBytes ? loop.table.store(Int(run.shard)) : nil
-                // With many shards, most runs have one entry.
+                // Prefetch only for the first entry's client: with many shards, most runs have just one entry.
                 var client =
                     entries.count < StreamEntry.headerBytes
                     ? 0 : StreamEntry(start: entries.baseAddress!).header.call.client

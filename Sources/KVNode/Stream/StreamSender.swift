@@ -5,11 +5,11 @@ import Synchronization
 
 /// Replicates all shards of which this node is the primary. In each pass of the event loop, it batches their new
 /// entries into Store requests to the other nodes. A Store has a run (a batch of entries and the commit) for each
-/// shard.
+/// shard. An entry is one write, and the commit is the newest version that all replicas have.
 ///
 /// It belongs to the first loop, and the completions of its Stores run there.
 final class StreamSender: @unchecked Sendable {
-    /// The Stores of one kind to one node.
+    /// The Stores to one node that ask for a disk flush, or those that do not.
     private struct Channel {
         /// The next Store: its bytes, the runs among them, and its number.
         var bytes: [UInt8] = []
@@ -50,7 +50,7 @@ final class StreamSender: @unchecked Sendable {
         /// period.
         var failureCount = 0
         var failedAt = MonotonicTime.zero
-        /// A Store with entries has timed out, and none has succeeded since.
+        /// Whether a Store with entries has timed out, and none has succeeded since.
         var isOverdue = false
     }
 
@@ -65,8 +65,8 @@ final class StreamSender: @unchecked Sendable {
 
     private static let maxInFlight = 16
     private static let maxBytesInFlight = 4 << 20
-    /// How long the news of a commit may be delayed if no replica has asked for it, in milliseconds (S3). After the
-    /// lower bound it rides on any Store, and after the upper bound it gets its own.
+    /// How long the news of a commit may be delayed if no replica has asked for it, in milliseconds (rule S3 of
+    /// docs/replication.md). After the lower bound it rides on any Store, and after the upper bound it gets its own.
     static let commitDelay: ClosedRange<UInt64> = 20...100
     private static let maxPause: UInt64 = 100
     /// The number of consecutive failures after which a link is reported as down. Their backoffs add up to about a
@@ -213,7 +213,8 @@ final class StreamSender: @unchecked Sendable {
         links[link].queued += later
     }
 
-    /// The shard that has waited longest goes first into the next Store, so that busy shards starve no other.
+    /// Reschedules the link's blocked shards. The one that has waited longest goes first, so that busy shards starve no
+    /// other.
     private func unblock(_ link: Int) {
         let lastRuns = links[link].lastRuns
         let shards = exchange(&links[link].blocked, with: []).sorted {
@@ -287,7 +288,8 @@ final class StreamSender: @unchecked Sendable {
             links[link].retryAt = now + links[link].pause
             links[link].pause = min(Self.maxPause, 2 * links[link].pause + 2)
         }
-        // R8: a replica that answers heartbeats, but takes no entries, is dropped all the same.
+        // Report a peer that keeps failing Stores, so that it is dropped from its shards even if it answers heartbeats
+        // (R8).
         var isStuck = links[link].failureCount >= Self.maxFailures
         if case .failure(let error) = result, [.deadlineExceeded, .invalidArgument].contains(error.code) {
             isStuck = true

@@ -12,7 +12,7 @@ final class Interest: @unchecked Sendable {
     // When the interest was last used. The lock of `Interests` guards this field and the following ones.
     fileprivate var usedAt = MonotonicTime.zero
     fileprivate var isForgotten = false
-    /// The loops that want to hear of the next write.
+    /// The mailboxes of the event loops to notify of the next matching write.
     fileprivate var listeners: [WaitingRoom.Mailbox] = []
     /// For a prefix, each shard's journal of recently written keys. An element is nil until a watcher reads that shard
     /// here.
@@ -47,7 +47,7 @@ final class Interests: @unchecked Sendable {
     /// instead.
     private static let maxBytesOfWrite = 128 << 10
     private static let filterWords = 8192
-    /// The filter sees only so many bytes of a prefix.
+    /// The number of leading bytes of a prefix that are hashed for the Bloom filter.
     private static let filteredBytes = 62
     private static let keysBit: UInt64 = 1 << 63
 
@@ -179,7 +179,8 @@ final class Interests: @unchecked Sendable {
     }
 
     /// Forgets the interests that nobody has used for the time of `retention`.
-    /// - Parameter isCrowded: it also forgets those that no waiter has now.
+    /// - Parameter isCrowded: whether memory is short, in which case all interests without a current waiter are
+    ///   forgotten too.
     func forgetUnused(now: MonotonicTime, isCrowded: Bool = false) {
         guard lengths.load(ordering: .relaxed) != 0 else { return }
         state.withLock { state in

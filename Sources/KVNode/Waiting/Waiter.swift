@@ -6,7 +6,8 @@ import KVWire
 class Waiter {
     /// Why a request stops waiting before its time.
     enum Interruption {
-        /// The server drains, or its list of tokens has changed. The caller is answered, and asks again.
+        /// The server is shutting down, or its access tokens have changed. The caller gets an early answer, and asks
+        /// again.
         case askAgain
         /// The caller has cancelled the request, or closed its connection.
         case callerLeft

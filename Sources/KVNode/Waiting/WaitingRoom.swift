@@ -39,7 +39,7 @@ final class WaitingRoom {
         }
     }
 
-    /// Who can answer for a shard.
+    /// What a waiter needs to know to choose between this node's replica of a shard and another node's.
     struct Route: Equatable {
         /// The generation of this node's replica if it is in sync and holds a read lease, and nil otherwise.
         var leased: UInt64?
@@ -49,7 +49,7 @@ final class WaitingRoom {
         var members: [String] = []
     }
 
-    /// The work of all waiters in one pass, in nanoseconds by estimate.
+    /// The limit on the estimated time that all waiters together run in one pass, in nanoseconds.
     private static let passBudget = 200_000
 
     let loop: LoopContext
@@ -58,7 +58,7 @@ final class WaitingRoom {
     /// A scratch buffer for the responses to Lock requests.
     let output = OutputBuffer()
     var random: SeededRandom
-    /// Watchers between two requests, by the names in their cursors.
+    /// The watchers that are kept for their caller's next request, by `WatchCursor.name`.
     var restingWatchers: [UInt64: Watcher] = [:]
     private(set) var isDraining = false
 
@@ -72,7 +72,8 @@ final class WaitingRoom {
     /// The waiting requests, by connection and request id.
     private var requests: [UInt64: [UInt32: Waiter]] = [:]
     private var listeners: [ObjectIdentifier: [Int: Waiter]] = [:]
-    /// For each shard, the waiters that need a version to be committed before they may answer (S4).
+    /// For each shard, the waiters that need a version to be committed before they may answer (rule S4 of
+    /// docs/replication.md).
     private var holders: [Int: [(waiter: Int, version: Version, generation: UInt64)]] = [:]
     private var routes: [Route]
     private var routesDueAt = MonotonicTime.zero
@@ -97,7 +98,7 @@ final class WaitingRoom {
         return lastNumber
     }
 
-    /// The request waits from now on, and its waiter runs at the end of this pass.
+    /// Attaches a request to a waiter, and schedules the waiter to run at the end of this pass.
     func park(_ waiter: Waiter, for frame: RequestFrame) {
         waiters[waiter.number] = waiter
         if waiter.owner != frame.connection {
@@ -136,8 +137,9 @@ final class WaitingRoom {
         bytesByConnection[connection] = sum == 0 ? nil : sum
     }
 
-    /// Whether a connection may have another waiter. The one that holds most is refused first, but only after the
-    /// watchers between two requests and the unused interests have gone.
+    /// Whether there is memory for another waiter of this connection. The connections that use the most are refused
+    /// first. Before refusing, it evicts the watchers without a request, and the keys and prefixes that nobody waits
+    /// for.
     func hasRoom(for connection: UInt64, now: MonotonicTime) -> Bool {
         var fits: Bool {
             let own = loop.access.isMember(connection) ? 0 : bytesByConnection[connection] ?? 0
@@ -205,7 +207,7 @@ final class WaitingRoom {
 
     // MARK: Commits
 
-    /// The waiter runs when this replica has committed the version, or has ended.
+    /// Runs the waiter once the version is committed (on all replicas), or the local replica has been dropped.
     func hold(_ waiter: Waiter, until version: Version, of shard: Int, generation: UInt64) {
         loop.look(at: shard)
         holders[shard, default: []].append((waiter.number, version, generation))

@@ -3,8 +3,8 @@ import KVCore
 import KVStorage
 import KVWire
 
-/// The working set of one call: the keys that it reads and writes, before its writes become an entry in the shard's
-/// replication stream. A draft sees its own writes, and does not change the shard's table.
+/// The working set of one call (a client's request): the keys that it reads and writes, before its writes become an
+/// entry in the shard's replication stream. A draft sees its own writes, and does not change the shard's table.
 ///
 /// Keys and values are not copied, but point into the request or the table. A draft is therefore valid only under the
 /// shard's lock.
@@ -30,13 +30,14 @@ struct Draft {
 
     typealias Response = UnsafeMutablePointer<Kv__WriteResponse>
 
-    /// A value of the table in the call's result. The entry names it instead of carrying it.
+    /// A stored value that the call returns. The entry has only its key and version, because the replicas have the
+    /// value.
     private struct Returned {
         let response: Response
         let reference: StreamEntry.Reference
     }
 
-    /// All replicas keep a call's result, so the values in it are limited.
+    /// The limit on the total size of the values that a call returns, because all replicas keep its result for retries.
     static let maxReturnedBytes = 1 << 20
     /// Shorter values are copied into the result, because a reference would save nothing.
     private static let minReferencedBytes = 32
@@ -47,7 +48,7 @@ struct Draft {
     /// An upper bound on an encoded response, excluding its value and nested results.
     private static let responseBytes = 72
 
-    /// The memory that `init` needs for a call with so many checks and operations.
+    /// Returns the size of the scratch memory that `init` needs for a call with `steps` checks and operations.
     static func scratchBytes(steps: Int) -> Int {
         steps
             * (MemoryLayout<Item>.stride + MemoryLayout<Returned>.stride + MemoryLayout<Kv__WriteResponse>.stride + 32)
@@ -66,7 +67,7 @@ struct Draft {
     private var returnedBytes = 0
     /// The rest of the scratch memory.
     private var spare: UnsafeMutableRawPointer
-    /// The place of the running operation's result: see `StreamEntry.Reference.place`.
+    /// Which result is being filled in: 0 for the response itself, or n for that of a transaction's nth operation.
     var resultPlace = 0
 
     @inline(__always)
@@ -87,7 +88,8 @@ struct Draft {
         spare = UnsafeMutableRawPointer(returned + steps)
     }
 
-    /// Scratch memory. Each operation may take a response, a pointer and the digits of a counter.
+    /// Allocates from the scratch memory, which has room for a response, a pointer and a counter's digits per
+    /// operation.
     mutating func allocate<Element>(_: Element.Type, count: Int) -> UnsafeMutablePointer<Element> {
         defer { spare += (count * MemoryLayout<Element>.stride + 7) & ~7 }
         return spare.bindMemory(to: Element.self, capacity: count)
@@ -157,7 +159,9 @@ struct Draft {
 
     // MARK: Writing
 
-    /// - Parameter keepsDeadline: the time to live counts only if the key has no value.
+    /// Gives a key a new value.
+    ///
+    /// - Parameter keepsDeadline: whether an existing value's expiry time is kept instead of `ttlMilliseconds`.
     func set(
         _ item: UnsafeMutablePointer<Item>,
         to value: UnsafeRawBufferPointer,
@@ -190,11 +194,14 @@ struct Draft {
         var entryBytes = 0
         /// By how many bytes the records in the table would grow.
         var growth = 0
-        /// Some value needs another block of memory.
+        /// Whether some value changes its size, and so may need a new block of memory.
         var resizesValue = false
     }
 
-    /// - Parameter renews: all replicas have the table's values, so a new deadline travels without its value.
+    /// Measures the call's writes.
+    ///
+    /// - Parameter renews: whether a changed expiry time is replicated without its value, which all replicas must
+    ///   already have.
     @inline(__always)
     func totals(_ response: Response, renews: Bool) -> Totals {
         var totals = Totals(entryBytes: StreamEntry.headerBytes + maxBytes(of: response))

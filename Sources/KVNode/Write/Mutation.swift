@@ -22,7 +22,7 @@ enum Mutation {
     case touch(UnsafePointer<Kv__TouchRequest>)
     case transact(UnsafePointer<Kv__TransactRequest>)
     case lock(UnsafePointer<Kv__LockRequest>, Turn)
-    /// Redis commands: the Run that this executor has decoded last.
+    /// A batch of Redis commands: the Run request that this executor decoded last.
     case run(Unmanaged<RunExecutor>)
     /// A read, which occurs here only as an operation of a transaction.
     case get(UnsafePointer<Kv__GetRequest>)
@@ -95,7 +95,8 @@ enum Mutation {
     /// The maximum number of checks and operations that the request runs.
     var steps: Int { if case .transact(let request) = self { request.pointee.steps } else { 1 } }
 
-    /// Whether each key that it names passes a test, also those of operations that will not run.
+    /// Whether every key in the request passes `test`, including those in the branch of a transaction that will not
+    /// run.
     func allKeys(satisfy test: (UnsafeRawBufferPointer) -> Bool) -> Bool {
         if case .transact(let request) = self { request.pointee.allKeys(satisfy: test) } else { test(key) }
     }
@@ -156,7 +157,8 @@ extension Method {
 struct RequestRules {
     /// The limits of new values and their keys.
     let limits: Limits
-    /// The longest key that may have a value from before a limit was lowered.
+    /// The key length limit for operations that store no new value. It may exceed the one in `limits`, so that keys
+    /// stay accessible after that limit is lowered.
     let storedKeyBytes: Int
     let routing: KeyRouting
 
@@ -190,7 +192,7 @@ extension Kv__Condition {
 
 extension Kv__SetRequest {
     /// Whether a client may send this Set directly to all replicas: it has a call id, reads nothing and returns nothing
-    /// (S10).
+    /// (rule S10 of docs/replication.md).
     var isReplicable: Bool { condition == nil && with_version | with_old_value | keep_ttl == 0 && call != nil }
 }
 

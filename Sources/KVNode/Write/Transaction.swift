@@ -68,7 +68,7 @@ extension Kv__TransactRequest {
 
     func run(in draft: inout Draft, _ response: Draft.Response) throws(Refusal) {
         response.pointee.version = draft.version.rawValue
-        // The result depends on every key, so each is read, also after a check has failed.
+        // Do not stop at the first failed check: the transaction must read every key that it checks.
         var isThen = true
         for case let check? in allChecks
         where !draft.find(check.pointee.key.view).pointee.meets(check.pointee.condition) {

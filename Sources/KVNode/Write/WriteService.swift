@@ -6,6 +6,8 @@ import KVWire
 
 /// Executes writes in their shard's stream, and holds each answer until the write is committed (rules S1 and S4 of
 /// docs/replication.md).
+///
+/// The stream is the shard's replication log, and a write is committed once all replicas have it.
 final class WriteService {
     private let loop: LoopContext
     private let router: RequestRouter
@@ -33,7 +35,7 @@ final class WriteService {
         if options.hasID, !write.isWitnessed { write.digest = RequestDigest(mutation, call: write.call) }
         var need: HeldAnswers.Need = write.isDurable ? .disks : .members
         let (context, start) = (StreamContext(now: exchange.now), exchange.output.count)
-        // The generation of the replica that has to hold the answer, or nil if the answer can be sent at once.
+        // Identifies the local replica whose commit the answer waits for, or is nil if the answer can be sent at once.
         var holder: UInt64?
         let execution = loop.withStream(shard) { stream -> ShardStream.Execution in
             let isRaised = !write.isDurable && stream.raises(options.durability)
@@ -46,7 +48,8 @@ final class WriteService {
                 write.call = responder.nameCall(of: shard, need, began: began)
             }
             write.diskRefusal = diskRefusal(options.durability, isDurable: write.isDurable, in: stream)
-            // R18: the write is durable only until a new view allows its lower level, so a retry will succeed.
+            // The write is durable only because the shard's view (its configuration) demands that. A new view will soon
+            // allow the requested level, so ask the caller to retry (R18).
             if isRaised, write.diskRefusal != nil { write.diskRefusal = .notReady(shard: shard) }
             let reply = Reply(frames: frames, output: exchange.output, requestID: exchange.id)
             let execution = stream.execute(mutation, at: place, as: write, context, reply: reply)
@@ -85,7 +88,7 @@ final class WriteService {
     }
 
     /// Handles a Set that the client has sent to all replicas (S10). The primary executes it, and every other replica
-    /// records it as a witness. Both answer at once.
+    /// keeps it until the stream delivers it. Both answer at once.
     @inline(never)
     func replicate(_ set: UnsafePointer<Kv__SetRequest>, at target: Target, _ exchange: Exchange) -> Refusal? {
         let (options, hash) = (Mutation.set(set).options, target.place.hash)
@@ -123,7 +126,8 @@ final class WriteService {
         }
         guard isDurable else { return nil }
         if log.records.state != .healthy || loop.node.disk.isStalled(log) {
-            // R17: the write fails on this disk, the replica leaves, and the next primary answers.
+            // Accept the write if this replica may leave the shard: the failed flush makes it leave, and the next
+            // primary answers the retry (R17).
             if stream.replicaState?.mayLeave != true { return .diskFails }
         }
         // Apply backpressure when the disk falls behind. Otherwise the log's buffer would overflow.

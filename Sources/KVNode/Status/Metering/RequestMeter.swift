@@ -16,7 +16,8 @@ package final class RequestMeter: Sendable {
             100_000_000, 250_000_000, 500_000_000, 1_000_000_000, 2_500_000_000,
         ]
 
-    /// 32 methods of clients and operators, 32 of servers, and one place for all others.
+    /// The number of per-method counters: 32 for methods of clients and operators, 32 for those of servers, and one for
+    /// the rest.
     private static let methodCount = 65
     private static let codeCount = StatusCode.allCases.count
     /// The number of latency counters per method: one for the sum, followed by the histogram's buckets.
@@ -91,9 +92,9 @@ extension RequestMeter {
         package var method: String
         package var requests = 0
         package var errors: [StatusCode: Int] = [:]
-        /// How many of the sample fell into each bucket; one more than there are bounds.
+        /// The number of timed requests in each latency bucket. There is one more bucket than there are `bounds`.
         package var buckets = Array(repeating: 0, count: RequestMeter.bounds.count + 1)
-        /// The sample's times, added up.
+        /// The total latency of the timed requests.
         package var nanoseconds = 0
 
         package init(method: String) { self.method = method }

@@ -3,11 +3,12 @@ import KVWire
 /// Estimates the memory by key prefix, from records of one shard after the other.
 ///
 /// It keeps a key each time the records add up to another `stride` of bytes, so a record's chance follows its size.
-/// When it has too many keys, it drops every second stride's and doubles the stride. So its memory is bounded.
+/// When it has too many keys, it doubles the stride and drops the keys that the longer stride would have skipped, which
+/// bounds its memory.
 struct PrefixSizes {
     /// The approximate number of keys sampled across all shards.
     private static let sampleCount = 4096
-    /// The most prefixes of one key, and of one answer.
+    /// The maximum number of prefixes that are counted for one key, and that are reported in one answer.
     private static let (maxDepth, maxRows) = (6, 200)
 
     private let totalBytes: Int

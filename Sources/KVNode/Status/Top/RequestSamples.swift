@@ -45,7 +45,7 @@ final class RequestSamples: Sendable {
     static let keyBytes = 128
     private static let capacity = 4096
     private static let windowMilliseconds: UInt64 = 10_000
-    /// The most keys, and the most clients, of one loop in an answer.
+    /// The maximum number of keys, and of clients, that one loop reports.
     private static let maxRows = 100
 
     private struct Sample {

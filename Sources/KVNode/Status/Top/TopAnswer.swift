@@ -24,7 +24,7 @@ final class TopAnswer: LongAnswer {
     /// The shards that remain to be sampled. The last one is being read.
     private var shards: [Shard]
     private let total: (records: Int, bytes: Int)
-    /// The records of the finished shards, read or not.
+    /// The total number of records in the finished shards, including those that were not sampled.
     private var finishedCount = 0
     private var cursor = ScanCursor.start
     private var sizes: PrefixSizes

@@ -38,8 +38,8 @@ final class LockService {
         return nil
     }
 
-    /// Executes a Lock whose wait is over, at the end of a pass of the event loop.
-    /// - Parameter hasTurn: the waiter is the first of its queue, so it may take the lock if that is free.
+    /// Executes a Lock whose wait is over, at the end of an iteration of the event loop.
+    /// - Parameter hasTurn: whether the waiter is the first in its queue, and so may take the lock if that is free.
     func execute(_ lock: LockRequest, _ frame: RequestFrame, of shard: Int, hasTurn: Bool, now: MonotonicTime) {
         let output = waiting.room.output
         defer { output.clear() }

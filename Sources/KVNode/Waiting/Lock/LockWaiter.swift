@@ -4,8 +4,8 @@ import KVStorage
 import KVWire
 import Synchronization
 
-/// A Lock request that waits for its turn at the primary (L1). Nothing is written until its wait ends and it is
-/// executed.
+/// A Lock request that waits for its turn at the primary (rule L1 of docs/replication.md). Nothing is written until its
+/// wait ends and it is executed.
 final class LockWaiter: Waiter {
     /// The longest time that one request may wait, in milliseconds.
     static let longestWait: UInt64 = 10_000
@@ -74,7 +74,7 @@ final class LockWaiter: Waiter {
         if isFirst {
             let interest = room.interests.interest(in: lock.key, isPrefix: false, shards: shard...shard, now: now)
             room.listen(self, to: interest, now: now)
-            // Another thread may have released the lock before this one listened.
+            // Check again: another thread may have released the lock before `listen` subscribed to its key.
             expiresAt = obstacle(isFirst: true, now: now)
         }
         guard let expiresAt else { return execute(isFirst, now: now) }

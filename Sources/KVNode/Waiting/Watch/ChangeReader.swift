@@ -3,15 +3,16 @@ import KVMembership
 import KVStorage
 import KVWire
 
-/// The changes of one shard that were read for a watcher. They may be reported once `needed` is committed.
+/// The changes of one shard that were read for a watcher. They may be reported once `needed` is committed, which means
+/// that all replicas have it.
 struct ShardChanges {
     var changes: [WatchResponse.Change] = []
     var next: WatchPosition
     /// The newest version that was examined, including those of records that were left out.
     var needed = Version.none
-    /// The generation of the replica.
+    /// Identifies the local replica that was read, to detect that it has since been replaced.
     var generation: UInt64 = 0
-    /// More changes may be available at once.
+    /// Whether another read may find more changes without waiting.
     var hasMore = false
     /// When the value of a watched key expires.
     var expiresAt = MonotonicTime.max
@@ -35,9 +36,9 @@ struct ShardChanges {
 struct ChangeReader {
     enum ChangeReading {
         case read(ShardChanges)
-        /// The shard cannot tell what was deleted since the position.
+        /// The watch must begin again, because the shard can no longer tell what was deleted since the position.
         case lost
-        /// This node has no member with a lease.
+        /// This node has no in-sync replica with a read lease.
         case unavailable
     }
 
@@ -73,7 +74,8 @@ struct ChangeReader {
                 guard let journal else { return read(interest.key, &found, in: &stream, store, now: now) }
                 let known = position.since.isNone ? position.pass?.through ?? stream.last : position.since
                 if known < stream.start, stream.keeps(.watchHorizon) { return .lost }
-                // Every member has the versions of a real cursor, so this one is forged, and might wait for ever.
+                // A real cursor names only committed versions, which every in-sync replica has. This one is forged, and
+                // waiting for its version might never end.
                 if position.pass?.through ?? .none > stream.last { return .lost }
                 if position.pass != nil, stream.keeps(.passTombstones) {
                     stream.housekeeping.notePass(after: known, now: now)
@@ -123,7 +125,7 @@ struct ChangeReader {
         found.needed = record?.version ?? .none
         found.next = WatchPosition(since: max(since, stream.commit, found.needed))
         guard let deadline = record?.deadline, deadline != 0 else { return .read(found) }
-        // The sweep would expire the value only some seconds later.
+        // Handle the expiry here, so that the watcher hears of it on time. The background sweep may take seconds.
         if deadline > now.milliseconds {
             found.expiresAt = MonotonicTime(milliseconds: deadline)
         } else if stream.role.isPrimary {
@@ -136,7 +138,8 @@ struct ChangeReader {
 
     // MARK: A prefix, by its journal
 
-    /// Returns false if a single entry has changed more data than fits into a response.
+    /// Adds the journal's changes to `found`. Returns false if a single write has changed more than fits into a
+    /// response.
     private func read(
         _ journal: Journal,
         _ found: inout ShardChanges,
@@ -156,7 +159,7 @@ struct ChangeReader {
             guard keysOfEntry.insert(entry.key).inserted else { continue }
             lookups += 1
             let version = store.withRecord(entry.key) { record in
-                // A newer record has an entry of its own.
+                // Skip a key that was written again: it is reported at its later journal entry.
                 if record.version == entry.version { found.add(WatchResponse.Change(record, now: now)) }
                 return record.version
             }
@@ -176,12 +179,12 @@ struct ChangeReader {
     private struct PassPlan {
         let store: ShardStore
         let through: Version
-        /// The journal does not reach back to the pass, so another pass will follow. A key that is written all the time
-        /// would escape them all. So the pass reports newer records too, though they may come again. So does
-        /// the first pass, which must miss no key that has a value.
+        /// Whether the pass also reports records newer than `through`, at the risk of duplicates. That is needed when
+        /// another pass will follow instead of the journal, because a constantly rewritten key would be too new for
+        /// every pass. It is also needed in a watch's first pass, which must report every key that has a value.
         let isBehind: Bool
-        /// The pass has taken so long that other members may lack the tombstones since. So the next one, up to this
-        /// version, follows here.
+        /// The `through` of a second pass that must follow on this node, or nil. It is set when this pass has taken so
+        /// long that other replicas may have removed the tombstones written meanwhile.
         let next: Version?
         let found: ShardChanges
     }
@@ -192,7 +195,7 @@ struct ChangeReader {
         )
         let start = plan.found.next.pass.flatMap { $0.store == storeID ? $0.cursor : nil } ?? .start
         var (found, cursor) = (plan.found, ScanCursor?.none)
-        // A very large value needs an answer of its own.
+        // If the changes overflow a response, try again with a single record.
         for maxBytes in [Self.changeBytes, 1] {
             found = plan.found
             cursor = plan.store.scan(from: start, since: since, maxBytes: maxBytes, budget: Self.passBudget) { record in
@@ -205,7 +208,8 @@ struct ChangeReader {
             }
             if found.bytes <= loop.settings.maxResponseBytes { break }
         }
-        // Check the horizon after the scan: a sweep raises it before a removed tombstone can be missed.
+        // Check the horizon (the newest removed tombstone's version) after the scan, so that it also covers tombstones
+        // removed during the scan. A watcher below it may have missed a deletion.
         if !since.isNone, since < plan.store.horizon, !loop.node.ablations.contains(.watchHorizon) { return .lost }
         found.needed = max(found.needed, plan.through)
         found.hasMore = true

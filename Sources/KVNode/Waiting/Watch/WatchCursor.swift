@@ -3,7 +3,8 @@ import KVStorage
 
 /// How far a watcher has come in one shard.
 struct WatchPosition: Equatable, Sendable {
-    /// A pass over the shard's table, which reports the records above `since` and up to `through`.
+    /// A scan of the shard's hash table that is in progress. It reports the records with versions above `since` and up
+    /// to `through`.
     struct Pass: Equatable, Sendable {
         var through: Version
         /// A hash of the scanning node's name. A table position is valid only there, so the pass stays at that node

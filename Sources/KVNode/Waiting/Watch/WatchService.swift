@@ -65,6 +65,7 @@ struct WatchService {
 }
 
 extension WatchCursor {
-    /// The key of the cursor's watcher. A node may serve one watch both directly and for another node, so those differ.
+    /// The key under which a node keeps the cursor's watcher. It differs for a relayed cursor, because a node may serve
+    /// the same watch both directly and for another node.
     var name: UInt64 { isRelayed ? ~id : id }
 }

@@ -2,7 +2,8 @@ import KVCore
 import KVMembership
 import KVWire
 
-/// Collects the changes of a watch from all its shards, and answers its requests (W1 to W4).
+/// Collects the changes of a watch from all its shards, and answers its requests (rules W1 to W4 of
+/// docs/replication.md).
 ///
 /// It reads the shards for which this node has an in-sync replica with a read lease, and asks the primaries of the
 /// others, with one request for each node. Between two requests it is cached for a moment, with the changes that it has
@@ -27,12 +28,13 @@ final class Watcher: Waiter {
         var failingSince: MonotonicTime?
     }
 
-    /// Changes, and the positions that follow them.
+    /// Changes that have been read but not delivered, and the positions to which their shards advance on delivery.
     private struct Batch {
         let changes: [WatchResponse.Change]
         let positions: [(part: Int, position: WatchPosition)]
         let bytes: Int
-        /// The version that the local replica must commit before the batch may be delivered (S4).
+        /// The version that the local replica must know to be committed (on all replicas) before the batch is delivered
+        /// (S4).
         var hold: (version: Version, generation: UInt64)?
         var hasMore = false
     }
@@ -44,7 +46,7 @@ final class Watcher: Waiter {
         /// Until when a new watcher waits for the first response from each shard, so that busy shards starve no others.
         let graceEnd: MonotonicTime
         let latestEnd: MonotonicTime
-        /// Some existing values had not been reported when the request arrived.
+        /// Whether the initial listing of existing values was unfinished when the request arrived.
         let wasCopying: Bool
     }
 
@@ -99,12 +101,12 @@ final class Watcher: Waiter {
     /// Whether the starting version is known for every shard.
     private var hasBegun: Bool { !parts.contains { $0.position.isFromNow } }
 
-    /// Some existing values have yet to be reported.
+    /// Whether the initial listing of existing values is unfinished.
     private var isCopying: Bool { parts.contains(where: \.position.isCopying) }
 
     // MARK: Requests
 
-    /// Whether the request follows this watcher's last answer.
+    /// Whether the request continues from the cursor of this watcher's last answer.
     func expects(_ request: WatchRequest) -> Bool { request.cursor == issued && request.key == interest.key }
 
     func begin(_ request: WatchRequest, _ frame: RequestFrame, of interest: Interest, now: MonotonicTime) {
@@ -374,8 +376,9 @@ final class Watcher: Waiter {
         for (name, indices) in groups.sorted(by: { $0.key < $1.key }) {
             lastRequest += 1
             for index in indices { parts[index].state = .asked(request: lastRequest, node: name) }
-            // The first request only shows that the node answers. The later ones wait long only if the watcher has been
-            // idle, so a caller that changes its node all the time leaves few of them behind.
+            // The first request returns at once, to show that the node answers. Later ones wait long only once this
+            // watcher has existed for a heartbeat. Otherwise a caller that keeps switching nodes would leave many
+            // abandoned requests waiting.
             let isProbe = indices.contains { !parts[$0].isHeard || parts[$0].failingSince != nil }
             let wait =
                 isProbe ? 1 : now < beganAt + node.times.heartbeat ? node.times.heartbeat : Self.longestRelayedWait
