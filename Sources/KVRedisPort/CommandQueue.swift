@@ -14,7 +14,7 @@ final class CommandQueue {
 
     var bytes: Bytes { Bytes(start: buffer.base + start, count: count) }
     var count: Int { buffer.count - start }
-    var heldBytes: Int { buffer.chargedBytes }
+    var heldBytes: Int { buffer.chargedBytes + parser.extraBytes }
     var mayHaveCommand: Bool { count >= neededBytes }
     /// The first command was already queued when an earlier one met an outage.
     var isFirstRefused: Bool { bytesSinceRefusal != nil }

@@ -49,6 +49,9 @@ package final class CommandParser {
     package init() {}
     deinit { items.deallocate() }
 
+    /// The memory that an unusually long list of arguments takes, in bytes.
+    package var extraBytes: Int { (items.count - Self.usualCapacity) * MemoryLayout<Bytes>.stride }
+
     /// Parses the command at the start of `input`.
     package func parse(_ input: Bytes) -> Result {
         var progress = Progress()
