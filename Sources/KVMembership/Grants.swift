@@ -2,7 +2,8 @@ import KVCore
 import KVSharding
 
 /// The grants that a node has given and received. A grant lets a process serve reads for one lease period, and a
-/// replica needs one from every other replica of its shard (R7).
+/// replica needs one from every other replica of its shard (rule R7 of docs/replication.md). A replica that lacks a
+/// grant forwards its reads.
 struct Grants: Sendable {
     private let times: ReplicationTimes
     /// For each process of another node, the end of the last grant that this node gave it.
@@ -37,8 +38,8 @@ struct Grants: Sendable {
     func isGranted(by node: String, at now: MonotonicTime) -> Bool { now < received[node]?.until ?? .zero }
 
     /// Returns when the first of these replicas' grants expires, or `max` if there are no other replicas.
-    /// - Parameter acceptsAnyProcess: breaks R7, for tests. A second process of a node cannot speak for the replica's
-    ///   process, which may still run.
+    /// - Parameter acceptsAnyProcess: also counts grants from another process of a replica's node. Only mutation tests
+    ///   set it: it is unsafe, because the replica's own process may still run and knows nothing of those grants.
     func leaseEnd(from others: [ShardView.Replica], acceptsAnyProcess: Bool = false) -> MonotonicTime {
         others.reduce(.max) { end, other in
             guard let grant = received[other.node], grant.process == other.process || acceptsAnyProcess else {

@@ -13,7 +13,7 @@ struct Knowledge: Sendable {
     var registry: RegistryContact
     var wall = WallTime.zero
     var disk = DiskCondition()
-    /// The cluster's durability level is `durable`.
+    /// Whether the cluster's durability level is `durable`.
     var isDurable = false
     /// The period from the start of this process's shutdown to its exit deadline, or nil if it is not shutting down.
     var drain: ClosedRange<MonotonicTime>?
@@ -34,6 +34,7 @@ struct Knowledge: Sendable {
     var isLeaving: Bool { drain != nil }
     var isPlannerPaused: Bool { wall.milliseconds < roster.policy?.pausedUntilMilliseconds ?? 0 }
 
+    /// Whether the protocol rule is enabled. It is always true outside mutation tests.
     func keeps(_ rule: MembershipRule) -> Bool { disabled.isEmpty || !disabled.contains(rule) }
 
     /// Whether the named node is this node, or has answered heartbeats recently.
@@ -54,7 +55,8 @@ struct Knowledge: Sendable {
     /// Whether the shard map assigns the shard to this node, and this process is not shutting down.
     func wants(_ shard: Int) -> Bool { !isLeaving && roster.owners(of: shard).contains(node) }
 
-    /// Whether the named node may leave the shard if its disk fails: enough members with good disks must remain (R17).
+    /// Whether the named node may leave the shard if its disk fails. Enough in-sync replicas with good disks must
+    /// remain (rule R17 of docs/replication.md).
     func mayLeaveForDisk(_ name: String, _ view: ShardView) -> Bool {
         guard roster.hasDisk(name), keeps(.failedDisk) else { return false }
         if view.joiner(name) != nil { return true }

@@ -1,5 +1,7 @@
 /// The states of the links between a cluster's nodes, as one node knows them. A link has the worse state of its two
 /// directions. One that is neither down nor late is good, also if nothing is known of it.
+///
+/// A link is down if requests over it go unanswered, and late if it was recently down or slow to answer.
 struct LinkMatrix: Sendable, Equatable {
     /// The two ends of a link, in either order.
     struct Link: Sendable, Hashable {
@@ -37,7 +39,7 @@ struct LinkMatrix: Sendable, Equatable {
         down.isEmpty || !others.contains { down.contains(Link(node, $0)) }
     }
 
-    /// R8: the best-connected group stays.
+    /// Chooses the members that stay in a shard during a partition (rule R8 of docs/replication.md).
     ///
     /// A group is a set of members with no down link inside. Groups rank by size, then by their nodes' down links in
     /// the whole cluster, then by their late links. Of equal groups every node prefers the same one.

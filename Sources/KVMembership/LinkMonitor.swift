@@ -4,23 +4,23 @@ import KVWire
 
 /// Measures a node's links to the other nodes with heartbeats. Each node's measurements form a row, which it includes
 /// in its heartbeat responses. The rows make up the `LinkMatrix`, by which the best-connected replicas stay in a shard
-/// (R8).
+/// (rule R8 of docs/replication.md).
 ///
 /// A Store is the request that replicates writes. Times are given in lease periods, one second by default.
 struct LinkMonitor: Sendable {
     /// The state that a node reports in its heartbeat responses, and that affects its shards.
     struct Condition: Sendable, Equatable {
         var hasRoom = true
-        /// The node is shutting down.
+        /// Whether the node is shutting down.
         var isLeaving = false
-        /// The node's disk is far behind, so no write can be durable there.
+        /// Whether the node's disk lags too far behind its memory to make new writes durable.
         var isDiskBehind = false
     }
 
     /// The resource usage that a node reports. Unlike a `Condition`, it does not affect any shard's membership.
     struct Capacity: Sendable, Equatable {
         var diskFails = false
-        /// The node is copying a shard, and is making progress.
+        /// Whether the node is copying a shard, and is making progress.
         var isCopying = false
         var memoryPercent = 0
         var hasCrowdedCalls = false
@@ -40,9 +40,9 @@ struct LinkMonitor: Sendable {
 
     /// The changes that a heartbeat response has revealed about a peer.
     struct News {
-        /// The node has never answered before.
+        /// Whether this is the peer's first response.
         var isFirstContact = false
-        /// The node answers again after a silence.
+        /// Whether the response follows a period of silence.
         var isReturn = false
         var isNewProcess = false
         var hasNewCondition = false
@@ -53,7 +53,7 @@ struct LinkMonitor: Sendable {
 
     private struct Link {
         let node: String
-        /// Since when the node is known; silence counts from then.
+        /// When this node began to monitor the peer. Until the first response, silence is measured from this time.
         var knownSince: MonotonicTime
         /// Whether this node sends heartbeats to the peer.
         var isCalled = true
@@ -73,7 +73,7 @@ struct LinkMonitor: Sendable {
         var requestReceivedAt = MonotonicTime.zero
         /// When the peer's current process was first heard of. The silence of an earlier one does not count.
         var processSince = MonotonicTime.zero
-        /// A Store has failed, so the link is down until this time, or until a Store succeeds.
+        /// Until when the link counts as down because a Store timed out. A successful Store clears it.
         var storesFailUntil = MonotonicTime.zero
         var lateUntil = MonotonicTime.zero
         var slowUntil = MonotonicTime.zero
@@ -90,7 +90,7 @@ struct LinkMonitor: Sendable {
     static let clockTolerance: UInt64 = 2000
     /// Padding that makes a heartbeat exceed even a jumbo frame, to detect links that lose only large packets.
     private static let padding = [UInt8](repeating: 0, count: 9000)
-    /// A node is slow if it delays its answers so long, and four times as long as other nodes do.
+    /// The least response delay at which a peer counts as slow. It must also be four times the median of all peers.
     private static let slowMilliseconds: UInt64 = 20
 
     private let times: ReplicationTimes

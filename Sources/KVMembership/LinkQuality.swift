@@ -5,7 +5,7 @@ import KVCore
 struct LinkQuality: Sendable {
     /// How long a link counts as unstable after its last fault.
     private static let memoryMilliseconds: UInt64 = 10_000
-    /// Two outages within this time make a link unstable. A single outage is over when it ends.
+    /// Two outages that begin within this time make a link unstable. A single outage does not.
     private static let outagesMilliseconds: UInt64 = 25_000
     /// Failures that begin within this time are one outage.
     private static let oneOutageMilliseconds: UInt64 = 1500
@@ -19,9 +19,9 @@ struct LinkQuality: Sendable {
     private(set) var delayMilliseconds: UInt64?
     private var delays: [UInt64] = []
     private var fastestRoundTrip = UInt64.max
-    /// The last heartbeat has failed.
+    /// Whether the last heartbeat failed.
     private(set) var isFailing = false
-    /// The other machine said that no process listens at the port.
+    /// Whether the last heartbeat's connection was refused, which means that no process listens at the peer's port.
     private(set) var isRefused = false
     private var failedAt = MonotonicTime.zero
     /// When the last two outages began, and when the last late answers came.

@@ -3,6 +3,9 @@ package import KVSharding
 package import KVWire
 
 /// A snapshot of the replication coordinator's state, for the node's status, its health probes and its shutdown.
+///
+/// The shard map says which nodes should hold a shard, and the shard's view lists those that do. A view's members are
+/// its in-sync replicas.
 package struct MembershipStatus: Sendable {
     /// Why a shard that the map wants at this node is not served here.
     package enum Wait: Sendable, Hashable {
@@ -36,9 +39,9 @@ package struct MembershipStatus: Sendable {
     /// The planner's policy, or nil if the cluster follows a map file.
     package var policy: ClusterPolicy? { roster.policy }
     package var exposures: [ShardMap.Exposure] { roster.exposures }
-    /// This process has read its own registration.
+    /// Whether this process has read its own registration back from the registry.
     package var isRegistered: Bool { roster.incarnation > 0 }
-    /// Another process has registered under this node's name.
+    /// Whether a newer process has registered under this node's name.
     package var isReplaced: Bool { roster.isReplaced }
     package var isLeaving: Bool { known.isLeaving }
     package var disk: DiskCondition { known.disk }
@@ -120,7 +123,7 @@ package struct MembershipStatus: Sendable {
         }
     }
 
-    /// The losses that no operator has acknowledged yet.
+    /// The possible data losses from shard recoveries that no operator has acknowledged yet.
     package var losses: [(shard: Int, loss: ShardView.Loss)] {
         replicas.compactMap { replica in replica.view?.loss.map { (replica.shard, $0) } }
     }
@@ -162,8 +165,8 @@ package struct MembershipStatus: Sendable {
 
     // MARK: Readiness
 
-    /// Whether this node can answer or forward the requests for half of its own shards, or for half of all shards. So a
-    /// shard that fails at all nodes makes none of them unready.
+    /// Whether this node can answer or forward the requests for at least half of its own shards, or half of all shards.
+    /// Requiring every shard would let one unavailable shard fail the readiness probes of all nodes.
     package var canServe: Bool {
         guard map != nil, isRegistered, !isReplaced else { return false }
         var own = (count: 0, usable: 0)

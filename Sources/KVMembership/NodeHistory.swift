@@ -6,14 +6,14 @@ package enum AwaitedShare: Sendable {
     case coming, plannerIsPaused, nodeIsRemoved
 }
 
-/// Follows over time whether the nodes of a planned cluster hold their shards, and gives the planner a condition for
-/// each. Every node does that, because any node may become the planner.
+/// Tracks each node's health over time, and summarizes it as a `Planner.Condition` for the planner, which assigns
+/// shards to nodes. Every node keeps this history, because any node may have to run the planner.
 struct NodeHistory: Sendable {
-    /// A time in which a node was silent or stalled. It goes on through short returns, so a node that flaps is replaced
-    /// too.
+    /// A period in which a node did not answer, or made no progress with its shards. Brief returns do not end a long
+    /// absence, so that a flapping node is eventually replaced too.
     private struct Absence {
         let since: MonotonicTime
-        /// The node has been absent for two leases or more.
+        /// Whether the absence has lasted two lease periods or more.
         var isLong = false
         /// When the node came back, or nil if it is still absent.
         var returnedAt: MonotonicTime?
@@ -60,7 +60,7 @@ struct NodeHistory: Sendable {
 
     init(restMilliseconds: UInt64) { self.restMilliseconds = restMilliseconds }
 
-    /// Some replica has yet to be copied.
+    /// Whether some node has yet to copy a shard that the map assigns to it.
     var isMoving: Bool { !census.lacking.isEmpty }
 
     /// Returns why this node, which started without shards, is still waiting for its share. Returns nil if it is not

@@ -6,15 +6,15 @@ package struct PlanningRound: Sendable {
     package var planner: Planner
     /// The revision of the map that the round starts from.
     package let epoch: UInt64
-    /// The node may write a map. Otherwise it only watches whether another node does.
+    /// Whether this node may write the resulting map. A standby planner first waits for the leading one to do so.
     package let mayWrite: Bool
     fileprivate let situation: PlanningSchedule.Situation
 
-    /// Some node is nearly full, so the plan depends on the sizes of the shards even if it would move none otherwise.
+    /// Whether the planner needs the shards' sizes because some node is nearly full, even if no other move is due.
     package var needsSizes: Bool { !situation.nearlyFull.isEmpty }
 }
 
-/// Decides when a node of a planned cluster runs the planner, and what it tells it of the other nodes.
+/// Decides when this node runs the planner, which assigns shards to nodes, and collects the planner's inputs.
 ///
 /// The primary of shard 1 plans. The next two primaries step in when a plan is not carried out. Competing planners do
 /// no harm, because the map changes by compare-and-set.
@@ -24,7 +24,7 @@ struct PlanningSchedule: Sendable {
         let revision: UInt64
         let change: UInt64
         let conditions: [String: Planner.Condition]
-        /// How full these nodes are, in steps of five percent.
+        /// The memory usage of each nearly full node, in units of five percent.
         let nearlyFull: [String: Int]
         let isPaused: Bool
         let turn: Int
@@ -44,7 +44,7 @@ struct PlanningSchedule: Sendable {
     private var settled: (situation: Situation, until: MonotonicTime)?
     /// The nodes whose last heartbeat response announced a shutdown.
     private var draining: [String] = []
-    /// The map that this node has wanted to change, and since when.
+    /// The epoch of the map that this node's plans would change, and since when. It tells a standby when to step in.
     private var undone: (epoch: UInt64, since: MonotonicTime)?
     /// Whether this node is the leading planner, which reports the obstacles to the plan.
     private(set) var isFirstPlanner = false
@@ -137,7 +137,8 @@ struct PlanningSchedule: Sendable {
     /// promptly.
     private var pause: UInt64 { history.isMoving ? period / 4 : period }
 
-    /// The first of the planners, as this node sees them.
+    /// Returns the node that should lead the planning: the first primary, in shard order, that is reachable and not
+    /// shutting down. It falls back to this node.
     static func firstPlanner(_ known: Knowledge, _ replicas: [Replica]) -> String {
         let primaries = replicas.lazy.compactMap { $0.view?.primary?.node }
         return primaries.first { $0 == known.node ? !known.isLeaving : known.isStaying($0) } ?? known.node

@@ -6,7 +6,8 @@ import KVSharding
 /// outcome is known.
 ///
 /// One batch is in flight at a time. A proposal whose response was lost stays *in doubt* until the shard's next view is
-/// known. Meanwhile this node does not extend the read leases of the replicas that the proposal drops (R7).
+/// known. Meanwhile this node does not extend the read leases of the replicas that the proposal drops (rule R7 of
+/// docs/replication.md).
 struct Proposals: Sendable {
     /// What has become of a proposal.
     enum Outcome {
@@ -28,12 +29,12 @@ struct Proposals: Sendable {
     private var batch: [Proposal] = []
     private var inFlight: Set<Int> = []
     private var inDoubt: Set<Int> = []
-    /// For each shard, the nodes that an open proposal drops.
+    /// For each shard, the nodes that a proposal in flight or in doubt would remove.
     private var dropped: [Int: Set<String>] = [:]
     /// For each node, the number of shards from which an open proposal drops it.
     private var dropCounts: [String: Int] = [:]
     private var retryAt = MonotonicTime.zero
-    /// The last batch has failed.
+    /// Whether the registry request for the last batch failed.
     private(set) var hasFailed = false
 
     var isBusy: Bool { !batch.isEmpty }
@@ -97,7 +98,7 @@ struct Proposals: Sendable {
         }
     }
 
-    /// The shard has a newer view, so no proposal that replaces the old one can be written any more.
+    /// Forgets a shard's proposals once it has a newer view, because their compare-and-set can no longer succeed.
     mutating func viewChanged(_ shard: Int) {
         inDoubt.remove(shard)
         stopDropping(shard)

@@ -5,13 +5,16 @@ import KVSharding
 struct CopyReport: Sendable, Hashable {
     /// The incarnation of the reporting process, a number that grows with each restart of its node.
     var incarnation: UInt64
-    /// The node has lost no data since this incarnation: every process since then closed its write-ahead log cleanly.
+    /// The incarnation since which the node has lost no data, because each process closed its write-ahead log cleanly.
     var intactSince: UInt64
     var copy: CopyState
 }
 
 /// Decides how to recover a shard that has lost all its members (in-sync replicas): which nodes to wait for, which copy
 /// wins, and which writes may be lost (R10). A copy's position is the version of the last write that it has applied.
+///
+/// A view is a numbered list of the shard's replicas, and each version contains the number of the view in which it was
+/// written. Tags such as R10 and S12 name rules of docs/replication.md.
 struct RecoveryPlan: Sendable {
     /// The nodes and disks that an operator has declared permanently lost, with `shardkv recover`.
     struct WriteOffs: Sendable {
@@ -36,7 +39,7 @@ struct RecoveryPlan: Sendable {
         let isIntact: Bool
     }
 
-    /// Every member is known to have lost its memory. Silence is no proof of that.
+    /// Whether every member has restarted, lost its copy or been declared lost. A merely silent one may still run.
     let hasLostAllMembers: Bool
     /// The nodes that may have a better copy than the winner, and have not answered.
     let awaited: [String]
@@ -56,7 +59,7 @@ struct RecoveryPlan: Sendable {
     init(_ view: ShardView, of shard: Int, reports: [String: CopyReport], writeOffs: WriteOffs, _ known: Knowledge) {
         let roster = known.roster
         let owners = roster.owners(of: shard)
-        // The members since the last view that could acknowledge a write.
+        // The replicas that had every acknowledged write: the members, and those that left after writes had stopped.
         let holders =
             view.members
             + view.former.filter { $0.leftIn > (known.keeps(.lastWritable) ? view.lastWritable : 0) }.map(\.replica)
@@ -109,8 +112,9 @@ struct RecoveryPlan: Sendable {
         guard let report, roster.hasCopy(replica), !view.hasAbandoned(report.copy.newest) else { return nil }
         let position = report.copy.position
         let isDamaged = position.isMixed && position.version.isNone
-        // A replica flushes its copy before it becomes a member, except for one that the shard was created with or
-        // recovered from.
+        // Reject a copy that is older than the replica must have been. A replica flushes before it becomes a member, so
+        // its position must reach the view in which it joined. One that the shard was created with or recovered from
+        // need only reach the starting position, `view.base`.
         let beganStream = replica.joined == view.streamStart && view.members.contains(replica)
         guard !isDamaged, position.version >= (beganStream ? view.base : Version(view: replica.joined, count: 0))
         else { return nil }

@@ -1,7 +1,8 @@
 import KVCore
 
 /// Tracks how long the registry has been reachable without a break. In a partition, a replica first waits for a
-/// better-connected group of replicas to act (R8). That wait must not count time in which the registry was down.
+/// better-connected group of replicas to act (rule R8 of docs/replication.md). That wait must not count time in which
+/// the registry was down.
 struct RegistryContact: Sendable {
     private let times: ReplicationTimes
     private var lastRequestAt: MonotonicTime?

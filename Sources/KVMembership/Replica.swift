@@ -9,6 +9,8 @@ import KVWire
 ///    ▲───────────┴───────────┘
 /// ```
 /// The view decides the role. A shard's first view, and the view of a recovery, make a node a member at once.
+///
+/// An entry is one write in the shard's replication log. Tags such as R15 and S7 name rules of docs/replication.md.
 struct Replica: Sendable {
     enum Role: Sendable {
         case outside(Outsider)
@@ -98,12 +100,12 @@ struct Replica: Sendable {
         let since: UInt64
         /// Whether it is this shard's turn to hand over to the primary that the shard map prefers.
         var mayHandOver = false
-        /// The next view needs a greater number than this.
+        /// A number that the next view's number must exceed, or 0 if no such request was made.
         var raiseAbove: UInt64 = 0
         /// An operator has acknowledged the losses up to this view.
         var acknowledgedThrough: UInt64 = 0
         var raise = Raise.none
-        /// When a write last named a level below `durable`.
+        /// When a write last asked for a durability level below `durable`, or nil if none has.
         var loweredAt: MonotonicTime?
     }
 
@@ -118,9 +120,9 @@ struct Replica: Sendable {
     private(set) var role: Role
     /// The view in which this node's replica joined, or 0 if the node has no replica.
     private(set) var joined: UInt64 = 0
-    /// The replica's disk has failed a durable write, so it leaves as soon as it may (R17).
+    /// Whether the disk has failed a durable write. The replica then leaves once the shard can do without it (R17).
     private(set) var hasFailedDisk = false
-    /// How long the node waited before it last joined again.
+    /// The last backoff before rejoining the shard, in milliseconds. It doubles if the replica is soon dropped again.
     private var rejoinPause: UInt64 = 0
 
     /// The recovery that this node runs while no member of the shard is reachable, or nil if there is none.
@@ -206,7 +208,7 @@ struct Replica: Sendable {
         member?.splitSince = since
     }
 
-    /// The registry has the same view under a newer revision.
+    /// Replaces the stored registry entry when the registry has the same view under a newer revision.
     mutating func refresh(_ entry: HeartbeatResponse.ViewEntry) { viewEntry = entry }
 
     private func duty(isFirst: Bool, beginsStream: Bool, in view: ShardView, _ known: Knowledge) -> Duty {

@@ -8,7 +8,7 @@ package struct ReplicaRole: Hashable, Sendable {
     /// Whether the replica orders the shard's writes: it is the first member, and has collected the entries of all
     /// other replicas.
     package var isPrimary: Bool
-    /// Another replica of the shard has no memory left.
+    /// Whether another replica of the shard has no memory left.
     package var isFull: Bool
 
     package init(isMember: Bool = false, isPrimary: Bool = false, isFull: Bool = false) {
@@ -19,6 +19,9 @@ package struct ReplicaRole: Hashable, Sendable {
 }
 
 /// The membership state of one shard, which the coordinator publishes to the node's request path.
+///
+/// Members are the shard's in-sync replicas, and entries are the writes in its replication log. Tags such as R17 name
+/// rules of docs/replication.md.
 package struct ReplicaState: Sendable, Hashable {
     package var role = ReplicaRole()
     /// The number of the shard's view (its current replica list), or 0 if this node has no replica.
@@ -36,8 +39,8 @@ package struct ReplicaState: Sendable, Hashable {
     package var isAfterGap = true
     /// Whether the view names this node as the primary, even if the takeover is not complete.
     package var isFirstMember = false
-    /// The node has no replica, but is about to get one, or had one before it restarted. So it must not tell clients
-    /// that the shard is not here.
+    /// Whether the node has no replica, but is about to get one or had one before it restarted. Such a node must not
+    /// tell clients that the shard belongs elsewhere.
     package var isWaiting = false
     /// Why the shard takes no writes now, or nil if it has enough members.
     package var tooFewMembers: String?
@@ -56,7 +59,8 @@ package struct ReplicaState: Sendable, Hashable {
 
     package init(redirect: View) { self.redirect = redirect }
 
-    /// - Parameter isBeingDropped: an open proposal of this node removes its own replica.
+    /// - Parameter isBeingDropped: whether this node has proposed a view without its own replica, and awaits the
+    ///   outcome.
     init(_ replica: Replica, _ known: Knowledge, isBeingDropped: Bool) {
         redirect = replica.clientView(known.roster)
         guard replica.joined > 0, let shardView = replica.view else {

@@ -1,7 +1,7 @@
 // Terms: a view is the numbered list of a shard's replicas, stored in the registry. Its members are the in-sync
 // replicas, and the first member is the primary. A member serves reads under a lease, which needs a grant from every
-// other replica. A kept copy is the data that a node retains after leaving a view. Numbers such as R7 refer to
-// docs/replication.md.
+// other replica. A kept copy is the data that a node retains after leaving a view. A step is the handling of one input.
+// Tags such as R7 name rules of docs/replication.md.
 
 package import KVCore
 import KVRegistry
@@ -26,13 +26,14 @@ package struct ReplicationCoordinator: Sendable {
         var staleLeases: Set<Int> = []
         /// Whether a new grant has arrived, so that the leases of all shards must be renewed.
         var hasNewGrants = false
-        /// These are reported together: the shards that dropped this node, and those that it has recovered.
+        /// The shards that dropped this node, and those that it recovered, collected so that one event covers many
+        /// shards.
         var dropped: [Int] = []
         var recovered: [RecordLoss?: [Int]] = [:]
     }
 
-    /// The maximum number of shards copied concurrently. Only two of them get more than their first page: see the
-    /// node's `Copies`.
+    /// The maximum number of shards copied concurrently. KVNode's `Copies` further limits the large ones: only two at a
+    /// time fetch more than one page of records.
     private static let maxCopies = 16
     /// The maximum number of primaries handed over per heartbeat interval. Each handover briefly delays the shard's
     /// writes.
@@ -55,10 +56,10 @@ package struct ReplicationCoordinator: Sendable {
     /// The greatest registry revision that this process has seen. It reveals a registry restored from an old backup
     /// (R12).
     package private(set) var registryRevision: UInt64 = 0
-    /// The registry's keys whose newest values cannot be read, and why. The node neither changes nor reads such a
-    /// shard.
+    /// The registry keys whose newest values cannot be decoded, and why. If such a value is a shard's view, this node
+    /// proposes no change to it and holds no read lease for the shard.
     package private(set) var unreadableValues: [String: (revision: UInt64, reason: String)] = [:]
-    /// Counts the changes of views.
+    /// The number of views that this process has adopted, over all shards. Peers use it to fetch only newer views.
     private var changeCount: UInt64 = 0
     /// A cache of the nodes that appear in any view, with the `changeCount` at which it was computed.
     private var nodesInViews: (change: UInt64, names: Set<String>) = (0, [])
@@ -240,8 +241,8 @@ package struct ReplicationCoordinator: Sendable {
         askForGrants()
     }
 
-    /// Spreads the primaries as the map lists them (S7), since a write costs its primary most, and looks for shards
-    /// whose writes can all be durable again (R18).
+    /// Hands shards over to the primaries that the map prefers (S7), which balances the load because a primary does
+    /// most of a write's work. Also queues the shards whose writes can all be made durable again (R18).
     private mutating func visitPrimaries() {
         guard now >= visitPrimariesAt else { return }
         visitPrimariesAt = now + known.times.heartbeat
@@ -500,7 +501,8 @@ package struct ReplicationCoordinator: Sendable {
                 continue
             }
             rules.checkInvariants(of: next)
-            // R8: a replica that is about to be dropped gets no grant any more, even if the answer is lost.
+            // Stop granting to the replicas that the proposal drops. It may take effect even if the registry's response
+            // is lost, and they must not hold a lease then (R8).
             let dropped =
                 self[shard].view?.replicas.filter { !next.replicas.contains($0) && known.keeps(.regrant) } ?? []
             let revision = self[shard].revision
@@ -695,8 +697,8 @@ package struct ReplicationCoordinator: Sendable {
         self[shard].takeover = takeover
     }
 
-    /// Has all replicas flush before a view promises that all writes are durable (R18). The flush runs after this
-    /// step's local actions, which already make all later writes durable.
+    /// Has all replicas flush the earlier writes before a view promises that all writes are durable (R18). No write is
+    /// missed: the state that this step publishes makes new writes durable before the flush starts.
     private mutating func flushIfNeeded(_ shard: Int) {
         if ViewRules(self[shard], known).shouldRaise {
             let raise: Replica.Primary.Raise = known.keeps(.raisedLevel) ? .due(.zero) : .flushed

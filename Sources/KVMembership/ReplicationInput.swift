@@ -5,6 +5,8 @@ package import KVWire
 
 /// An event that a `ReplicationCoordinator` processes. A view is the numbered list of a shard's replicas, and a kept
 /// copy is the data that a node retains after leaving a view.
+///
+/// A step is the handling of one input. Tags such as S13 name rules of docs/replication.md.
 package enum ReplicationInput: Sendable {
     /// Entries of the registry: either all of them, or those that changed.
     case registry([RegistryEntry])
@@ -12,7 +14,7 @@ package enum ReplicationInput: Sendable {
     case registryAnswered
     /// Whether the cluster's durability level is `durable`.
     case level(isDurable: Bool)
-    /// The outcome of the proposed changes.
+    /// The registry's response to the view changes that the action `replace` proposed.
     case replaced(Result<[RegistryOutcome], RegistryError>)
     /// Time has passed: expected about every 50 ms. It tells how full the node's memory for records is.
     case tick(memoryPercent: Int)
@@ -40,11 +42,11 @@ package enum ReplicationInput: Sendable {
     case answered(node: String)
     /// The condition of this node's disk has changed.
     case disk(DiskCondition)
-    /// The disk has failed to take the durable writes of these shards, or lets them wait.
+    /// The durable writes of these shards have failed or stalled on this node's disk.
     case diskFailed([Int])
-    /// All replicas of this view have flushed the shard's stream, or have failed to.
+    /// The outcome of the action `flush`. `isDone` tells whether all replicas of this view flushed the shard's writes.
     case flushed(shard: Int, view: UInt64, isDone: Bool)
-    /// Writes to these shards have named a level below `durable`.
+    /// Writes to these shards have asked for a durability level below `durable`.
     case levelLowered([Int])
     /// The shard's kept copy has been saved as a backup.
     case setAside(shard: Int)
@@ -84,9 +86,9 @@ package enum ReplicationAction: Sendable {
     case readRegistry
     /// Find out which of these processes have exited.
     case findEnded([UInt64])
-    /// Copy the shard from another node, for the replica that joined in this view. An earlier copy of the shard stops.
+    /// Copy the shard from `source`, for the replica that joined in the view `joined`. It cancels any earlier attempt.
     case copy(shard: Int, joined: UInt64, source: String, id: UInt64)
-    /// As a new primary, take the entries that another replica has.
+    /// As a new primary, fetch the uncommitted writes of the replica on `node`.
     case gather(shard: Int, view: UInt64, node: String)
     /// As the primary, have all replicas flush the shard's writes to disk.
     case flush(shard: Int, view: UInt64)

@@ -11,11 +11,12 @@ package struct ReplicationTimes: Sendable {
     package var silence: UInt64 { lease / 2 }
     /// When one fault breaks several links, all of them are detected within this time of the first.
     package var spread: UInt64 { 2 * heartbeat }
-    /// A node that is cut off is dropped within this time. A link counts as late for as long.
+    /// The time within which a partitioned node is dropped from its shards. It is also how long a link counts as
+    /// unreliable ("late") after a failed or delayed heartbeat.
     package var isolation: UInt64 { 3 * lease }
     /// How long a node counts as slow after it was last found so.
     package var slowness: UInt64 { 10 * lease }
-    /// How long a view must have lasted before its primary hands over to a node that the map prefers.
+    /// How long a shard's replica list must be unchanged before its primary hands over to one that the map prefers.
     package var settling: UInt64 { 3 * lease }
     /// How long a replica may take to flush a durable write.
     package var flush: UInt64 { 3 * lease }

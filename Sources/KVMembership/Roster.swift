@@ -20,7 +20,7 @@ struct Roster: Sendable {
     /// The revision of this process's registration. It is 0 until the process has registered and may take part in
     /// shards.
     private(set) var incarnation: UInt64 = 0
-    /// Another process has registered under this node's name since.
+    /// Whether a newer process has registered under this node's name.
     private(set) var isReplaced = false
     private(set) var map: ShardMap?
     /// The revision of the map's entry.
@@ -65,6 +65,8 @@ struct Roster: Sendable {
     /// Returns the revision of a node's latest registration, or 0 if it has never registered.
     func incarnation(of name: String) -> UInt64 { registrations[name]?.incarnation ?? 0 }
 
+    /// Whether the operating system has confirmed the process's exit. Unlike `isOver`, this proves that it serves no
+    /// more reads, so its lease need not be waited out.
     func hasEnded(_ process: UInt64) -> Bool { ended.contains(process) }
 
     func hasDisk(_ name: String) -> Bool { registrations[name]?.node.disk != nil }
@@ -90,13 +92,13 @@ struct Roster: Sendable {
         }
     }
 
-    /// A newer process has registered for the replica's node.
+    /// Whether a newer process has registered for the replica's node. The old process may still be running.
     func hasRestarted(_ replica: ShardView.Replica) -> Bool { incarnation(of: replica.node) > replica.incarnation }
 
     /// Whether the replica's process has exited, or its node has restarted.
     func isOver(_ replica: ShardView.Replica) -> Bool { hasEnded(replica.process) || hasRestarted(replica) }
 
-    /// As far as this node knows, the replica's records are still in its memory or on its disk.
+    /// Whether the replica's records are still in its memory or on its disk, as far as this node knows.
     func hasCopy(_ replica: ShardView.Replica) -> Bool {
         !isOver(replica) || replica.hasDisk && registrations[replica.node]?.node.disk == replica.disk
     }

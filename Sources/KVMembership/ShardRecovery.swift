@@ -1,11 +1,14 @@
 import KVCore
 import KVSharding
 
-/// One node's recovery of a shard whose members (in-sync replicas) are all unreachable (R10). It lasts until the view
-/// changes.
+/// One node's recovery of a shard whose members (in-sync replicas) are all unreachable (rule R10 of
+/// docs/replication.md). It lasts until the shard's view, its replica list, changes.
 ///
 /// It asks the nodes how up to date their copies are, and a `RecoveryPlan` picks one from the answers. Nothing is
 /// merged: the winner becomes the only member, and the others catch up as after any restart.
+///
+/// Writes resume once the shard has its minimum of members. The table that deduplicates retried writes is lost, though,
+/// so the shard also refuses writes that could be retries from before the recovery (rule S5).
 struct ShardRecovery: Sendable {
     private let view: ShardView
     private let shard: Int

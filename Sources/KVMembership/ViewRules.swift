@@ -5,6 +5,8 @@ import KVSharding
 ///
 /// A view's members are its in-sync replicas, and the first one is the primary. A member serves reads only with a grant
 /// from every other replica, which lasts one lease period. A group is a set of members that can all reach each other.
+///
+/// Tags such as R8 and S7 name rules of docs/replication.md.
 struct ViewRules {
     enum Decision: Equatable {
         case stay
@@ -15,7 +17,7 @@ struct ViewRules {
 
     private let known: Knowledge
     private let replica: Replica
-    /// The answer to an earlier proposal for the shard was lost.
+    /// Whether the registry's response to an earlier proposal for the shard was lost, so that its outcome is unknown.
     private let isInDoubt: Bool
 
     private var roster: Roster { known.roster }
@@ -97,7 +99,8 @@ struct ViewRules {
 
     /// Builds the view that recovers the shard, with the node that has the best copy as its only member (R10).
     private func recover(_ view: ShardView, _ plan: RecoveryPlan, with winner: RecoveryPlan.Winner) -> Decision {
-        // New versions must be above those of all copies, also if the registry has lost views.
+        // A write's version begins with its view's number. Choose a number above that of every copy, so that versions
+        // keep growing even if the registry has lost views.
         let number = max(view.number, plan.newestView) + 1
         guard let member = roster.replica(at: winner.node, joined: number) else { return .wait }
         var next = view.restarted(by: member, at: winner.position, leavesGap: plan.leavesGap)
@@ -279,7 +282,7 @@ struct ViewRules {
         let order = owners.filter { !links.slowNodes.contains($0) } + owners.filter(links.slowNodes.contains)
         let members = order.compactMap(view.member)
         guard members.count == view.members.count, members[0].node != node else { return nil }
-        // The next primary needs an answer from every replica.
+        // Hand over only if all replicas are healthy, because the next primary must collect their uncommitted writes.
         let areWell = replica.others(than: node).allSatisfy { other in
             let condition = links.condition(of: other.node)
             return links.isInContact(other.node) && !roster.isOver(other) && !condition.isLeaving
@@ -344,7 +347,8 @@ struct ViewRules {
         }
     }
 
-    /// All nodes that the map wants are members, so no other copy is needed.
+    /// Whether all nodes that the map assigns to the shard are members, which makes former replicas' copies
+    /// unnecessary.
     private func isComplete(_ view: ShardView) -> Bool { owners.allSatisfy { view.member($0) != nil } }
 }
 

@@ -8,7 +8,7 @@ struct WorkQueue: Sendable {
     private var marked: [Int] = []
     /// For each waiting shard, the earliest time at which a tick looks at it.
     private var waiting: [Int: MonotonicTime] = [:]
-    /// The last waiting shard that a tick has looked at.
+    /// The last waiting shard that a tick examined. The next tick continues after it, so that no shard starves.
     private var lastWaiting = 0
     private(set) var changing: Set<Int> = []
 
@@ -35,7 +35,7 @@ struct WorkQueue: Sendable {
 
     mutating func takeChanging() -> [Int] { exchange(&changing, with: []).sorted() }
 
-    /// Marks the waiting shards whose turn it is, and returns them.
+    /// Queues the waiting shards that are due for the current step, round-robin up to the limit, and returns them.
     mutating func tick(now: MonotonicTime) -> [Int] {
         let shards = waiting.filter { $0.value <= now }.keys.sorted()
         let first = shards.firstIndex { $0 > lastWaiting } ?? 0
