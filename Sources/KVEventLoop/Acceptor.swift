@@ -67,7 +67,8 @@ struct Acceptor {
         }
     }
 
-    /// Gives a connection an ordinary slot, or else a reserved one on trial (see `ConnectionSlots`).
+    /// Admits a connection. Near the connection limit it is admitted only provisionally ("on trial", see
+    /// `ConnectionSlots`). At the limit it displaces the oldest such connection, or is refused.
     private mutating func admit(_ socket: Int32, of listener: Listener, _ sockets: inout ClientSockets) {
         let (count, limit) = (gauges.connectionCount.load(ordering: .relaxed), sockets.slots.limit)
         if count < sockets.slots.unreserved {
@@ -117,7 +118,7 @@ struct Acceptor {
         if listener.port == nil { ServerConnection.goAway(sockets.slots.refusal(now: sockets.clock.now), to: output) }
         _ = linux_send(socket, output.base, output.count)
         output.clear()
-        // A socket closed over unread bytes is reset, and the client may never see the reason.
+        // Discard the input first. Closing a socket with unread bytes resets it, and the client could miss the reason.
         shutdown(socket, Int32(SHUT_WR))
         _ = recv(socket, sockets.readBuffer.baseAddress, sockets.readBuffer.count, 0)
         Glibc.close(socket)
@@ -159,7 +160,7 @@ struct Acceptor {
         return loops[nextLoop]
     }
 
-    /// Pauses accepting, because a failing `accept` would make the loop spin. Returns whether the pause is new.
+    /// Pauses accepting, because a failing `accept` would make the loop spin. Returns whether a warning is due.
     private mutating func pause(at now: LoopTime) -> Bool {
         for listener in listeners { epoll.remove(listener.socket) }
         resumesAt = now + Self.pauseMilliseconds

@@ -10,11 +10,15 @@ internal import Synchronization
 /// keeps their epoll registrations, deadlines and memory charges up to date. It does not interpret requests.
 ///
 /// A connection is registered for reading or for writing, never for both: while it has unsent responses, nothing more
-/// is read from it. So a client that never reads costs one output limit, one response and one read. Only a
-/// `PortSession` may ask to read ahead, within the memory budget.
+/// is read from it. So a client that never reads ties up at most `outputLimitBytes`, one more response and the bytes of
+/// one read. Only a `PortSession` may ask to read ahead, within the memory budget.
 ///
 /// Any function that sends or charges memory may close and free the connection. Callers must check its result, or not
 /// use the connection afterwards.
+///
+/// A *pass* is one iteration of the event loop. A *turn* is a time slice for a long request, such as a scan. A
+/// *session* translates another protocol, such as gRPC or Redis. A *reserved slot* is a place within the connection
+/// limit that is kept for other nodes and operators.
 struct ClientSockets: ~Copyable {
     static let bufferBytes = 256 << 10
     /// The size of one read from a client that has not authenticated yet.
@@ -45,7 +49,8 @@ struct ClientSockets: ~Copyable {
         byteCount: ClientSockets.bufferBytes + CrossConnectionBatch.mostBytes,
         alignment: 64
     )
-    /// How many connections are not registered for reading: they wait for their clients, or for their turn.
+    /// How many connections are not registered just for reading, because they have unsent output, are paused, or wait
+    /// for their turn.
     private var waitingCount = 0
 
     init(
@@ -245,7 +250,7 @@ struct ClientSockets: ~Copyable {
         UnsafeMutableRawBufferPointer(rebasing: input[batch.byteCount...])
     }
 
-    /// Anybody who reaches the port can connect, so a client gets only small reads until it has authenticated.
+    /// Returns a small part of the read buffer, to limit the work that an unauthenticated client can cause per read.
     func anonymousReadBuffer(of connection: Connection.Pointer) -> UnsafeMutableRawBufferPointer {
         let limit = Self.anonymousBytes + (connection.pointee.tls?.session.heldBytes ?? 0)
         return UnsafeMutableRawBufferPointer(rebasing: readBuffer[..<limit])
@@ -314,7 +319,8 @@ struct ClientSockets: ~Copyable {
         if connection.pointee.output.isEmpty {
             let wasIdle = !connection.pointee.hasSessionWork
             connection.pointee.hasSessionWork = session.write(to: output, limit: configuration.outputLimitBytes)
-            // A stream's next request comes from the session itself, and has not waited since the last read.
+            // The session generates a streaming call's next request itself. Reset the read time, or the request would
+            // seem to have been queued since the client last sent bytes, and might be shed.
             if wasIdle, connection.pointee.hasSessionWork { connection.pointee.readAt = clock.busy }
             if session.isOver { connection.pointee.dropSession() }
             guard sendOutput(connection) else { return }
@@ -429,7 +435,7 @@ struct ClientSockets: ~Copyable {
         return !budget.isExceeded || budget.askOtherLoops(toSpare: connection, at: clock.passStart)
     }
 
-    /// Evicts this loop's heaviest connection if another loop has asked for memory.
+    /// Evicts this loop's connection with the greatest `ConnectionBudget.weight`, if another loop has asked for memory.
     mutating func giveMemory() {
         guard budget.isExceeded, let heaviest = heaviest(beside: nil),
             weight(heaviest) >= budget.requestedWeight

@@ -14,34 +14,36 @@ struct Connection: ~Copyable {
         case lingering
     }
 
+    /// The stages of a provisional admission. Near the connection limit, the remaining capacity is reserved for other
+    /// nodes and operators, so a new connection must show that it may stay (see `ConnectionSlots`).
     enum Trial {
         case none
         /// The client has sent no request yet.
         case begun
         /// The next request decides whether the connection stays.
         case greeted
-        /// The client has sent a token. If that gives it no slot, the next request decides.
+        /// The client has authenticated. If that does not entitle it to stay, its next request decides.
         case proved
         /// The client's first request was handled, and the loop must now decide whether it stays.
         case served
-        /// The client has asked for the status. It stays until another client needs its slot.
+        /// The client has sent GetStatus, as operators' tools do. It stays until a new connection displaces it.
         case guest
     }
 
     let socket: Int32
     /// Nil if the connection is not encrypted.
     var tls: TLSLayer?
-    /// The port of another protocol. It is set until the loop has made the session.
+    /// The listener's protocol, if it is not ShardKV's own. It is cleared once the loop has created `session` from it.
     var port: (any Port)?
     /// Translates gRPC or Redis. It is nil for ShardKV's own protocol, and once the connection is closing.
     var session: (any PortSession)?
-    /// The session has more to write, or more requests.
+    /// Whether `session` has more output to write, or more requests for the handler.
     var hasSessionWork = false
     /// When the session should next check for stalled calls.
     var nextStallCheck = LoopTime.zero
     /// An extra memory charge for a session that stays unauthenticated, for the buffers of TLS and HTTP/2.
     var anonymousBytes = 0
-    /// The client has not finished its TLS handshake, or has not presented a required token.
+    /// Whether the client has yet to finish its TLS handshake, or to present a required token.
     var isAnonymous = true
     /// When the connection was accepted, or its token revoked. The authentication timeout starts here.
     var acceptedAt = LoopTime.zero
@@ -51,22 +53,22 @@ struct Connection: ~Copyable {
     var input = ByteQueue()
     /// How many bytes the incomplete frame at the start of `input` needs in all, or 0 if whole frames wait.
     var bytesNeeded = 0
-    /// The time of the last read, in the loop's busy time.
+    /// When the socket was last read. Load shedding measures the requests' queueing delay from this time.
     var readAt = BusyTime.zero
     var output = ByteQueue()
-    /// The next request is a long one, such as a Scan, and must wait in the loop's `TurnQueue`.
+    /// Whether the next request is a long one, such as a Scan, and must wait in the loop's `TurnQueue`.
     var awaitsTurn = false
     /// Whether the connection is in the loop's `TurnQueue`.
     var isQueued = false
     /// The remaining work of a long answer, and its output so far.
     var longAnswer: (any LongAnswer)?
     var partialAnswer: OutputBuffer?
-    /// The peer has proved that it is another node of the cluster.
+    /// Whether the peer has proved that it is another node of the cluster.
     var isOfNode = false
     var debts = Debts()
-    /// The client has half-closed the connection, and still waits for responses.
+    /// Whether the client has half-closed the connection, and still waits for responses.
     var hasEnded = false
-    /// The client has been sent GOAWAY because the server is draining.
+    /// Whether the client has been sent GOAWAY because the server is shutting down.
     var knowsDraining = false
     /// The epoll events that it is registered for.
     var interest: UInt32
@@ -76,12 +78,12 @@ struct Connection: ~Copyable {
     var index = 0
     /// The bytes that are currently charged to the `ConnectionBudget` for this connection.
     var chargedBytes = 0
-    /// Another loop was asked to free memory for this connection.
+    /// Whether the other loops were already asked to free memory, so that this connection need not be evicted.
     var isSpared = false
     /// The bytes transferred since the deadline was set, and the time of the last transfer, on the monotonic clock.
     var movedBytes = 0
     var movedAt = LoopTime.zero
-    /// The state of a connection in a reserved slot, until it has shown that it may stay.
+    /// The progress of a provisional admission, or `.none` if the connection is fully admitted.
     var trial = Trial.none
 
     init(socket: Int32, number: UInt64, limit: RequestLimit, interest: UInt32, deadline: LoopTime) {
@@ -91,7 +93,7 @@ struct Connection: ~Copyable {
         self.deadline = deadline
     }
 
-    /// The usual state between two requests: no buffered bytes, no pending answers, and no deadline.
+    /// Whether the connection is open and waits for its next request, with no buffered bytes and no deadline.
     var isAtRest: Bool {
         input.capacity | output.capacity | chargedBytes == 0
             && deadline == .zero && interest == Epoll.readable && phase == .open
@@ -105,12 +107,13 @@ struct Connection: ~Copyable {
         return inputBytes + sessionBytes + output.usedBytes + (partialAnswer?.count ?? 0) + (tls?.heldBytes ?? 0)
     }
 
-    /// Backpressure: reading pauses while too many responses are pending. A single large request does not pause it.
+    /// Whether reading is paused, because the client has half-closed or too many responses are pending. A single large
+    /// request does not pause it.
     var isPaused: Bool {
         hasEnded || debts.bytes >= ServerConfiguration.owedLimitBytes && debts.count > 1
     }
 
-    /// Whole frames wait until the output has drained.
+    /// Whether complete requests, or work of the session, are waiting for the output to drain.
     var hasWaitingFrames: Bool { bytesNeeded == 0 && !input.isEmpty || hasSessionWork }
 
     /// Stops handling requests. The connection is closed once its output has been sent.
@@ -130,7 +133,7 @@ struct Connection: ~Copyable {
     /// Advances `trial` after a frame was handled.
     mutating func advanceTrial() {
         switch trial {
-        // Its request is not known yet, or it is already closing.
+        // Do not advance while the request still waits to be handled, or once the connection is closing.
         case _ where awaitsTurn || phase != .open: break
         case .none, .proved, .served, .guest: break
         case .begun: trial = .greeted

@@ -37,8 +37,8 @@ struct ConnectionBudget {
         gauges.heldBytes.subtract(connection.pointee.chargedBytes, ordering: .relaxed)
     }
 
-    /// The bytes held, times the milliseconds without a transfer. An active connection counts as briefly idle.
-    /// Anonymous clients are evicted first, and other nodes last.
+    /// Returns a connection's priority for eviction: its bytes times its idle milliseconds, plus 100 so that active
+    /// connections also rank by size. It is scaled up for unauthenticated clients, and down for other nodes.
     func weight(of connection: Connection.Pointer, at now: LoopTime) -> Int {
         let pause = now.milliseconds(since: connection.pointee.movedAt)
         let weight = connection.pointee.chargedBytes * Int(100 + min(pause, 100_000))

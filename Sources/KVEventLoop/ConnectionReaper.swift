@@ -20,7 +20,7 @@ struct ConnectionReaper {
         sockets.forEachConnection { sockets, connection in checkDeadline(of: connection, &sockets, handler) }
     }
 
-    /// Makes each connection whose token was revoked anonymous again, with the timeout of a new connection.
+    /// Marks each connection whose token was revoked as unauthenticated, and restarts its authentication timeout.
     func findRevoked(in sockets: inout ClientSockets, _ handler: some RequestHandler) {
         for connection in sockets.table.all where !connection.pointee.isAnonymous {
             connection.pointee.session?.reviewAccess()
@@ -56,7 +56,7 @@ struct ConnectionReaper {
         sockets.scheduleDeadlineCheck(at: connection.pointee.nextStallCheck)
     }
 
-    /// Whether an anonymous client has timed out. The timeout is shorter while the server is short of slots.
+    /// Whether an unauthenticated client has timed out. The timeout is shorter near the connection limit.
     private func hasOverstayed(_ connection: Connection.Pointer, _ sockets: inout ClientSockets) -> Bool {
         let (short, long) = (configuration.trialMilliseconds, configuration.prefaceTimeoutMilliseconds)
         let waited = sockets.clock.passStart.milliseconds(since: connection.pointee.acceptedAt)
@@ -67,8 +67,8 @@ struct ConnectionReaper {
             )
             return false
         }
-        // A health check needs no token, and a session's client shows its token only with a call. So it may stay
-        // while there is memory for it.
+        // On the ports of other protocols, a legitimate client may not have sent a token yet: gRPC sends it only with a
+        // call, and health checks need none. Such a client may stay while the memory budget allows.
         guard connection.pointee.session?.isEstablished == true else { return true }
         connection.pointee.anonymousBytes = Self.libraryBytes
         sockets.scheduleDeadlineCheck(at: sockets.clock.passStart + short)

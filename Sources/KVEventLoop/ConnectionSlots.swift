@@ -2,7 +2,8 @@ internal import KVCore
 internal import KVWire
 internal import Synchronization
 
-/// Enforces the server's connection limit, and keeps some slots in reserve for other nodes and for operators.
+/// Enforces the server's connection limit, in which each connection takes one slot. Some slots are reserved for other
+/// nodes and for operators. A client is anonymous until it has authenticated.
 ///
 /// A connection in a reserved slot is on trial. It stays if its first request proves that it is another node, or asks
 /// for the status. An authenticated client also stays if anonymous clients hold the ordinary slots. Any other client
@@ -44,7 +45,7 @@ struct ConnectionSlots {
     /// Lets a connection on trial stay.
     mutating func endTrial(_ connection: Connection.Pointer) {
         connection.pointee.trial = .none
-        // A connection that ends, or leaves its answers unread, keeps its deadline.
+        // Cancel the trial's timeout, unless the connection is closing or has unread responses and needs a deadline.
         if connection.pointee.phase == .open && connection.pointee.output.isEmpty {
             connection.pointee.deadline = .zero
         }

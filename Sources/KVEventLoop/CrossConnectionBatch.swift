@@ -3,8 +3,8 @@ internal import KVWire
 /// Small requests from several connections, one from each. They are answered together, so that the handler can prefetch
 /// their records. The owner keeps their bytes in its read buffer.
 ///
-/// The last request is answered first. Otherwise its client would send its next request too late for the next pass,
-/// come last again in the pass after that, and wait for both.
+/// The last request is answered first. Otherwise its client would send its next request too late for the event loop's
+/// next iteration, come last again in the one after that, and wait for both.
 struct CrossConnectionBatch: ~Copyable {
     struct Arrival {
         let connection: Connection.Pointer
@@ -17,9 +17,9 @@ struct CrossConnectionBatch: ~Copyable {
     private let arrivals = UnsafeMutablePointer<Arrival>.allocate(capacity: Self.capacity)
     private let frames = UnsafeMutablePointer<RequestFrame>.allocate(capacity: Self.capacity)
 
-    /// Large enough to hide cache misses, and small enough that the first request hardly waits.
+    /// The most requests in a batch: enough to hide cache misses, and few enough that the first one hardly waits.
     private static let capacity = 16
-    /// A larger request costs more than the memory latency that the batch hides.
+    /// The size limit of a batched request. For larger ones, prefetching saves little compared with their other costs.
     private static let longestBytes = 4096
     static let mostBytes = capacity * longestBytes
 

@@ -9,7 +9,7 @@ struct Epoll: Sendable {
     static let none: UInt32 = 0
     static let readable = EPOLLIN.rawValue
     static let writable = EPOLLOUT.rawValue
-    /// The peer is gone in both directions; reported whether asked for or not.
+    /// The events for a failed or fully closed socket. They are reported even without being requested.
     static let broken = EPOLLERR.rawValue | EPOLLHUP.rawValue
 
     init() throws(ServerError) {

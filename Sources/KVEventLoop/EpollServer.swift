@@ -69,7 +69,7 @@ package final class EpollServer: Sendable {
     package func limitMemory(to bytes: Int) { gauges.budgetBytes.store(bytes, ordering: .relaxed) }
 
     /// Binds the configured addresses, and serves from then on. To be called once.
-    /// - Returns: where the listeners are, in their order.
+    /// - Returns: the listeners' bound addresses, in the order of the configuration.
     package func start() throws(ServerError) -> [BoundAddress] {
         limitMemory(to: configuration.memoryBudgetBytes)
         var listeners: [Listener] = []

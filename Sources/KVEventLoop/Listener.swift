@@ -18,8 +18,8 @@ struct Listener: Sendable {
         credentials.map { TLSLayer($0.context, acceptsPlain: acceptsPlain, port: port) }
     }
 
-    /// Resolves the host, binds exactly that address and listens. Where a name has several addresses, an IPv4 one comes
-    /// first: every client reaches it.
+    /// Resolves the host, binds exactly that address and listens. Where a name has several addresses, an IPv4 one is
+    /// preferred, because not every client has IPv6.
     init(_ configuration: ListenerConfiguration) throws(ServerError) {
         let (host, port) = (configuration.host, configuration.port)
         var hints = addrinfo()

@@ -5,8 +5,8 @@ import KVCore
 ///
 /// After a burst or a short stall it is best to answer all requests. So, as in CoDel, shedding starts only when
 /// requests have been late for a while: then they arrive faster than the server answers. A request is shed when it has
-/// waited for a quarter of its timeout. It may have waited as long again before it was read, and its caller would
-/// discard a late answer.
+/// waited for a quarter of its timeout. The margin allows for the unmeasured time that it spent in the socket's buffer:
+/// a response after the timeout would be wasted work.
 struct LoadShedder {
     /// A request that has waited this long is late.
     static let targetMilliseconds: UInt64 = 10
@@ -14,7 +14,7 @@ struct LoadShedder {
     static let intervalMilliseconds: UInt64 = 100
     private static let timeoutFactor: UInt64 = 4
 
-    /// The longest wait while the loop is overloaded. With 0, nothing is shed.
+    /// The wait after which an overloaded loop sheds a request, however long its timeout. With 0, nothing is shed.
     let maxWaitMilliseconds: UInt64
     private var lateSince = BusyTime.zero
     private var lateAt = BusyTime.zero

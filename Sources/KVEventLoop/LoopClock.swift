@@ -5,13 +5,13 @@ internal import KVCore
 struct LoopTime: Instant {
     let milliseconds: UInt64
 
-    /// Reads the exact clock. The coarse one stands still for several milliseconds, and slices of maintenance are one
-    /// millisecond apart.
+    /// Reads the precise system clock. The cheaper coarse clock advances only every few milliseconds, which is too
+    /// rarely for maintenance that runs every millisecond.
     static var now: LoopTime { LoopTime(milliseconds: SteadyClock.read(CLOCK_MONOTONIC)) }
 }
 
-/// A reading of a clock that stands still while its loop is idle and connections wait. So the time that a connection
-/// waits for a slow client does not count as load.
+/// A reading of the clock that measures queueing delay for load shedding. It stops while the loop is idle with blocked
+/// connections, so that time spent waiting for a slow client is not mistaken for overload.
 struct BusyTime: Instant {
     let milliseconds: UInt64
 }

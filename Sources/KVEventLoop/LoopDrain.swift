@@ -4,15 +4,17 @@ internal import KVWire
 /// An event loop's part in a graceful shutdown: it sends GOAWAY to each client, and keeps answering earlier requests.
 struct LoopDrain {
     private(set) var isActive = false
-    /// Some connections have not been sent GOAWAY yet.
+    /// Whether some connections have not been sent GOAWAY yet.
     private var owesGoAway = false
 
     mutating func begin() { (isActive, owesGoAway) = (true, true) }
 
-    /// GOAWAY is left to `advance`, because sending may close a connection that still has an event in this pass.
+    /// Schedules GOAWAY for a connection that arrives during the shutdown. `advance` sends it later, because a failed
+    /// send frees the connection, which may still have an unhandled epoll event.
     mutating func noteNewConnection() { owesGoAway = isActive }
 
-    /// Called at the end of each pass. Returns whether any client is still waiting for a response.
+    /// Sends the pending GOAWAY frames, at the end of each loop iteration. Returns whether any client is still waiting
+    /// for a response.
     mutating func advance(_ sockets: inout ClientSockets) -> Bool {
         if exchange(&owesGoAway, with: false) {
             sockets.forEachConnection { sockets, connection in

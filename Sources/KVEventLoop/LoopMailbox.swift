@@ -16,15 +16,15 @@ final class LoopMailbox: Sendable, LateAnswers {
     private let handoverCount = Atomic<Int>(0)
     private let lateAnswers = Mutex<[LateAnswer]>([])
     private let hasLate = Atomic(false)
-    /// Another thread has signalled `wakeup` for `wake`, and the loop has not cleared it yet.
+    /// Whether `wake` has already signalled the eventfd since the loop last cleared it.
     private let isRung = Atomic(false)
     /// The loop's thread.
     private let thread = Atomic<pthread_t>(0)
     /// Whether a connection of this loop waits for a response. It is kept up to date only while the server drains.
     let owesAnswers = Atomic(false)
-    /// Only the loop's thread uses these two.
+    /// The responses that the loop's own thread has queued. Only that thread uses this property and `wantsPass`.
     nonisolated(unsafe) let lateFrames = LateFrames()
-    /// The loop's own thread has asked for another pass.
+    /// Whether the loop's own thread has asked for another iteration without sleeping.
     @exclusivity(unchecked) nonisolated(unsafe) var wantsPass = false
 
     /// The epoll tokens that are not connections. No pointer has these values.

@@ -14,14 +14,16 @@ package protocol Port: Sendable {
         -> any PortSession
 }
 
-/// One connection of a `Port`, without I/O: bytes in → requests out, RESPONSE frames in → bytes out. Times are those of
-/// the steady clock, in milliseconds.
+/// The protocol state of one connection of a `Port`. It does no I/O: it turns the client's bytes into ShardKV requests,
+/// and ShardKV's RESPONSE frames into bytes for the client.
+///
+/// A client's *call* is one operation in its own protocol, such as a gRPC call. Times come from `SteadyClock`.
 package protocol PortSession: AnyObject {
     /// Consumes bytes that have arrived from the client.
     func receive(_ bytes: UnsafeRawBufferPointer, now: MonotonicTime)
     /// Whether the loop should read from the client. By default it does unless the client has answers to read first.
     func wantsInput(hasUnsentOutput: Bool) -> Bool
-    /// The client has closed its side.
+    /// Handles the client's half-close of the connection.
     /// - Returns: true if the session goes on until `isOver`. By default only the requests under way are answered.
     func finishAfterEndOfInput() -> Bool
 
@@ -31,7 +33,7 @@ package protocol PortSession: AnyObject {
     func peekRequests(into requests: UnsafeMutableBufferPointer<RequestFrame>, now: MonotonicTime) -> Int
     /// Removes the first `count` peeked requests, which the handler has accepted.
     func removeRequests(_ count: Int)
-    /// The ids of the requests that the handler has taken, and whose callers have given up since the last call.
+    /// Returns and forgets the ids of the requests that the client cancelled after the handler had accepted them.
     func takeCancelled() -> [UInt32]
     /// Consumes complete RESPONSE frames from the handler. Their calls may have been cancelled meanwhile.
     func deliver(_ frames: UnsafeRawBufferPointer)
@@ -45,16 +47,17 @@ package protocol PortSession: AnyObject {
     var heldBytes: Int { get }
     /// Whether any accepted call has not been answered yet. A graceful shutdown waits for those.
     var hasOpenCalls: Bool { get }
-    /// Whether bytes of a request or an answer have moved since the last call. Active connections keep their memory.
+    /// Returns whether request or response bytes have moved since this was last asked. When memory is short, idle
+    /// connections are evicted before active ones.
     func takeProgress() -> Bool
-    /// The client has shown that it speaks the protocol.
+    /// Whether the client has shown that it speaks the protocol.
     var isEstablished: Bool { get }
-    /// The server requires TLS or a token, and the client has not provided it yet.
+    /// Whether the client has yet to provide the TLS or the token that the server requires.
     var isAnonymous: Bool { get }
-    /// The connection closes when its output is sent.
+    /// Whether the session has finished, so that the loop should close the connection after sending its output.
     var isOver: Bool { get }
 
-    /// The client speaks no TLS at a port that requires it.
+    /// Tells the session that its client uses plaintext at a port that requires TLS.
     func noteMissingTLS()
     /// Checks the client's token again, after the server's list of tokens has changed.
     func reviewAccess()

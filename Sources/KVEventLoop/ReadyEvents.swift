@@ -1,7 +1,7 @@
 internal import CLinux
 internal import Glibc
 
-/// The events that one `epoll_wait` returned. The loop may need several passes to handle them all.
+/// The events that one `epoll_wait` returned. The loop may need several iterations to handle them all.
 struct ReadyEvents: ~Copyable {
     private let buffer = UnsafeMutableBufferPointer<epoll_event>.allocate(capacity: 256)
     private(set) var count = 0

@@ -3,9 +3,10 @@ internal import KVWire
 
 /// Turns the bytes of an event loop's connections into calls of the `RequestHandler`, and routes the responses back.
 ///
-/// Short requests, such as Get and Set, are handled in batches as soon as they are read. Long ones, such as Scan, take
-/// turns between two passes of the loop. A response that is not ready when the handler returns, such as that of a
-/// replicated write, is *late*: it arrives through the loop's mailbox. Under overload, requests are shed here.
+/// Short requests, such as Get and Set, are handled in batches as soon as they are read. Long ones, such as Scan, run
+/// in time slices called *turns*, one in each *pass* (iteration) of the loop. A response that is not ready when the
+/// handler returns, such as that of a replicated write, is *late*: it arrives through the loop's mailbox. Under
+/// overload, requests are shed here.
 struct RequestDispatcher: ~Copyable {
     /// A frame longer than this is read directly into its connection's own buffer.
     private static let largeFrameBytes = 64 << 10
@@ -15,13 +16,14 @@ struct RequestDispatcher: ~Copyable {
     private static let anonymousRequests = 8
     /// The initial capacity of the buffer for a long response.
     private static let partialBytes = 32 << 10
-    /// A turn is one step of a long response, plus one for this many ready events, so that it also advances under load.
+    /// A turn runs one step of a long response, and one more per this many ready epoll events. Otherwise long responses
+    /// would starve under load, when passes take longer.
     private static let eventsPerStep = 4
     private static let maxExtraSteps = 15
 
     var sockets: ClientSockets
-    /// The pass has lasted for over a millisecond, or less if late responses are waiting. The loop should end it, and
-    /// leave the remaining events to the next pass.
+    /// Whether the loop should end this pass, and leave the remaining events to the next. That is the case after about
+    /// a millisecond, or sooner if late responses are waiting.
     private(set) var isOverdue = false
 
     private let maxRequestsPerTurn: Int
@@ -52,7 +54,7 @@ struct RequestDispatcher: ~Copyable {
             handle(connection, session, events: events, handler: handler)
         } else if connection.pointee.interest != Epoll.readable {
             if events & Epoll.broken != 0 { return sockets.close(connection) }
-            // The connection has begun to wait for its turn since this event.
+            // The event is stale: the connection was paused or queued for a turn after epoll reported it.
             if connection.pointee.interest == Epoll.none { return }
             guard sockets.sendBacklog(connection) else { return }
             let isReady = connection.pointee.output.isEmpty && !connection.pointee.awaitsTurn
@@ -186,7 +188,8 @@ struct RequestDispatcher: ~Copyable {
         requestLimit: Int,
         handler: some RequestHandler
     ) -> ServerConnection.Progress {
-        // Read the clock after the bytes, so that a request sent after a deadline sees that deadline as passed.
+        // Read the clock after the bytes have arrived. With an earlier time, a request could see a key that had already
+        // expired when the request was sent.
         let now = sockets.clock.now
         connection.pointee.protocolState.refusedTimeout = refusedTimeout(readAt: connection.pointee.readAt, now: now)
         let owedCount = connection.pointee.protocolState.owedCount
@@ -233,7 +236,7 @@ struct RequestDispatcher: ~Copyable {
             if events & Epoll.broken != 0 { return sockets.close(connection) }
             guard interest != Epoll.none, sockets.sendBacklog(connection) else { return }
         }
-        // Read ahead only while the socket has no room for output.
+        // A session that waits to write is read only if the socket is readable but not writable: sending comes first.
         if interest == Epoll.readable || interest & events == Epoll.readable {
             let room = connection.pointee.isAnonymous ? sockets.anonymousReadBuffer(of: connection) : sockets.readBuffer
             guard let arrived = sockets.receive(connection, into: room, handler: handler) else { return }

@@ -8,14 +8,14 @@ package struct ServerConfiguration: Sendable {
     package var threadCount: Int
     package var requestLimit: RequestLimit
 
-    /// A connection's turn ends when its responses reach this size. That bounds the wait of other connections. A client
-    /// that never reads costs this much memory, plus one response.
+    /// The size of a connection's responses at which the loop moves on to other connections, which bounds their wait. A
+    /// client that never reads costs this much memory, plus one response.
     package var outputLimitBytes = 256 << 10
     /// The memory limit of all connections together, until `EpollServer.limitMemory`. It covers incomplete requests
     /// above `freeInputBytes`, and unread answers. Above the limit, the connection that holds most is closed.
     package var memoryBudgetBytes = Self.defaultMemoryBudgetBytes
-    /// A connection that sends a request or reads an answer more slowly is closed, after `frameTimeoutMilliseconds` or
-    /// `sendTimeoutMilliseconds`.
+    /// The minimum transfer rate of a request or response. A slower connection is closed after
+    /// `frameTimeoutMilliseconds` or `sendTimeoutMilliseconds`.
     package var leastBytesPerSecond = Self.defaultLeastBytesPerSecond
     /// How many requests of a connection are answered before others have their turn.
     package var maxRequestsPerTurn = 1024

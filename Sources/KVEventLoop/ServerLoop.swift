@@ -8,8 +8,8 @@ internal import Synchronization
 /// One event loop of the server, on its own thread. This type decides the order of the work, and its parts do it.
 ///
 /// An iteration of the loop is called a *pass*. It waits for epoll events, has the `RequestDispatcher` handle each, and
-/// gives one long request a turn. Then it flushes the requests for other nodes (`LoopDialer`) and the responses that
-/// have become ready, and runs the timers that are due.
+/// advances one long request, such as a scan. Then it flushes the requests for other nodes (`LoopDialer`) and the
+/// responses that have become ready, and runs the timers that are due.
 struct ServerLoop: ~Copyable {
     /// While several connections are busy, a pass polls again up to this many times before it ends, so that their
     /// writes share one message to each replica.
@@ -28,7 +28,7 @@ struct ServerLoop: ~Copyable {
     private var acceptor: Acceptor?
     private var drain = LoopDrain()
     private var passEndedAt = MonotonicTime.zero
-    /// The node's health as it was last reported to the port sessions.
+    /// The answer to health checks that was last passed to the connections of other protocols (`PortSession`).
     private var isServing = true
 
     init(

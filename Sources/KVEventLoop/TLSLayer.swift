@@ -6,7 +6,8 @@ internal import KVWire
 final class TLSLayer {
     /// The extra buffer space that a read needs, because TLS records are decrypted whole.
     static let slackBytes = 2 * TLSSession.recordBytes
-    /// How far a read goes beyond the end of the current record. What follows may be many tiny records.
+    /// How many bytes a read may go beyond the current TLS record. It is small, because those bytes may hold many tiny
+    /// records, each of which costs time to decrypt.
     private static let aheadBytes = 4096
     static let maxReadBytes = TLSSession.recordBytes + aheadBytes
     /// The most TLS records that are read from one connection before the others get their turn.
@@ -102,7 +103,7 @@ final class TLSLayer {
                 let sent = send(unsent.bytes)
                 guard sent >= 0 else { return done > 0 ? done : sent }
                 unsent.consume(sent)
-                // Do not confirm the last byte yet, so that the caller calls again.
+                // While ciphertext remains, report at least one byte as unsent, so that the caller calls again.
                 let confirmed = unsent.isEmpty ? unconfirmedBytes : min(sent, unconfirmedBytes - 1)
                 unconfirmedBytes -= confirmed
                 done += confirmed

@@ -2,6 +2,8 @@ internal import KVCore
 internal import KVSecurity
 
 /// The TLS buffers that all connections of an event loop share, and the loop's CPU and memory limits for handshakes.
+///
+/// A handshake *step* is the processing of the bytes of one read from a client whose handshake is unfinished.
 final class TLSWorkspace {
     /// A handshake in progress may continue this much earlier than a new one may start, which gives it priority.
     private static let headStartNanoseconds: UInt64 = 1_000_000

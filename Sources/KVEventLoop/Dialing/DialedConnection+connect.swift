@@ -41,7 +41,7 @@ extension DialedConnection {
         var length = socklen_t(MemoryLayout<Int32>.size)
         getsockopt(socket, SOL_SOCKET, SO_ERROR, &failure, &length)
         guard failure == 0 else { return connectFailed(failure) }
-        // If no process listens, the system can connect a socket to itself.
+        // If nothing listens at a local port, TCP can connect a socket to itself. Treat that as a refusal.
         guard let peer = BoundAddress(ofPeer: socket) else { return }
         guard peer != BoundAddress(of: socket) else { return connectFailed(ECONNREFUSED) }
         phase = .greeting

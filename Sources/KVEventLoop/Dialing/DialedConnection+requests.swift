@@ -62,7 +62,7 @@ extension DialedConnection {
         return payloadBytes
     }
 
-    /// Writes the requests of this pass, unless the socket is known to be full.
+    /// Writes the requests queued in this iteration of the event loop, unless the socket is known to be full.
     func flush() {
         flushedCount = appendedCount
         if isOpen && interest == Epoll.readable { write() }

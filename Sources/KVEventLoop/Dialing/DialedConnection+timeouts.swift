@@ -8,7 +8,7 @@ extension DialedConnection {
     private static let maxReadsBeforeTimeout = 256
     /// How long a large message may take after its last visible progress: the system's buffers hold some MiB of it.
     private static let transferMilliseconds: UInt64 = 5000
-    /// The precision of timeouts. Many timeouts then need few scans of the slots.
+    /// The least interval between timeout checks, so that one scan of the pending requests expires many of them.
     private static let timeoutGrainMilliseconds: UInt64 = 5
 
     /// Fails the requests that have timed out. It reads first, because this process may have stalled, and not the peer.
@@ -41,17 +41,18 @@ extension DialedConnection {
         loop.planTimeout(at: max(nextDeadline, now + Self.timeoutGrainMilliseconds))
     }
 
-    /// The limit that the connection's silence has reached, in milliseconds, or nil.
+    /// Returns the silence limit that the connection has exceeded, in milliseconds, or nil if it may stay open.
     ///
-    /// After lost packets a new connection works sooner, because TCP retransmits ever more rarely. But it only adds a
-    /// handshake to the work of a node that is slow. Nodes with too little CPU would then do nothing but handshakes.
+    /// The limit is short during packet loss: TCP backs off its retransmissions, so a new connection recovers sooner.
+    /// Otherwise it is long, because reconnecting to an overloaded node only burdens it with more handshakes.
     private func exceededSilence(now: LoopTime) -> UInt64? {
         let options = loop.shared.options
         let limit = linux_is_retransmitting(socket) ? options.lossMilliseconds : options.silenceMilliseconds
         return silentSince.flatMap { $0 + limit <= now ? limit : nil }
     }
 
-    /// A large message is on its way, and all requests wait behind it. That is progress, not silence (R8).
+    /// Postpones all timeouts because a large message is making progress. The requests queued behind it would otherwise
+    /// time out, and make a healthy peer look dead.
     func noteTransfer() { transferEndsAt = Dialer.now + Self.transferMilliseconds }
 
     private var nextDeadline: LoopTime {
@@ -61,7 +62,7 @@ extension DialedConnection {
         return isOpen ? silenceEndsAt : waiting.reduce(min(connectDeadline, silenceEndsAt)) { min($0, $1.deadline) }
     }
 
-    /// Takes requests out of their slots, in the order in which they were sent.
+    /// Removes the matching pending requests, and returns them in the order in which they were sent.
     func takeRequests(where isTaken: (any DialedRequest) -> Bool) -> [(request: any DialedRequest, order: Int)] {
         var taken: [(request: any DialedRequest, order: Int)] = []
         for id in slots.indices {

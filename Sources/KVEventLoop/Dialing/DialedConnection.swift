@@ -17,7 +17,7 @@ final class DialedConnection {
         case ended
     }
 
-    /// A request that is in `output` or has left. Its index in `slots` is its request id.
+    /// The record of a request that is buffered in `output` or was sent. Its index in `slots` is its request id.
     struct Slot {
         /// Nil if the slot is free, or if its request has timed out. In that case the slot stays reserved until the
         /// response arrives.
@@ -34,14 +34,14 @@ final class DialedConnection {
     /// When the queued requests fail if the connection is still not open.
     var connectDeadline: LoopTime
     @exclusivity(unchecked) var phase = Phase.resolving
-    /// The host's addresses that were not tried yet, and whether all others have refused.
+    /// The host's addresses that were not tried yet, and whether all those tried so far refused the connection.
     var untried: [[UInt8]] = []
     var isRefused = true
     @exclusivity(unchecked) var socket: Int32 = -1
     @exclusivity(unchecked) var interest = Epoll.writable
     @exclusivity(unchecked) var tls: TLSLayer?
     @exclusivity(unchecked) var maxPayloadBytes = 0
-    /// The connection accepts no new requests, and closes after the last response.
+    /// Whether the connection has stopped accepting requests, and will close after the last response.
     @exclusivity(unchecked) var isRetired = false
 
     /// Requests that wait until the connection is open.
@@ -50,7 +50,7 @@ final class DialedConnection {
     @exclusivity(unchecked) var freeSlots: [Int] = []
     /// How many slots have a request.
     @exclusivity(unchecked) var pendingCount = 0
-    /// How many requests were put into `output`, and how many of them may have left.
+    /// How many requests were put into `output`, and how many of them may have reached the peer.
     @exclusivity(unchecked) var appendedCount = 0
     @exclusivity(unchecked) var flushedCount = 0
     let output = OutputBuffer(capacity: 64 << 10)

@@ -6,9 +6,9 @@ internal import Synchronization
 
 /// Sends requests to other nodes, on connections that live in the server's loops.
 ///
-/// A request from a loop's thread uses that loop's connections, and leaves at the end of the pass. A request from any
-/// other thread goes through the first loop. The completion runs on the thread of that loop, and never inside `send`.
-/// After the server has stopped, no completion runs.
+/// A request from a loop's thread uses that loop's connections, and is written at the end of the loop's iteration. A
+/// request from any other thread goes through the first loop. The completion runs on the thread of that loop, and never
+/// inside `send`. After the server has stopped, no completion runs.
 package final class Dialer: Sendable {
     /// Where a node listens.
     package struct Address: Sendable, Hashable, CustomStringConvertible {
@@ -24,13 +24,13 @@ package final class Dialer: Sendable {
         package var description: String { host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)" }
     }
 
-    /// The first request on a connection, and the check of its answer. The check returns nil for a right answer.
+    /// The request that authenticates a new connection, and a check of its response, which returns nil if it is valid.
     package typealias Introduction = (request: IntroduceRequest, fault: @Sendable (IntroduceResponse) -> RPCError?)
 
     package struct Options: Sendable {
         /// The timeout for the TCP connection, and for a request's wait until the peer has authenticated.
         package var connectTimeoutMilliseconds: UInt64 = 1000
-        /// A request that times out ends its connection, if no bytes have moved for this long while answers were due.
+        /// How long a peer that owes responses may transfer no bytes before its connection is closed.
         package var silenceMilliseconds: UInt64 = 5000
         /// Replaces `silenceMilliseconds` while TCP reports packet loss on the connection.
         package var lossMilliseconds: UInt64 = 400

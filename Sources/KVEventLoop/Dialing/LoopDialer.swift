@@ -122,7 +122,7 @@ final class LoopDialer {
         for (request, error) in exchange(&failed, with: []) { request.complete(.failure(error)) }
     }
 
-    /// Writes the requests of this pass, with one system call for each connection.
+    /// Writes the requests queued in this loop iteration, with one system call for each connection.
     func flush() {
         if unflushed.isEmpty { return }
         for connection in unflushed { connection.flush() }
@@ -145,14 +145,14 @@ final class LoopDialer {
     func noteAttempt(of connection: DialedConnection, failure: RPCError?) {
         guard let peer = peers[connection.node], peer.address == connection.address else { return }
         let (least, most) = (Self.backoffMilliseconds.lowerBound, Self.backoffMilliseconds.upperBound)
-        // A wrong peer stays wrong until an operator acts, so retry less often.
+        // A wrong identity or a TLS failure lasts until an operator fixes the configuration, so retry less often.
         let wait = failure?.reason == .wrongPeer ? 4 * most : min(least << min(peer.failedAttempts, 8), most)
         peer.failedAttempts = failure == nil ? 0 : peer.failedAttempts + 1
         peer.failure = failure.map { ($0, Dialer.now + wait) }
         shared.noteAttempt(at: connection.node, failure: failure)
     }
 
-    /// The next requests get a new connection.
+    /// Stops routing requests to the connection, so that the next request opens a new one.
     func stopUsing(_ connection: DialedConnection) {
         guard let peer = peers[connection.node], let lane = peer.lanes.firstIndex(where: { $0 === connection }) else {
             return
