@@ -3,7 +3,7 @@ package import KVCore
 /// The cluster-wide durability level and size limits. The registry has it under `key`.
 ///
 /// The value also records what each node can do. A node's start and a change of the settings both replace this one
-/// value by compare-and-set, so neither can overlook the other.
+/// value by compare-and-set, so a node cannot start unnoticed while the settings change to ones that it cannot support.
 package struct ClusterSettings: Sendable, Hashable {
     /// Where all replicas have a write when it is acknowledged, from the weakest level to the strongest.
     package enum Durability: String, Sendable, CaseIterable, Comparable, Codable {

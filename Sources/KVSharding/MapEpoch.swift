@@ -1,4 +1,4 @@
-/// Numbers the maps that a process follows, so that all processes agree which of two is newer.
+/// Computes the epoch (version number) of a shard map file, so that all its readers agree which of two maps is newer.
 package enum MapEpoch {
     /// A file's modification time is capped at this distance into the future.
     package static let maxAheadMilliseconds: UInt64 = 60_000

@@ -12,7 +12,7 @@ package struct NodeRegistration: Sendable, Hashable {
     package var redisAddress: NodeAddress?
     package var unknownFields = UnknownFields()
 
-    /// The process has started without any records.
+    /// Whether the process started without any records: it has no data directory, or is the first to use it.
     package var hasStartedEmpty: Bool { disk == nil || disk == process }
 
     package init(address: NodeAddress, process: UInt64, zone: String? = nil, disk: UInt64? = nil) {

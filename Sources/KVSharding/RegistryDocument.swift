@@ -98,7 +98,8 @@ extension RegistryValue {
         }
     }
 
-    /// Equal values have equal bytes, so a retried write can recognize its own result.
+    /// The value as JSON. Equal values have equal bytes, so a retried write can tell from the stored bytes whether its
+    /// first attempt succeeded.
     package var json: [UInt8] {
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]

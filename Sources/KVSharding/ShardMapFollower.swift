@@ -75,6 +75,7 @@ package struct ShardMapFollower: Sendable {
         return .changed(next, epoch: number)
     }
 
-    /// The last map did not come into force, so the next one need not follow from it.
+    /// Forgets the last map, for a caller that could not put it into force. The next map is then not checked against
+    /// it.
     package mutating func forgetMap() { map = nil }
 }

@@ -1,7 +1,7 @@
 internal import KVCore
 
-/// Turns a JSON document into a `ShardMap`, and collects every fault on the way: a fault never hides another, and
-/// brings no follow-on faults with it.
+/// Turns a JSON document into a `ShardMap`. It collects all errors instead of stopping at the first, and skips the
+/// checks that would fail only because of an earlier error.
 struct ShardMapReader {
     static let maxNameBytes = 255
 
@@ -38,7 +38,8 @@ struct ShardMapReader {
         )
     }
 
-    /// `names` has the nodes with a faulty address too: shards may still refer to them.
+    /// Reads the `nodes` object. `names` includes nodes with an invalid address, so that shards that refer to them
+    /// cause no further errors.
     private mutating func nodes(_ value: JSONValue?) -> (names: Set<String>, addresses: [String: NodeAddress])? {
         guard let members = object(value, at: "nodes") else { return nil }
         var names: Set<String> = []

@@ -5,6 +5,8 @@ package import KVCore
 ///
 /// The view's primary orders the shard's writes into a stream. If all members are lost, a recovery starts a new stream
 /// from the best surviving copy.
+///
+/// Members are the in-sync replicas. Tags such as R2 and S5 name rules of docs/replication.md.
 package struct ShardView: Sendable, Hashable {
     /// A node's replica of one shard. The node counts as a new replica after it restarts, or is dropped and joins
     /// again.
@@ -75,7 +77,7 @@ package struct ShardView: Sendable, Hashable {
         }
 
         package var kind: Kind
-        /// The view that the recovery began.
+        /// The number of the view that the recovery created.
         package var view: UInt64
         /// The members that lost their records.
         package var nodes: [String]
@@ -113,7 +115,7 @@ package struct ShardView: Sendable, Hashable {
     /// The replicas that have left but keep their data. The list is cleared once all nodes in the shard map are
     /// members.
     package var former: [Former] = []
-    /// With fewer members than this the shard takes no writes.
+    /// The number of members that the shard needs to accept writes.
     package var minMembers = 1
     /// The number of the last view that had its minimum of members. No later view has acknowledged a write.
     package var lastWritable: UInt64 = 0
@@ -135,8 +137,9 @@ package struct ShardView: Sendable, Hashable {
     /// The number of gaps that a view remembers. A copy that missed more recoveries catches up without a backup.
     private static let maxGaps = 8
 
-    /// The number of a shard's first view: the seconds since 2026, so that a new cluster's versions are above an older
-    /// one's. A clock that is far ahead still leaves half of the numbers.
+    /// Returns the number of a shard's first view: the seconds since 2026. A write's version begins with its view's
+    /// number, so a new cluster's versions exceed an older cluster's. The cap of 2^31 leaves room for later views even
+    /// if the clock is far ahead.
     package static func firstNumber(wallMilliseconds: UInt64) -> UInt64 {
         let start: UInt64 = 1_767_225_600
         return min(max(wallMilliseconds / 1000, start + 2) - start, 1 << 31)

@@ -12,7 +12,7 @@ package struct ClusterPolicy: Sendable, Hashable {
     package var replicas: Int
     /// The number of in-sync replicas that a shard needs to accept writes, or nil for the shard map's default.
     package var minMembers: Int?
-    /// How long a node is silent before others get its shards.
+    /// How long a node may be unresponsive before the planner gives its shards to other nodes.
     package var replaceAfterMilliseconds: UInt64 = 300_000
     /// No replica moves before this wall-clock time, in milliseconds since 1970.
     package var pausedUntilMilliseconds: UInt64 = 0

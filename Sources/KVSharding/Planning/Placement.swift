@@ -1,6 +1,8 @@
 /// The assignment of shards to nodes while the planner changes it. Nodes and shards are numbers from 0.
 ///
 /// Each step is deterministic. It balances counts while the nodes have room, and bytes when one is nearly full.
+///
+/// A shard's *list* is the nodes assigned to it. A *target* is a node that may receive replicas.
 struct Placement {
     struct Node {
         var zone: String
@@ -58,7 +60,8 @@ struct Placement {
             return count
         }
 
-        /// Whether `node` may enter the list. An exchange within a group makes nothing worse.
+        /// Whether `node` may join the list, replacing `old` if given, without exceeding its group's limit. A
+        /// replacement within one group is always allowed, because it leaves that group's count unchanged.
         func admit(_ node: Int, to list: [Int], for old: Int?, replicas: Int) -> Bool {
             if let old, numbers[old] == numbers[node] { return true }
             return count(like: node, in: list) < limits[replicas]
@@ -68,7 +71,8 @@ struct Placement {
     private(set) var nodes: [Node]
     /// Each shard's nodes, the preferred primary first.
     private(set) var lists: [[Int]]
-    /// Each shard's nodes before planning. A replica that is not listed here has not been copied, so moving it is free.
+    /// Each shard's nodes before planning. A replica that is in `lists` but not here exists only in this plan, so
+    /// assigning it elsewhere costs no additional copying.
     let original: [[Int]]
     /// How many nodes each shard should have.
     let replicas: [Int]
@@ -82,7 +86,7 @@ struct Placement {
     private let shardBytes: [Int]
     private let zones: Groups
     private let hosts: Groups
-    /// Each shard has one replica in each zone, so replicas move only within their zones.
+    /// Whether every shard needs exactly one replica in each zone. Balancing can then move replicas only within a zone.
     private let isTight: Bool
     /// Each node's shards, and how many they are.
     private var held: [[Int]]
@@ -186,7 +190,8 @@ struct Placement {
             .map { zones.numbers[$0] }
     }
 
-    /// Breaks ties, so that a node shares its shards with many others.
+    /// Returns a deterministic pseudo-random index at which to start a search. Breaking ties this way makes a node
+    /// share its shards with many different nodes.
     private static func scatter(_ first: Int, _ second: Int, below limit: Int) -> Int {
         var random = SeededRandom(seed: UInt64(first) << 20 ^ UInt64(second))
         return Int(random.next() % UInt64(max(1, limit)))
@@ -210,7 +215,7 @@ struct Placement {
         return limit < list.count && list.contains { groups.count(like: $0, in: list) > limit }
     }
 
-    /// One zone has more of the shard's replicas than is necessary.
+    /// Whether some zone has more of the shard's replicas than is necessary.
     func crowdsZone(_ shard: Int) -> Bool { isCrowded(shard, zones) }
 
     func crowdsHost(_ shard: Int) -> Bool { isCrowded(shard, hosts) }
@@ -327,7 +332,8 @@ struct Placement {
         }
     }
 
-    /// Finds a chain of shards from `start` to a node that leads two shards less, and passes each shard on by one node.
+    /// Shifts one primary role from `start` to a node that has at least two fewer, and returns whether it could. The
+    /// two may share no shard, so it searches for a chain in which each node hands one shard over to the next.
     private mutating func passPrimary(from start: Int, _ leads: inout [[Int]]) -> Bool {
         var reachedBy: [Int: Int] = [start: -1]
         var queue = [start]

@@ -1,4 +1,4 @@
-/// Finds the next shard map of a planned cluster: a pure function of what one observer knows.
+/// Computes the next shard map, which assigns shards to nodes, as a pure function of one observer's knowledge.
 ///
 /// The map is only a goal; each shard's view lists its actual replicas. A member (an in-sync replica) leaves only when
 /// its replacements are members, so a bad plan causes needless copying, but loses no data. docs/shard-map.md lists the
@@ -41,11 +41,12 @@ package struct Planner: Sendable {
         }
     }
 
-    /// How full a node may be, in percent of its memory for records. The gaps keep shards from moving back and forth.
+    /// Limits on a node's usage, in percent of its memory for records. The limits for receiving shards and for giving
+    /// them away differ, so that shards do not move back and forth.
     package enum Fill {
-        /// The threshold for rescuing a shard whose members are shutting down.
+        /// How full a node may become by receiving a shard in an emergency, when the shard's members are shutting down.
         static let rescue = 95
-        /// No other plan fills a node beyond this. A node that grows beyond it gives shards away.
+        /// How full a node may become by any other move. A node that grows beyond this gives shards away.
         package static let limit = 80
         /// A node receives shards from an overfull node only while it stays below this threshold.
         static let relief = 75
@@ -93,7 +94,7 @@ package struct Planner: Sendable {
     /// Each shard's view, indexed from 0. An element is nil if its shard never had a view.
     package var views: [ShardView?]
     package var registrations: [String: (node: NodeRegistration, incarnation: UInt64)]
-    /// A node that is missing here is silent.
+    /// The health of each node, by name. A node without an entry counts as `.silent`.
     package var conditions: [String: Condition]
     /// The nodes that have announced their shutdown. Their silence is no sign of a fault in the network.
     package var stopped: Set<String> = []
@@ -149,7 +150,8 @@ private struct Round {
     /// Each shard's members by its view, and those of them that answer and have their records.
     private let members: [[Int]]
     private let live: [[Int]]
-    /// A node is dead only if the planner does not hear it, and its peers have dropped it.
+    /// Whether each node is to be replaced as dead. That requires both that the planner cannot reach it, and that the
+    /// shards with live members have dropped it.
     private let isDead: [Bool]
     /// For each node, the replicas that it has yet to copy.
     private var incoming: [Int]
@@ -271,7 +273,8 @@ private struct Round {
             let list = placement.lists[shard]
             var dead = list.filter { isDead[$0] || isGivingUp($0) && !members[shard].contains($0) }
             if dead.isEmpty && list.count >= replicas { continue }
-            // An operator who removes all nodes of a shard needs others there, to recover it.
+            // A shard without a live member is left alone, as there is nothing to copy from. But if an operator has
+            // removed all its nodes, it needs new ones to run the recovery.
             let isGivenUp = dead.count == list.count && list.allSatisfy { placement.nodes[$0].isLeaving }
             if live[shard].isEmpty, input.views[shard]?.members.isEmpty == false, !isGivenUp {
                 untouched.append(shard + 1)
@@ -308,7 +311,8 @@ private struct Round {
     private func stayingCount(_ shard: Int) -> Int { live[shard].count { conditions[$0] != .draining } }
 
     /// Replaces nodes without the policy's delay where a shard cannot afford to wait. A shard at its minimum of members
-    /// gets a new node. A shard that a shutdown would take below the minimum gets any node.
+    /// may use a node that has just joined the cluster (`.new`). One that a shutdown would take below the minimum may
+    /// use any node.
     private mutating func keepMinimums() {
         for shard in byUrgency where !live[shard].isEmpty && stayingCount(shard) <= minimum(of: shard) {
             func absent() -> [Int] {
@@ -327,8 +331,8 @@ private struct Round {
         }
     }
 
-    /// Takes replicas from nodes that leave or whose disks have failed, from lists that are too long, and from zones
-    /// that have too many.
+    /// Takes replicas from nodes that leave or whose disks have failed, from shards that have more than the policy asks
+    /// for, and from zones that hold too many of one shard.
     /// - Returns: the shards for which no node was found.
     private mutating func emptyAndSpread() -> [Int] {
         var (stuck, waiting): ([Int], [Int]) = ([], [])
@@ -385,7 +389,8 @@ private struct Round {
         return plan
     }
 
-    /// A node that is silent or removed stays in the map while a list or a view has it: clients need its address.
+    /// Builds the map from each shard's list of nodes. A silent or removed node stays in the map while a list or a view
+    /// names it, because clients need its address.
     private func makeMap(_ lists: [[Int]]) throws(ShardMapError) -> ShardMap {
         // An unreachable node may be running a rival planner that still hears a node that is dead to this one. Keep
         // such nodes in the map, or the two planners would remove and add them endlessly.
@@ -397,7 +402,8 @@ private struct Round {
         var taken: Set<NodeAddress> = []
         func incarnation(_ node: Int) -> UInt64 { input.registrations[names[node]]?.incarnation ?? 0 }
         for node in kept.sorted(by: { (incarnation($0), $0) > (incarnation($1), $1) }) {
-            // A new node may have the address of a dead one, and a map has no address twice.
+            // A new node may reuse a dead node's address, but addresses in a map must be unique. The node with the
+            // older registration gets a placeholder.
             var address = input.address(of: names[node])
             var port = 0
             while !taken.insert(address).inserted {

@@ -1,6 +1,6 @@
 /// How far the planner is in emptying some nodes, and what keeps it from finishing.
 package struct Removal: Sendable {
-    /// The replicas that the map or the views still have on those nodes.
+    /// The number of replicas that those nodes still hold, or that the shard map still assigns to them.
     package private(set) var replicaCount = 0
     /// The reasons why the removal cannot finish without an operator, each with its remedy.
     package private(set) var obstacles: [String] = []

@@ -1,5 +1,5 @@
-/// The maps that follow this one when nodes come and go. Each has the next epoch, if this one has an epoch. Each
-/// spreads the replicas over zones and hosts, and the primaries over the nodes.
+/// Operations that derive the next map when nodes come and go. They increment the epoch (the map's version number), if
+/// there is one, and spread the replicas over zones and hosts, and the primaries over the nodes.
 ///
 /// A node that goes keeps its address until others have its shards: clients still read them there.
 extension ShardMap {
@@ -96,7 +96,7 @@ extension ShardMap {
 
     private var lists: [[String]] { shards.map(members) }
 
-    /// The map for the planner, with its nodes in the order of `nodeNames`.
+    /// Returns the map as a `Placement`, whose node numbers are indices into `nodeNames`.
     func placement(leaving: String? = nil) -> Placement {
         let names = nodeNames
         let numbers = Dictionary(uniqueKeysWithValues: zip(names, 0...))
