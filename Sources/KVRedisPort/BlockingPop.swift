@@ -3,18 +3,18 @@ internal import KVEventLoop
 internal import KVRedis
 internal import KVWire
 
-/// BLPOP: tries to pop, watches the key from that Run's version on, and tries again after a change.
+/// Implements BLPOP. It tries to pop, watches an empty list for changes since that attempt, and then tries again.
 struct BlockingPop {
     private let command: Command
     private let database: Database
     private let deadline: MonotonicTime
     private var client: Client { database.client }
-    /// The list's record, which changes if the database becomes sharded.
+    /// The ShardKV key under which the list is stored. It changes if the database becomes sharded.
     private var key: [UInt8] {
         RecordSpace.key.prefix(in: database.partition(slot: command.words[1].hashSlot)) + command.words[1]
     }
 
-    /// The interpreter checks the arguments, at the first attempt.
+    /// The arguments are not validated here: the first attempt to pop reports any error in them.
     init(_ info: CommandInfo, _ arguments: Arguments, in database: Database) {
         command = Command(info, arguments)
         self.database = database
@@ -22,7 +22,8 @@ struct BlockingPop {
         deadline = seconds > 0 && seconds < 1e12 ? SteadyClock().now + UInt64((seconds * 1000).rounded(.up)) : .max
     }
 
-    /// - Parameter hasWaited: as in Redis, a value of another type is then no error, and the wait goes on.
+    /// - Parameter hasWaited: whether the command has already blocked. If so, a key that is not a list causes no error,
+    ///   and the wait continues, as in Redis.
     func attempt(hasWaited: Bool = false) {
         database.run([command], options: RunRequest(withVersion: true)) { response in
             response.value.withUnsafeBytes { reply in

@@ -3,16 +3,18 @@ internal import KVEventLoop
 internal import KVRedis
 internal import KVWire
 
-/// A connection's requests to its node, except for the usual Runs of its `Pipeline`.
+/// Tracks the *calls* of a Redis connection: the ShardKV requests that it sends to the local node to carry out
+/// commands. The batches of ordinary data commands are tracked by `Pipeline` instead.
 ///
-/// A command is under way as long as it has a call here. So each completion either replies or makes another call.
+/// A command counts as running only while it has a pending call. The completion of its last call must therefore reply
+/// or start another call; otherwise the next command would begin with this one unanswered.
 final class Calls {
     enum Purpose {
         /// A step of the current command.
         case command
-        /// The current command waits for a change. It may be abandoned.
+        /// A wait for a change, as in BLPOP. It is abandoned if the client disconnects or the server shuts down.
         case waiting
-        /// Other commands run meanwhile.
+        /// A poll for a channel's messages, which does not block the connection's commands.
         case subscription
     }
 
@@ -20,7 +22,7 @@ final class Calls {
         let method: Method
         let payload: [UInt8]
         let purpose: Purpose
-        /// Until then the call is retried if the node sheds it.
+        /// The time until which the call is retried if the node refuses it as overloaded.
         let deadline: MonotonicTime
         let completion: (Result<Bytes, RPCError>) -> Void
 
@@ -75,7 +77,7 @@ final class Calls {
         return lastID
     }
 
-    /// The call's completion will not run.
+    /// Cancels a call without running its completion.
     func cancel(_ id: UInt32) {
         remove(id)
         ready.removeAll { $0 == id }
@@ -83,7 +85,7 @@ final class Calls {
         cancelled.append(id)
     }
 
-    /// Releases the completions, which refer to the connection.
+    /// Drops all calls, to break the reference cycles between their completions and the connection.
     func removeAll() { calls = [:] }
 
     // MARK: The node's side
@@ -100,7 +102,7 @@ final class Calls {
 
     func complete(_ id: UInt32, with result: Result<Bytes, RPCError>) {
         guard let call = calls[id] else { return }
-        // Redis clients do not back off and retry by themselves.
+        // Retry an overloaded node here, because Redis clients do not back off and retry by themselves.
         if case .failure(let error) = result, error.reason == .overloaded, SteadyClock().now < call.deadline {
             return delayed.append(id)
         }

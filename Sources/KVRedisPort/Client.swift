@@ -15,10 +15,10 @@ final class Client {
     var name: [UInt8] = []
     /// The size of the partial results that the current command has collected.
     @exclusivity(unchecked) var collectedBytes = 0
-    /// No further command runs, and the connection closes when its replies are sent.
+    /// Whether the connection runs no further commands, and closes once its replies are sent.
     @exclusivity(unchecked) private(set) var isClosing = false
 
-    /// Nil if the server needs no tokens.
+    /// Checks tokens. It is nil if the server requires none.
     private let authenticator: (any Authenticator)?
     private var token: [UInt8]?
     @exclusivity(unchecked) private var wasKnown = false
@@ -44,7 +44,8 @@ final class Client {
 
     // MARK: Access
 
-    /// The server knows the client's token or certificate, or needs neither. The node checks the permissions.
+    /// Whether the client has authenticated with a token or certificate, or needs neither. Permissions are checked
+    /// later, by the node.
     var isKnown: Bool {
         if !wasKnown { reviewAccess() }
         return wasKnown
@@ -52,7 +53,7 @@ final class Client {
 
     func reviewAccess() { wasKnown = authenticator?.isKnown(number) ?? true }
 
-    /// After a wrong token, the previous one still counts.
+    /// Authenticates with a token. If it is wrong, the connection keeps its previous token.
     func logIn(token candidate: Bytes) throws(ErrorReply) {
         let previous = token
         present(Array(candidate))
@@ -88,6 +89,6 @@ extension OutputBuffer {
     /// The initial size of each buffer of a session.
     static var sessionBytes: Int { 1024 }
 
-    /// The memory that counts against the budget of connections. The little that `clear` keeps is free.
+    /// The bytes charged to the connections' memory budget. A small buffer, such as `clear` leaves, is not charged.
     var chargedBytes: Int { capacity > 8 * Self.sessionBytes ? capacity : 0 }
 }

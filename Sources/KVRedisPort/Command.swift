@@ -1,6 +1,6 @@
 internal import KVRedis
 
-/// A command that owns its words, for use off the fast path.
+/// A Redis command with its own copy of its name and arguments, so that it can outlive the connection's input buffer.
 struct Command {
     let info: CommandInfo
     /// The name, then the arguments.
@@ -11,13 +11,13 @@ struct Command {
         words = arguments.map(Array.init)
     }
 
-    /// - Parameter name: of a command in the table.
+    /// - Parameter name: must be listed in `CommandTable`.
     init(_ name: String, _ arguments: [[UInt8]] = []) {
         words = [Array(name.utf8)] + arguments
         info = words[0].withUnsafeBytes(CommandTable.find)!
     }
 
-    /// Its memory, by estimate.
+    /// An estimate of the command's memory, in bytes.
     var heldBytes: Int { words.reduce(64) { $0 + 48 + $1.count } }
     var slots: Slots { withArguments { Slots(of: info, $0) } }
 
@@ -36,7 +36,7 @@ struct Command {
     }
 }
 
-/// The hash slots of some keys.
+/// Whether some keys fall into no, one or several Redis Cluster hash slots.
 enum Slots: Equatable {
     case none
     case one(Int)

@@ -7,16 +7,17 @@ final class CommandQueue {
     private let parser = CommandParser()
     @exclusivity(unchecked) private var start = 0
     @exclusivity(unchecked) private var progress = CommandParser.Progress()
-    /// The first command has at least this many bytes.
+    /// How many bytes must be queued before it is worth parsing the first command again.
     @exclusivity(unchecked) private var neededBytes = 1
-    /// The bytes that have arrived since `refuseQueued`; nil if no earlier ones are left.
+    /// The number of bytes that have arrived since `refuseQueued`, or nil once all refused commands have been removed.
     @exclusivity(unchecked) private var bytesSinceRefusal: Int?
 
     var bytes: Bytes { Bytes(start: buffer.base + start, count: count) }
     var count: Int { buffer.count - start }
     var heldBytes: Int { buffer.chargedBytes + parser.extraBytes }
     var mayHaveCommand: Bool { count >= neededBytes }
-    /// The first command was already queued when an earlier one met an outage.
+    /// Whether the first command must be refused, because it was already queued when an earlier one failed on an
+    /// unavailable shard.
     var isFirstRefused: Bool { bytesSinceRefusal != nil }
 
     func append(_ arrived: Bytes) {
@@ -52,7 +53,7 @@ final class CommandQueue {
         start = 0
     }
 
-    /// Replaces the inline commands at the front by arrays, enough of them to fill a Run.
+    /// Rewrites the inline (plain text) commands at the front as RESP arrays, up to one `Pipeline` batch of them.
     private func translateInline() -> CommandParser.Result {
         var (arrays, length) = ([UInt8](), 0)
         for _ in 0..<Pipeline.maxCommands where length < count && bytes[length] != UInt8(ascii: "*") {

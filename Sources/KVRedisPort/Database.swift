@@ -2,21 +2,25 @@ internal import KVCore
 internal import KVRedis
 internal import KVWire
 
-/// The slow path to one database, for one command of a client. It hides whether the database is sharded.
+/// Executes one client command that `Pipeline` cannot batch, and hides whether its Redis database is sharded.
 ///
-/// A continuation runs only after a success. The first failure becomes the command's reply instead.
+/// A database is normally one *partition*, a group of keys in one shard. A sharded database has a partition for each
+/// Redis Cluster hash *slot*. A *call* is a request to the local node, and Run is the request that executes Redis
+/// commands.
+///
+/// A continuation (`then`) runs only after a success. The first failure becomes the command's reply instead.
 final class Database {
     /// How many calls of one command are under way at a time.
     private static let maxParallelCalls = 32
 
     let client: Client
     private(set) var number: Int
-    /// Some step of the command has deleted keys.
+    /// Whether some call of the command has deleted keys, so that a failure must be reported as a partial write.
     private var hasWritten = false
     private var callCount = 0
     private var failure: ErrorReply?
 
-    /// - Throws: if the command is queued behind one that has met an outage.
+    /// - Throws: if the command is queued behind one that failed on an unavailable shard.
     init(_ client: Client, number: Int? = nil) throws(ErrorReply) {
         if client.queue.isFirstRefused { throw .notExecuted }
         self.client = client
@@ -32,7 +36,7 @@ final class Database {
         isSharded ? RedisPartition(sharded: number, slot: slot) : RedisPartition(whole: number)
     }
 
-    /// Continues when `isSharded` is up to date.
+    /// Finds out whether the database is sharded, by sending it a PING if necessary, and then runs `next`.
     func learnLayout(then next: @escaping () -> Void) { isSharded ? next() : run(Command("ping")) { _ in next() } }
 
     // MARK: Calls
@@ -65,13 +69,14 @@ final class Database {
         }
     }
 
-    /// Replies as soon as all calls of the command have ended.
+    /// Records a failure, and sends the error reply if no call of the command is still pending.
     private func fail(_ error: ErrorReply) {
         failure = failure ?? error
         if callCount == 0 { client.fail(hasWritten ? error.afterPartialWrite : error) }
     }
 
-    /// Runs `body` for several items at a time. It must make a call, whose continuation calls `done`.
+    /// Runs `body` for each item, several at a time, and then `next`. `body` must start a request with `send` or `run`,
+    /// and invoke `done` from that request's continuation.
     func forEach<Item>(
         _ items: [Item],
         _ body: @escaping (Item, _ done: @escaping () -> Void) -> Void,
@@ -91,7 +96,7 @@ final class Database {
 
     // MARK: Runs
 
-    /// Runs commands in one step.
+    /// Runs the commands atomically, in one Run request.
     /// - Parameter options: a request with only `watched` or `withVersion` set.
     func run(_ commands: [Command], options: RunRequest = RunRequest(), then next: @escaping (MutationResponse) -> Void)
     {
@@ -179,8 +184,8 @@ final class Database {
 
     // MARK: Scripts of a sharded database
 
-    /// The scripts are in the partition without a slot. So this stores the source of each EVAL there, and turns each
-    /// EVALSHA into an EVAL.
+    /// Turns each EVALSHA into an EVAL, and stores the source of each EVAL. A sharded database keeps its scripts in a
+    /// separate partition, which a command that runs in the partition of its keys cannot access.
     private func resolveScripts(in commands: [Command], then next: @escaping ([Command]) -> Void) {
         let cache = client.port.scripts
         var (resolved, misses) = (commands, [(index: Int, key: ScriptCache.Key)]())
@@ -199,7 +204,7 @@ final class Database {
             let words = [Array("script".utf8), Array((isLookup ? "show" : "cache").utf8), command.words[1]]
             var request = RunRequest(database: number, commands: Command.encode(words), readOnly: isLookup)
             request.partition = partition(slot: nil).number
-            // A token that may only read cannot store a script.
+            // Send the request for EVAL_RO as read-only, because its client may lack the permission to store a script.
             if !isLookup, !command.info.writes { request.readOnly = true }
             send(request) { response in
                 let found = response.value.withUnsafeBytes { reply -> [UInt8]? in
@@ -226,7 +231,7 @@ extension MutationResponse {
 }
 
 extension Command {
-    /// Nil unless the command runs a script.
+    /// The SHA-1 of the script that the command runs, or nil if it runs none.
     fileprivate var scriptSHA: [UInt8]? {
         guard case .counted = info.keys else { return nil }
         return info.session == .evalsha ? words[1] : words[1].withUnsafeBytes(\.sha1Hex)

@@ -20,7 +20,8 @@ package struct RedisTopology: Sendable {
     }
 }
 
-/// Answers SENTINEL and CLUSTER. Every node executes every command, so an outdated answer costs only a hop.
+/// Answers SENTINEL and CLUSTER, by which clients find their server. An outdated answer is harmless: any node accepts
+/// any command, and forwards it if necessary.
 final class Discovery: Sendable {
     private struct Server {
         let name: String
@@ -73,7 +74,8 @@ final class Discovery: Sendable {
         switch arguments[1] {
         case "get-master-addr-by-name": return [.text(master.host), "\(master.port)"]
         case "master": return try describeMaster(name)
-        // Clients such as Predis fail if a replica's ROLE is master. Without replicas, they read at the master.
+        // Report no replicas, so that clients read at the master. Every node answers ROLE with "master", and clients
+        // such as Predis fail if a listed replica does that.
         case "replicas", "slaves": return []
         case "sentinels":
             let others = topology.addresses.filter { $0.key != topology.node }.map(Server.init)
@@ -112,7 +114,7 @@ final class Discovery: Sendable {
 
     // MARK: Cluster
 
-    /// Shows one range of slots, at the replicas of database 0.
+    /// Answers CLUSTER as if the replicas of database 0 served all hash slots.
     func cluster(_ arguments: Arguments) throws(ErrorReply) -> Reply {
         let topology = topology(of: 0)
         let servers = try servers(in: topology)

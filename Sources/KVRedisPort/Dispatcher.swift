@@ -1,7 +1,8 @@
 internal import KVRedis
 internal import KVWire
 
-/// Executes the commands that cannot take the fast path, and knows which ones the connection's mode allows.
+/// Executes the commands that `Pipeline`, the fast path, cannot batch. It also rejects commands that are not allowed
+/// before authentication, inside MULTI, or while subscribed.
 final class Dispatcher {
     let subscriptions: Subscriptions
     private let client: Client
@@ -16,14 +17,15 @@ final class Dispatcher {
     var heldBytes: Int { transaction.heldBytes }
     var allowsFastPath: Bool { client.isKnown && !transaction.isOpen && !isSubscriber && !client.queue.isFirstRefused }
 
-    /// RESP2 cannot tell replies from messages, so a subscriber has only a few commands.
+    /// Whether the client is subscribed in RESP2. That protocol cannot tell replies from published messages, so only a
+    /// few commands are then allowed.
     private var isSubscriber: Bool { !subscriptions.isEmpty && !client.resp3 }
 
-    /// Replies to a command, or begins the calls that will.
+    /// Replies to a command, or starts the requests to the node whose completions will reply.
     /// - Parameter info: nil if the command is unknown.
     func dispatch(_ info: CommandInfo?, _ arguments: Arguments) {
         client.collectedBytes = 0
-        // A web page can make a browser send an HTTP request here, with commands in its body.
+        // Close on HTTP, because a malicious web page could make a browser send commands in a request's body.
         if arguments[0].spells("post") || arguments[0].spells("host:") {
             return client.close(with: ErrorReply("ERR Protocol error: this port speaks RESP, not HTTP"))
         }

@@ -3,16 +3,16 @@ internal import KVWire
 
 /// An error as a Redis client gets it.
 struct ErrorReply: Error {
-    /// Begins with the error's code.
+    /// The message, which begins with a Redis error code such as `ERR`.
     private(set) var text: String
-    /// The shard did not answer in time. The commands that are queued behind this one must not run.
+    /// Whether the shard was unavailable or did not answer in time. Commands queued behind this one must then not run.
     private(set) var isOutage = false
-    /// The command may have written.
+    /// Whether the command may have written despite the error.
     private(set) var isInDoubt = false
 
     init(_ text: String) { self.text = text }
 
-    /// - Parameter mayHaveWritten: the failed command was a write.
+    /// - Parameter mayHaveWritten: whether the failed command was a write.
     init(_ error: RPCError, mayHaveWritten: Bool) {
         let code: String
         switch (error.code, error.reason) {

@@ -39,7 +39,7 @@ struct Introspection {
 
     func role() { Reply.array(["master", 0, []]).write(to: client.reply) }
 
-    /// All replicas have every acknowledged write, so there is nothing to wait for.
+    /// Answers WAIT at once, because a write is acknowledged only after all replicas have it.
     func wait(_ arguments: Arguments) throws(ErrorReply) {
         guard arguments[1].integer != nil, arguments[2].integer != nil else { throw .notAnInteger }
         client.reply.integer(replicaCount)
@@ -87,7 +87,7 @@ struct Introspection {
             case .through(let last, let step): [[access], 1, .integer(last), .integer(step)]
             case .counted: [[access, .status("movablekeys")], 0, 0, 0]
             }
-        // It has no ACL categories, tips, key specifications or subcommands.
+        // The four empty arrays stand for ACL categories, tips, key specifications and subcommands.
         return .array([.text(info.name), .integer(info.arity)] + flagsAndKeys + Array(repeating: [], count: 4))
     }
 }

@@ -3,10 +3,11 @@ internal import CProtobufC
 internal import KVRedis
 internal import KVWire
 
-/// The fast path: sends the data commands at the front of a client's queue as one Run, without allocating.
+/// The fast path: sends the data commands at the front of a client's queue to the node as one Run, the request that
+/// executes a batch of Redis commands. It does not allocate. Other commands take the slow path, through `Dispatcher`.
 ///
-/// One Run is under way at a time, which keeps the order of Redis. Its commands stay in the queue until they are
-/// answered, so those that did not run simply begin the next Run.
+/// One Run is under way at a time, so that commands execute in the order in which they were sent. Its commands stay in
+/// the queue until they are answered, so those that did not run simply begin the next Run.
 final class Pipeline {
     private struct Batch {
         var count = 1
@@ -16,15 +17,15 @@ final class Pipeline {
 
     static var requestID: UInt32 { 0 }
     static var maxCommands: Int { 128 }
-    /// Only a Run of one command is larger.
+    /// The size limit of a batch. A single command may exceed it.
     private static var maxBytes: Int { 256 << 10 }
 
     private let client: Client
     private let request = OutputBuffer(capacity: OutputBuffer.sessionBytes)
     @exclusivity(unchecked) private var batch: Batch?
-    /// This many commands get a Run each, because the node has refused them as a whole.
+    /// How many of the next commands must be sent one by one, to find out which of them made the node refuse a batch.
     @exclusivity(unchecked) private var isolatedCount = 0
-    /// The node has yet to take the request.
+    /// Whether a request is prepared, and the node has yet to take it.
     @exclusivity(unchecked) private(set) var isReady = false
 
     init(_ client: Client) { self.client = client }
@@ -100,7 +101,7 @@ final class Pipeline {
 
     private func fail(_ batch: Batch, _ error: RPCError) {
         if error.reason == .shardedDatabase { return client.port.layouts.markSharded(client.database) }
-        // Nothing has run, and perhaps only one command is at fault.
+        // The batch was refused before anything ran. Retry its commands one by one, as only one may be at fault.
         if batch.count > 1, !ErrorReply(error, mayHaveWritten: true).isOutage { return isolatedCount = batch.count }
         removeCommands(batch.count) {
             client.fail(ErrorReply(error, mayHaveWritten: CommandTable.find(name: $0[0])?.writes == true))

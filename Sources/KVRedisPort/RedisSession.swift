@@ -10,7 +10,8 @@ final class RedisSession: PortSession {
     private static var maxAnonymousBytes: Int { 2048 }
     /// Reading pauses while this many bytes are queued behind a command that is under way.
     private static var maxBacklogBytes: Int { 1 << 20 }
-    /// The same while the client reads no replies. Many clients send a whole pipeline before they read.
+    /// The queue size at which reading pauses while the client has unread replies. It is large because many clients
+    /// send a whole pipeline before they read.
     private static var maxPipelineBytes: Int { 64 << 20 }
 
     private let client: Client
@@ -18,11 +19,12 @@ final class RedisSession: PortSession {
     private let dispatcher: Dispatcher
     private let configuration: ServerConfiguration
     @exclusivity(unchecked) private var commandsInTurn = 0
-    /// The client has closed its side, or the server drains. The commands in the queue are the last ones.
+    /// Whether no more commands are accepted, because the client has half-closed or the server is shutting down.
     @exclusivity(unchecked) private var hasInputEnded = false
     @exclusivity(unchecked) private var hasMoved = false
     @exclusivity(unchecked) private var receivedBytes = 0
-    /// When the incomplete first command is too slow, unless `receivedBytes` has reached this value.
+    /// The progress required of an incomplete command: the connection is closed at the deadline unless it has received
+    /// this many bytes in total.
     @exclusivity(unchecked) private var stall: (deadline: MonotonicTime, receivedBytes: Int)?
 
     init(_ client: Client, _ configuration: ServerConfiguration) {

@@ -7,7 +7,7 @@ struct Scans {
     private typealias Page = (keys: [[UInt8]], cursor: UInt64)
 
     private static let pageBytes = 32 << 10
-    /// One SCAN reads so many pages at most. Many pages of a sharded database are empty.
+    /// The most pages that one SCAN reads. It may need several, because many pages of a sharded database are empty.
     private static let maxPagesPerScan = 32
 
     private let database: Database
@@ -143,7 +143,8 @@ struct Scans {
         }
     }
 
-    /// The same for the keys of records. A page token of 8 bytes asks the node for numeric cursors.
+    /// Like `readKeys`, but yields the raw ShardKV keys with this prefix. An 8-byte page token makes the node return
+    /// numeric cursors, which Redis clients need.
     private func readRecords(
         _ prefix: [UInt8],
         from cursor: UInt64,

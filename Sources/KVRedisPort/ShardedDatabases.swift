@@ -2,7 +2,7 @@ internal import KVCore
 internal import KVEventLoop
 internal import Synchronization
 
-/// Which databases this node knows to be sharded. A database never stops being sharded.
+/// Which Redis databases this node knows to be sharded, that is, spread over many shards. That is never undone.
 final class DatabaseLayouts: Sendable {
     private let sharded = Atomic<UInt32>(0)
 
@@ -11,7 +11,7 @@ final class DatabaseLayouts: Sendable {
 }
 
 /// The scripts that were recently stored in sharded databases, or read from them. It is emptied when it is full, and
-/// periodically, so that it follows a SCRIPT FLUSH at another node.
+/// periodically, so that a SCRIPT FLUSH at another node soon takes effect here too.
 final class ScriptCache: Sendable {
     struct Key: Hashable {
         let database: Int

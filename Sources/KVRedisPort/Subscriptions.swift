@@ -4,7 +4,8 @@ internal import KVRedis
 internal import KVSharding
 internal import KVWire
 
-/// The channels of one connection. A message is a short-lived record, so each channel is a Watch of a prefix.
+/// The Pub/Sub channels of one connection. PUBLISH stores each message as a short-lived record under its channel's key
+/// prefix, and a subscription polls that prefix with Watch requests.
 final class Subscriptions {
     private struct Channel {
         let name: [UInt8]
@@ -17,12 +18,12 @@ final class Subscriptions {
 
     /// Sentinel's channel, whose messages come from the port itself.
     private static let switchMaster = Array("+switch-master".utf8)
-    /// The lifetime of a message.
+    /// How long a subscriber may go without a Watch response. Messages expire after this time, so it could miss some.
     private static let maxLagMilliseconds: UInt64 = 10_000
     private static let gap = ErrorReply("ERR this subscriber has fallen behind, and may have missed messages")
 
     private let client: Client
-    /// The id of each channel's current call.
+    /// The id of each channel's pending request, by which unsubscribing cancels it.
     @exclusivity(unchecked) private var calls: [[UInt8]: UInt32] = [:]
     /// The masters as last announced; nil without a subscription to `switchMaster`.
     @exclusivity(unchecked) private var masters: [NodeAddress?]?
@@ -113,7 +114,8 @@ final class Subscriptions {
         answer.changes.isEmpty && !channel.partition.isSharded ? checkLayout(of: channel) : poll(channel)
     }
 
-    /// A channel may be silent because its database has become sharded, so that its messages go to other records.
+    /// Ends the subscription if the database has become sharded, and polls again otherwise. Sharding changes the prefix
+    /// of new messages, so the old Watch would stay silent forever.
     private func checkLayout(of channel: Channel) {
         let probe = RunRequest(database: channel.partition.database, readOnly: true)
         calls[channel.name] = client.calls.send(probe, for: .subscription) { [self] in
@@ -121,7 +123,7 @@ final class Subscriptions {
         }
     }
 
-    /// In RESP3 the client would take the error for the reply to a command that is under way.
+    /// Closes the connection. A RESP3 client gets no error, because it could mistake that for the reply to a command.
     private func end(_ error: ErrorReply) { client.close(with: client.resp3 ? nil : error) }
 
     private func push(_ message: [UInt8], to name: [UInt8]) {

@@ -3,7 +3,7 @@ internal import KVRedis
 internal import KVWire
 
 /// MULTI and WATCH of one connection. The node keeps nothing: EXEC sends the commands and the versions of the watched
-/// keys as one atomic Run.
+/// keys in one Run request, which the node executes atomically if those keys are unchanged.
 final class Transaction {
     private struct Queue {
         var database: Int
