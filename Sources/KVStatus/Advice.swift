@@ -7,7 +7,8 @@ import KVSharding
 struct Advice {
     private let problems: [Problem]
     private let ended: Set<String>
-    /// The registry can record no change, or the caller may be on the wrong side of a partition.
+    /// Whether no node should be stopped or replaced, because the registry cannot record a change, or the status may
+    /// have been collected on the minority side of a partition.
     private let forbidsChanges: Bool
     /// The nodes that may have the only copy of some records.
     private let indispensable: Set<String>

@@ -2,6 +2,8 @@ import KVSharding
 import KVWire
 
 /// Combines the observations of all nodes. A node counts as down only if neither the caller nor any node reaches it.
+///
+/// The caller is the process that collected the statuses. A view is a shard's current list of replicas.
 extension ClusterStatus {
     /// All problems of the cluster: causes first, then their consequences, then the notices.
     package var problems: [Problem] {
@@ -48,7 +50,7 @@ extension ClusterStatus {
 
     private var absentNodes: [String] { nodes.filter { $0.isSilent && witness(of: $0.name) == nil }.map(\.name) }
 
-    /// Nodes that were not asked, and whose links are lost because they have ended.
+    /// The nodes that were not asked for their status, but whose peers report that their processes have exited.
     private var endedUnaskedNodes: [String] {
         let asked = Set(nodes.map(\.name))
         let lost = Set(statuses.flatMap(\.peers).filter(\.isLost).map(\.node))
@@ -100,7 +102,8 @@ extension ClusterStatus {
         }
     }
 
-    /// Reports shards that will refuse request ids for a long time, which indicates a wrong clock.
+    /// Reports shards that will refuse writes with a `request_id` for unusually long. Such ids contain a timestamp, and
+    /// a shard refuses those before a cutoff, so a cutoff far in the future indicates a wrong clock.
     private var shardsAheadOfTheClock: [Problem] {
         let ahead = statuses.flatMap { status in
             status.shards.filter {

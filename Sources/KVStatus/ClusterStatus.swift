@@ -3,6 +3,9 @@ package import KVWire
 
 /// The nodes' responses to GetStatus, and the diagnosis that follows from them. `shardkv status`, the metrics and the
 /// dashboard show it.
+///
+/// The caller is the process that collected the responses. A view is the numbered list of a shard's replicas, and its
+/// members are the in-sync ones.
 package struct ClusterStatus: Sendable {
     /// Why a node gave no status.
     package struct Failure: Error {
@@ -15,7 +18,7 @@ package struct ClusterStatus: Sendable {
         package let name: String
         package let address: String
         package let answer: Result<GetStatusResponse, Failure>
-        /// The node is reachable, but it has rejected the caller's credentials, or the caller has rejected the node's.
+        /// Whether the node is reachable, but it or the caller has rejected the other's credentials.
         package let isRefusal: Bool
 
         package init(name: String, address: String, answer: Result<GetStatusResponse, Failure>, isRefusal: Bool = false)
@@ -51,8 +54,8 @@ package struct ClusterStatus: Sendable {
     /// The newest settings that a node knows, or nil if no node answered.
     package var settings: SettingsReport? { statuses.compactMap(\.settings).max { $0.revision < $1.revision } }
 
-    /// Another node hears from a node that did not answer. That one may have failed just now, so the caller should ask
-    /// the others again after `noticeMilliseconds`.
+    /// Whether a node did not answer although another node still hears from it. It may have failed just now, so the
+    /// caller should ask the others again after `noticeMilliseconds`.
     package var isContradictory: Bool { nodes.contains { $0.isSilent && witness(of: $0.name) != nil } }
 
     /// Replaces the responses of some nodes with newer ones.
@@ -80,11 +83,12 @@ package struct ClusterStatus: Sendable {
             }
     }
 
-    /// A shard that has lost its call table refuses request ids for 10 s (S5). A wait that is much longer comes from a
-    /// wrong clock, and is a problem instead of an obstacle.
+    /// The longest normal time for which a shard refuses writes with a `request_id`. It does so for 10 s after losing
+    /// the table that deduplicates retries (rule S5 of docs/replication.md). A longer wait comes from a wrong clock,
+    /// and is reported in `problems` instead of `obstacles`.
     static let longestRequestIDWaitMilliseconds: UInt64 = 15_000
 
-    /// The part of `obstacles` that no problem explains.
+    /// The temporary refusal of writes with a `request_id`, if any. Unlike other obstacles, it is not in `problems`.
     package var requestIDObstacles: [String] {
         let waits = statuses.flatMap(\.shards).map(\.idsRefusedMilliseconds)
         guard let wait = waits.filter((1...Self.longestRequestIDWaitMilliseconds).contains).max() else { return [] }
@@ -102,7 +106,7 @@ package struct ClusterStatus: Sendable {
         }
     }
 
-    /// Every shard is served by all its nodes, and nothing is wrong.
+    /// Whether every shard is served by all its nodes, and no problem is worse than a notice.
     package var isReady: Bool { obstacles.isEmpty && problems.allSatisfy { $0.severity == .notice } }
 
     /// For each shard, the report with the newest view.
@@ -116,7 +120,7 @@ package struct ClusterStatus: Sendable {
 
     // MARK: What the cluster survives
 
-    /// All nodes of the map were asked.
+    /// Whether all nodes of the map were asked for their status.
     var isComplete: Bool { nodes.count == map.nodes.count }
 
     /// By shard: the members of its newest view that serve it, are not draining, and have no failing disk.
@@ -138,7 +142,7 @@ package struct ClusterStatus: Sendable {
         return statuses.map(\.etcdMembers).max { rank($0) < rank($1) } ?? []
     }
 
-    /// Nil if not all nodes were asked, or none has answered.
+    /// Which single failures the cluster survives. It is nil if not all nodes were asked, or none has answered.
     package var faultTolerance: FaultTolerance? {
         let statuses = statuses
         guard isComplete, !statuses.isEmpty else { return nil }
@@ -174,7 +178,8 @@ package struct ClusterStatus: Sendable {
     /// Whether any replicas differ now. If so, the caller should read the status again and use `differing(since:)`.
     package var mayDiffer: Bool { digests.values.contains { Set($0.values).count > 1 } }
 
-    /// The digests of each shard's members, by node. A node with an old view may have been dropped without knowing it.
+    /// The content hashes of each shard's members, by node. Nodes with an old view are left out, because they may have
+    /// been dropped without knowing it.
     private var digests: [Int: [String: UInt64]] {
         let views = newestViews
         var digests: [Int: [String: UInt64]] = [:]

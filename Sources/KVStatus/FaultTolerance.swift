@@ -44,7 +44,7 @@ package struct FaultTolerance: Sendable {
     /// - Parameters:
     ///   - members: by shard, the nodes that serve it now.
     ///   - etcd: nil if the registry is a directory, or empty if the members are unknown.
-    ///   - registryWorks: the registry takes writes now.
+    ///   - registryWorks: whether the registry takes writes now.
     package init(map: ShardMap, members: [Int: [String]], etcd: [Voter]?, registryWorks: Bool = true) {
         self.map = map
         self.members = members
@@ -53,7 +53,7 @@ package struct FaultTolerance: Sendable {
         self.registryWorks = registryWorks
     }
 
-    /// Zones count only if a node declares one.
+    /// The kinds of failure domain that apply to this cluster. Zones apply only if a node declares one.
     package var scopes: [Scope] { map.zones.isEmpty ? [.process, .host] : Scope.allCases }
 
     /// Whether the cluster survives the loss of any one process, host or zone.
@@ -104,7 +104,7 @@ package struct FaultTolerance: Sendable {
             domains[name, default: Domain(name: name)].nodes.insert(node)
         }
         for (index, voter) in voters.enumerated() {
-            // On a single host zones are only labels of nodes.
+            // If everything runs on one host, zones are mere labels of nodes, and etcd belongs to none of them.
             if scope == .zone, isSingle(.host) { break }
             let name = scope == .host ? voter.host : zone(ofHost: voter.host) ?? voter.host
             domains[name, default: Domain(name: name)].voters.insert(index)
@@ -118,7 +118,7 @@ package struct FaultTolerance: Sendable {
         return zones.count == 1 ? zones.first : nil
     }
 
-    /// The whole cluster is on one host, or in one zone.
+    /// Whether the whole cluster is on one host, or in one zone, depending on `scope`.
     private func isSingle(_ scope: Scope) -> Bool {
         if scope == .zone { return Set(map.nodes.keys.map(map.zone)).count == 1 }
         return Set(map.nodes.values.map(\.host)).count == 1 && Set(voters.map(\.host)).count <= 1

@@ -133,7 +133,8 @@ extension Problem {
         )
     }
 
-    /// Only a notice, because a loss of the quorum is the problem `registryFails`.
+    /// One etcd member is down. This is only a notice, because a lost quorum is reported separately, as
+    /// `registryFails`.
     package static func etcdMemberDown(_ name: String, address: String, _ reason: String) -> Problem {
         Problem(
             .etcdMemberDown,
@@ -168,7 +169,7 @@ extension Problem {
         )
     }
 
-    /// The awaited nodes may be healthy, so the remedy does not advise giving them up.
+    /// Shards at `node` wait for other nodes. Those may be healthy, so the remedy does not advise giving them up.
     package static func shardsWait(_ shards: [Int], at node: String, for others: [String]) -> Problem {
         Problem(
             .shardsWait,
@@ -181,7 +182,7 @@ extension Problem {
         )
     }
 
-    /// The shards need no operator, so this names no nodes to give up.
+    /// Shards wait for absent nodes, but will continue without them after `seconds`. No operator has to act.
     package static func shardsWaitBriefly(_ shards: [Int], for others: [String], seconds: UInt64) -> Problem {
         Problem(
             .shardsWait,
@@ -281,8 +282,8 @@ extension Problem {
 extension Problem {
     /// - Parameters:
     ///   - shardCount: how many shards the map gives to the node.
-    ///   - hasEnded: its process is known to have ended. Otherwise only the network may fail.
-    ///   - isPlanned: the planner places the shards. Its own notes say whether it can replace the node.
+    ///   - hasEnded: whether its process is known to have exited. Otherwise the fault may be in the network.
+    ///   - isPlanned: whether the planner places the shards, instead of a map file.
     package static func nodeDown(_ node: String, shardCount: Int, hasEnded: Bool, isPlanned: Bool) -> Problem {
         let lack = "\(shardCount) shard\(shardCount == 1 ? " lacks" : "s lack") a replica"
         let first = hasEnded ? "start it, or" : "check its machine and the network to it; if it is gone for good,"
@@ -341,7 +342,7 @@ extension Problem {
     /// - Parameters:
     ///   - unreached: the nodes that it does not reach.
     ///   - unreaching: the nodes that do not reach it.
-    ///   - isToBlame: all its links fail, and there are several.
+    ///   - isToBlame: whether the fault is probably at `node`, because it has several links and all are down.
     package static func linksDown(
         of node: String,
         others: [String],
@@ -368,7 +369,7 @@ extension Problem {
         )
     }
 
-    /// - Parameter isToBlame: most of its links are unstable, and there are several.
+    /// - Parameter isToBlame: whether the fault is probably at `node`, because most of its links are unstable.
     package static func linksUnstable(of node: String, others: [String], isToBlame: Bool) -> Problem {
         Problem(
             .linkUnstable,
@@ -430,8 +431,8 @@ extension Problem {
         )
     }
 
-    /// - Parameter haveEnded: all nodes that do not answer are known to have ended. Otherwise one may serve the shards
-    ///   behind a partition, and `shardkv recover` would lose what they have.
+    /// - Parameter haveEnded: whether all nodes that do not answer are known to have ended. Otherwise one may serve the
+    ///   shards behind a partition, and `shardkv recover` would lose what they have.
     package static func shardsAwaitAbsent(_ shards: [Int], nodes: [String], haveEnded: Bool) -> Problem {
         Problem(
             .shardsAwaitAbsent,
@@ -554,7 +555,8 @@ extension Problem {
 
     /// - Parameters:
     ///   - source: the file's path, or the server that showed the certificate.
-    ///   - isSpare: it is one of several CAs in its file, and this node's own certificate does not need it.
+    ///   - isSpare: whether the certificate is one of several CAs in its file, and this node's own certificate does not
+    ///     need it.
     package static func certificateExpires(
         at node: String,
         subject: String,

@@ -51,13 +51,14 @@ package struct StopVerdict: Sendable {
 
     private static func hasWorkingDisk(_ node: String, _ cluster: ClusterStatus) -> Bool {
         guard let status = cluster.statuses.first(where: { $0.node == node }) else {
-            // Above the level `memory`, no node starts without a disk.
+            // The node gave no status. Infer a disk from the durability level: above `memory`, every node needs one.
             return cluster.settings?.durability ?? .memory != .memory
         }
         return status.hasDisk && !status.reports(.diskFails)
     }
 
-    /// Without the registry the other members cannot drop the node, so its shards would take no writes.
+    /// Objects if the registry fails at another node. The other replicas could then not record that the stopped node
+    /// has left, and its shards would take no writes.
     private static func objectionsOfRegistry(to node: String, _ cluster: ClusterStatus) -> [String] {
         let failing = cluster.statuses.filter { $0.reports(.registryFails) }.map(\.node)
         return failing.contains { $0 != node } ? ["the registry fails at \(failing.listed)"] : []
