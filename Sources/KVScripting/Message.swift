@@ -3,26 +3,26 @@ import KVWire
 
 /// The messages between a server and a script worker. Each has its length, its kind, and the fields listed here.
 enum MessageKind: Int {
-    // From the server.
-    /// The source.
+    // Asks the worker to compile a script. Field: the source.
     case compile
-    /// The SHA, RESP3?, read-only?, the time, the version, the limits of values and collections, KEYS, ARGV, and then
-    /// the fields of `record` for some of the keys.
+    /// Asks the worker to run a script. Fields: the SHA-1, flags for RESP3 and read-only, the keyspace's time and
+    /// version, the size limits of values and collections, KEYS, ARGV, and the fields of `record` for some of the keys.
     case run
-    /// The source.
+    /// The server's answer to `needSource`. Field: the script's source.
     case source
-    /// The key, writable?, found?, the value, its expiry and its version.
+    /// The server's answer to `needRecord`. Fields: the key, whether it is writable, whether it exists, and if so its
+    /// value, expiry and version.
     case record
-    /// A `KeyObstacle`.
+    /// The server's refusal of `needRecord`. Field: the reason, a `KeyObstacle`.
     case obstacle
 
-    // From the worker.
-    /// The worker's private memory in bytes, and why it cannot confine itself, or an empty text.
+    // The worker's first message. Fields: its private memory in bytes, and why it could not enter its sandbox, which is
+    // empty on success.
     case started
     case needSource
-    /// The key, and writing?
+    /// Asks the server for a record. Fields: the key, and whether the script wants to write it.
     case needRecord
-    /// The reply in RESP, and then any number of `Change`s.
+    /// The worker's result. Fields: the reply in RESP, and then any number of `Change`s.
     case result
 }
 
@@ -85,7 +85,7 @@ struct MessageWriter {
     }
 }
 
-/// Reads the fields of a message without copying them. It is safe against any bytes.
+/// Reads the fields of a message without copying them. All reads are bounds-checked, so the bytes may be untrusted.
 struct MessageReader {
     private var rest: Bytes
 

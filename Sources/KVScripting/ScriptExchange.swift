@@ -6,9 +6,9 @@ import KVWire
 /// It trusts nothing that the worker sends. A worker that a script has taken over gets no more than that script's
 /// caller may read, and its result is checked completely before the first write.
 struct ScriptExchange {
-    /// The records of KEYS go along with the request until it has this size. The worker asks for the others.
+    /// The size up to which the records named in KEYS are sent along with the script. The worker asks for the others.
     private static var prefetchBytes: Int { 256 << 10 }
-    /// Bounds the time that applying one result takes.
+    /// The most writes that one script may make, which bounds the time to apply them.
     private static var maxChanges: Int { 1 << 16 }
 
     let call: ScriptCall
@@ -16,13 +16,14 @@ struct ScriptExchange {
     let reply: ReplyWriter
     let channel: Channel
 
-    /// If it throws, it has written neither a record nor a reply.
+    /// Runs the script in the worker. If this throws, neither a record nor a reply has been written.
     func run() throws(ExchangeFailure) {
         try writeRequest()
         while try !handle(channel.exchange()) {}
     }
 
-    /// Applies a result and returns true, or begins the answer to a question.
+    /// Handles a message from the worker. Returns true after applying the script's result, or false after preparing the
+    /// source or record that the worker asked for.
     private func handle(_ message: consuming MessageReader) throws(ExchangeFailure) -> Bool {
         switch try message.kind() {
         case .needSource:
@@ -83,14 +84,16 @@ struct ScriptExchange {
         guard bytes <= channel.maxMessageBytes else { throw .tooLarge }
     }
 
-    /// The worker sees each record that it writes, so writing needs the permission to read too.
+    /// Returns why the script may not access the key, or nil if it may. Writing also needs the permission to read,
+    /// because the worker receives each record before it writes it.
     private func obstacle(to key: Bytes, writing: Bool) -> KeyObstacle? {
         if let obstacle = keyspace.obstacle(to: key, writing: false) { return obstacle }
         guard writing else { return nil }
         return call.isReadOnly ? .readOnly : keyspace.obstacle(to: key, writing: true)
     }
 
-    /// Anything but exactly one reply would shift the replies to the connection's later commands.
+    /// Checks that the bytes are exactly one RESP reply. Otherwise the client would pair later replies with the wrong
+    /// commands.
     private func check(reply bytes: Bytes) throws(ExchangeFailure) {
         var reader = ReplyReader(bytes)
         guard reader.skip() != nil, reader.isAtEnd else { throw .violation }

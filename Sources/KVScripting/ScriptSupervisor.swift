@@ -100,7 +100,8 @@ package final class ScriptSupervisor: Sendable {
         }
     }
 
-    /// The kernel kills the workers when this thread ends, so it cannot be one of a pool.
+    /// Starts a dedicated thread. A pool's thread might exit, and the kernel kills a worker when the thread that
+    /// spawned it does.
     private func startThread() throws(StartFailure) {
         var thread = pthread_t()
         let failure = pthread_create(

@@ -3,8 +3,12 @@ import KVCore
 package import KVRedis
 
 /// Runs the scripts of one event loop in a worker process, and replaces a worker that exceeds a limit.
+///
+/// The loop blocks while a script runs. A *pass* is one iteration of the loop, and a *Run* is one request with a batch
+/// of Redis commands.
 package final class ScriptWorkers: ScriptRunner {
-    /// The longest time for which the scripts of one Run hold the loop: a tenth of the default lease.
+    /// How long the scripts of one Run may block the loop. It is a tenth of the default read lease, so that the
+    /// heartbeats that renew the lease are not held up for too long.
     private static var runNanoseconds: UInt64 { 100_000_000 }
     /// A pass of the loop that has spent this long on scripts starts no more, so that heartbeats go on.
     private static var passNanoseconds: UInt64 { 20_000_000 }
@@ -14,17 +18,20 @@ package final class ScriptWorkers: ScriptRunner {
     private let supervisor: ScriptSupervisor
     private var worker: ScriptSupervisor.Worker?
     private var spentInPass: UInt64 = 0
-    /// After a slow script the loop starts no other for as long again, so that its peers do not find it late.
+    /// No script starts before this time. A slow Run is followed by an equally long pause, so that the loop can answer
+    /// other nodes before they consider this one unresponsive.
     private var restsUntil = StopwatchTime.zero
     private var spentInRun: UInt64 = 0
     private var cpuTimeBeforeRun: StopwatchTime?
     private var hasLostWorkerInRun = false
-    /// The last script that was held up, and the CPU time of its attempts. The sum ends the retries of an endless one.
+    /// The last script that timed out for lack of CPU, and the total CPU time of its attempts. Such a script may be
+    /// retried until the total reaches `starvedNanoseconds`, so that an endless loop is not retried forever.
     private var starved: (source: CopiedBytes, cpuNanoseconds: UInt64)?
 
     package init(_ supervisor: ScriptSupervisor) { self.supervisor = supervisor }
 
-    /// If no worker can start, scripts are let through to get that error.
+    /// Whether a script may start now. It is also true if starting a worker has failed, so that the script gets that
+    /// error instead of waiting.
     package var isReady: Bool {
         guard StopwatchTime(of: CLOCK_MONOTONIC) >= restsUntil else { return false }
         do { return try spentInPass < Self.passNanoseconds && currentWorker() != nil } catch { return true }
@@ -58,7 +65,8 @@ package final class ScriptWorkers: ScriptRunner {
         return worker
     }
 
-    /// Runs `body` under the time limit. Both return the text of an error reply, or nil.
+    /// Runs `body` under the time limit. Returns the text of an error reply, from `body` or for a failed worker, or
+    /// nil.
     private func withWorker(for source: Bytes, _ body: (Channel) throws(ExchangeFailure) -> String?) throws(RunFailure)
         -> String?
     {

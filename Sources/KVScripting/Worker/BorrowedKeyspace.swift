@@ -3,7 +3,8 @@ import KVRedis
 import KVWire
 
 /// A worker's copies of the records that one script uses. It asks the server for those it lacks, and collects the
-/// writes. It has only the space of keys, and a value that is overwritten stays valid only until its command ends.
+/// writes. It supports only ordinary Redis keys (`RecordSpace.key`), and a value that is overwritten stays valid only
+/// until its command ends.
 final class BorrowedKeyspace: Keyspace {
     private struct Name: Hashable {
         let bytes: Bytes
@@ -17,7 +18,7 @@ final class BorrowedKeyspace: Keyspace {
         var value: CopiedBytes?
         var expiresAt: Int64
         var version: UInt64
-        /// The server has confirmed that the caller may write the key.
+        /// Whether the server has confirmed that the script's client may write the key.
         var isWritable = false
         var change: Change.Kind?
 
@@ -36,7 +37,7 @@ final class BorrowedKeyspace: Keyspace {
 
     private let channel: Channel
     private var entries: [Name: Entry] = [:]
-    /// Most scripts use one key, which then needs no hashing.
+    /// The most recently used entry. It saves the dictionary lookup for the many scripts that use only one key.
     private var lastUsed: Entry?
     private var overwritten: [CopiedBytes?] = []
     private let messages = MessageWriter(output: OutputBuffer(capacity: 4 << 10))
@@ -51,7 +52,8 @@ final class BorrowedKeyspace: Keyspace {
         lastUsed = entry
     }
 
-    /// Only the server can name a message's record, because the Run may have published others.
+    /// Queues a PUBLISH for the server to apply. The worker cannot store the message itself, because its key depends on
+    /// the messages that the same request has already published.
     func queue(message: Bytes, on channel: Bytes) { messages.add(Change(kind: .publish, key: channel, value: message)) }
 
     func addChanges(to result: MessageWriter) {

@@ -5,19 +5,19 @@ import KVWire
 
 /// A LuaJIT state with the environment of Redis scripts. Its JIT compiler is never turned on.
 ///
-/// No Lua error may unwind a Swift frame. So the functions that Lua calls return their errors, which the prelude
-/// raises, and a failed allocation ends the process.
+/// No Lua error may unwind a Swift frame. So the functions that Lua calls return their errors, which the Lua setup code
+/// (`luaPrelude`) raises, and a failed allocation ends the process.
 final class LuaMachine {
     typealias Execute = (_ command: Arguments, _ reply: ReplyWriter) -> Void
     private typealias Allocator = (function: lua_Alloc, context: UnsafeMutableRawPointer?)
 
-    /// The prelude's results, which stay at the bottom of the stack.
+    /// The stack indices of the values that `luaPrelude` returns, which stay at the bottom of the Lua stack.
     private enum Slot: Int32 {
         case scripts = 1
         case globals, compile, run, isPristine
     }
 
-    /// The current command comes from a script with the flag `no-writes`.
+    /// Whether the current command comes from a script with the flag `no-writes`.
     private(set) var forbidsWrites = false
 
     private let state = luaL_newstate()
@@ -53,7 +53,7 @@ final class LuaMachine {
 
     var heapBytes: Int { Int(lua_gc(state, LUA_GCCOUNT, 0)) << 10 }
 
-    /// No script has changed anything that another script can see. Otherwise this machine must not be used again.
+    /// Whether the state that scripts share is unmodified. If a script has changed it, this machine must be discarded.
     var isPristine: Bool {
         lua_pushvalue(state, Slot.isPristine.rawValue)
         call(arguments: 0, results: 1)
@@ -141,7 +141,8 @@ final class LuaMachine {
         lua_pushcclosure(state, randomSeed, 0)
     }
 
-    /// Takes RESP3?, no-writes? and a command from the stack. Pushes the reply, and whether that is an error.
+    /// Implements `redis.call`. Its Lua arguments are the flags for RESP3 and `no-writes`, then the command's words. It
+    /// pushes the reply, and whether that is an error.
     private func executeCommand() {
         let writer = ReplyWriter(commandReply, resp3: lua_toboolean(state, 1) != 0)
         forbidsWrites = lua_toboolean(state, 2) != 0
@@ -156,7 +157,7 @@ final class LuaMachine {
         commandReply.clear()
     }
 
-    /// Returns the text of an error reply, or nil.
+    /// Reads the stack's values from index `first` into `command`. Returns the text of an error reply, or nil.
     private func readCommand(from first: Int32) -> String? {
         command.removeAll(keepingCapacity: true)
         for index in first..<lua_gettop(state) + 1 {

@@ -59,7 +59,7 @@ struct LuaStack {
     }
 
     /// Pops a script's result, and writes it as one reply.
-    /// - Parameter resp3: the script has called `redis.setresp(3)`.
+    /// - Parameter resp3: whether the script has called `redis.setresp(3)`.
     func pop(into reply: ReplyWriter, resp3: Bool, depth: Int32 = 0) {
         let top = lua_gettop(state)
         defer { lua_settop(state, top - 1) }

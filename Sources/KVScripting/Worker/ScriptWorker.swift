@@ -48,7 +48,8 @@ package final class ScriptWorker {
             } else if let error = lua.compile(try request.bytes()) {
                 ReplyWriter(reply, resp3: false).error(error)
             }
-            // This also bounds the cache of compiled scripts, and leaves the next script most of the memory.
+            // Replace a Lua state that a script has modified, or whose heap has grown. That also bounds the cache of
+            // compiled scripts, and leaves the next script most of the memory.
             if !lua.isPristine || lua.heapBytes > min(memoryBytes / 4, 4 << 20) { lua = makeLua() }
             let result = channel.begin(.result)
             result.add(reply.bytes)
@@ -58,7 +59,7 @@ package final class ScriptWorker {
         }
     }
 
-    /// Returns false if the script has failed.
+    /// Runs the requested script, and writes its reply. Returns false if it failed, so that its writes are discarded.
     private func run(_ request: inout MessageReader) throws(ExchangeFailure) -> Bool {
         let sha = CopiedBytes(try request.bytes())
         defer { extendLifetime(sha) }
@@ -77,13 +78,13 @@ package final class ScriptWorker {
         return lua.run(sha.bytes, reply: writer)
     }
 
-    /// Returns the text of an error reply, or nil.
+    /// Gets a script's source from the server, and compiles it. Returns the text of an error reply, or nil.
     private func fetchScript(_ sha: Bytes) throws(ExchangeFailure) -> String? {
         channel.begin(.needSource)
         var answer = try channel.exchange()
         guard try answer.kind() == .source else { throw .violation }
         let source = try answer.bytes()
-        // A native client can write anything into a script's record.
+        // Verify the hash, because a client of ShardKV's own protocol can overwrite the record that stores a script.
         return source.sha1Hex.elementsEqual(sha) ? lua.compile(source) : "NOSCRIPT No matching script. Please use EVAL."
     }
 
