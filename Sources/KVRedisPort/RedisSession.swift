@@ -122,7 +122,8 @@ final class RedisSession: PortSession {
 
     func takeProgress() -> Bool { exchange(&hasMoved, with: false) }
 
-    /// A connection pool may open a connection long before its first command.
+    /// Whether the connection is exempt from the handshake timeout. It need not have sent a command, because a
+    /// connection pool may open it long before its first use.
     var isEstablished: Bool { client.isKnown }
     var isAnonymous: Bool { !client.isKnown }
     func reviewAccess() { client.reviewAccess() }
@@ -142,7 +143,7 @@ final class RedisSession: PortSession {
         } else if client.queue.count > 0, !client.queue.mayHaveCommand, now >= stall?.deadline ?? .zero {
             stall = (now + period, receivedBytes + max(1, configuration.leastBytesPerSecond * Int(period) / 1000))
         }
-        // Align the checks of all connections.
+        // Round up to a multiple of the period, so that the loop checks all connections in one wake-up.
         return stall?.deadline ?? MonotonicTime(milliseconds: (now.milliseconds / period + 1) * period)
     }
 
@@ -160,7 +161,8 @@ final class RedisSession: PortSession {
     }
 
     func abort() {
-        // The client would take an error for the reply to a command that may still be executed.
+        // Send no error while a command is running: the client would take it for that command's reply, although the
+        // command may still succeed.
         let error = ErrorReply("ERR max number of clients reached, or --max-connection-memory is exhausted")
         client.close(with: isBusy ? nil : error)
     }

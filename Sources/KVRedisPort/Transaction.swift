@@ -19,7 +19,7 @@ final class Transaction {
         var unconfirmedCount = 0
     }
 
-    /// Bounds the replies that the port itself produces for one EXEC.
+    /// The most commands in a transaction that the port answers itself, such as SELECT. It bounds their replies' size.
     private static let maxLocalCommands = 128
     private static let twoDatabases = ErrorReply(
         "ERR a transaction and its watched keys must be in one database: send SELECT before WATCH and MULTI"

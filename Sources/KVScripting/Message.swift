@@ -3,7 +3,7 @@ import KVWire
 
 /// The messages between a server and a script worker. Each has its length, its kind, and the fields listed here.
 enum MessageKind: Int {
-    // Asks the worker to compile a script. Field: the source.
+    /// Asks the worker to compile a script. Field: the source.
     case compile
     /// Asks the worker to run a script. Fields: the SHA-1, flags for RESP3 and read-only, the keyspace's time and
     /// version, the size limits of values and collections, KEYS, ARGV, and the fields of `record` for some of the keys.
@@ -16,8 +16,8 @@ enum MessageKind: Int {
     /// The server's refusal of `needRecord`. Field: the reason, a `KeyObstacle`.
     case obstacle
 
-    // The worker's first message. Fields: its private memory in bytes, and why it could not enter its sandbox, which is
-    // empty on success.
+    /// The worker's first message. Fields: its private memory in bytes, and why it could not enter its sandbox, which
+    /// is empty on success.
     case started
     case needSource
     /// Asks the server for a record. Fields: the key, and whether the script wants to write it.
