@@ -75,7 +75,7 @@ extension ClusterClient {
     }
 
     /// Asks a node in the background how the servers map keys to shards, unless that is known or was just asked. The
-    /// client may replicate Sets itself only if it uses the same mapping (rule S10).
+    /// client may replicate Sets itself only if it uses the same mapping (rule S10 in docs/replication.md).
     func askForRouting(along route: Route) {
         // Rate-limit these requests under the shard number 0, which no real shard has.
         guard routing.withLock({ $0.ofServers == nil }),

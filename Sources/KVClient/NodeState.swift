@@ -3,6 +3,8 @@ internal import Synchronization
 
 /// A client's statistics of one node: latency, requests in flight, and ejection. All callers share it. The fields that
 /// every call uses are atomic, and may be slightly out of date.
+///
+/// A node is ejected while reads avoid it because it has failed (see `Ejection`).
 package final class NodeState: Sendable {
     /// The length of the slow start, during which a new or recovered node ramps up to its full share of reads.
     package static let slowStartMicroseconds: UInt64 = 5_000_000

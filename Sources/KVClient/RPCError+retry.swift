@@ -2,7 +2,7 @@ internal import KVWire
 
 /// How a client classifies an error.
 extension RPCError {
-    /// No other node would answer differently: the request is invalid, cancelled, or not permitted.
+    /// Whether asking another node is pointless, because the request is invalid, cancelled, or not permitted.
     var endsCall: Bool {
         switch code {
         case .invalidArgument, .cancelled, .permissionDenied, .unauthenticated: true
@@ -18,18 +18,18 @@ extension RPCError {
         }
     }
 
-    /// The node reported a temporary failure.
+    /// Whether the node reported a temporary failure.
     package var isTransient: Bool {
         isRedirect || reason == .draining || reason == .overloaded || retryAfterMilliseconds > 0
     }
 
-    /// The node did not answer: it is hung, dead, or cut off.
+    /// Whether the node failed to answer, as when it is hung, dead, or cut off.
     package var isSilence: Bool { (code == .deadlineExceeded || code == .unavailable) && !isTransient }
 
-    /// The node is to blame, not the request and not the routing.
+    /// Whether the node is to blame, as opposed to the request or the routing.
     var isFaultOfNode: Bool { isSilence || code == .internal || code == .unknown || reason == .overloaded }
 
-    /// The node may have executed the request all the same.
+    /// Whether the node may have executed the request despite the error.
     var mayHaveExecuted: Bool { reason == .indeterminate }
 
     /// Whether the request is known not to have been sent, so that a retry adds no load.

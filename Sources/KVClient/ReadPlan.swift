@@ -22,7 +22,7 @@ package struct ReadPlan<Request: RequestMessage>: CallPlan {
     private var asked: [String] = []
     /// When to ask an additional node if the outstanding requests are still unanswered.
     private var moreAt: UInt64 = 0
-    /// The next request is a retry, and counts against the retry budget.
+    /// Whether the next request is a retry, and so counts against the retry budget.
     private var isRetry = false
     private var failures: [CallFailure.Replica] = []
     private var outcome: Result<Request.Response, CallFailure>?

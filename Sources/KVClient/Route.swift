@@ -13,7 +13,8 @@ package final class Route: Sendable {
     package let view: UInt64
     /// A number that changes when the primary restarts, or 0 if it is unknown.
     let primaryIncarnation: UInt64
-    /// Whether a server has confirmed that it maps keys to shards as the client does (rule S10).
+    /// Whether a server has confirmed that it maps keys to shards as the client does. Only then may the client send a
+    /// Set to all replicas itself (rule S10 in docs/replication.md).
     let isConfirmed: Bool
     /// All nodes that the client knows. Any of them can report the newest view if the replicas are unreachable.
     private let everyone: [String]

@@ -2,7 +2,8 @@ package import KVSharding
 package import KVWire
 
 /// The client's routing table. A shard's replicas come from the newest view (list of current replicas) that any server
-/// has reported, and until then from the shard map. The view with the greater number wins (rule R2).
+/// has reported, and until then from the shard map. The view with the greater number wins (rule R2 in
+/// docs/replication.md).
 package struct Routing: Sendable {
     /// The shard map, or nil if it has not been fetched yet.
     package private(set) var map: ShardMap?

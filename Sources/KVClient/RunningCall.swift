@@ -235,8 +235,8 @@ final class RunningCall<Plan: CallPlan, Sender: ClusterSender, Time: ClientTime>
         atEnd(cancel)
     }
 
-    /// - Returns: Starts polling for a newer view of the shard (its current replicas). Returns false if the call
-    ///   already does so.
+    /// Starts polling for a newer view of the shard (its current replicas).
+    /// - Returns: false if the call is already polling.
     private func lookForView() -> Bool {
         let (isNew, shard) = state.withLock { state in
             defer { state.isLookingForView = true }

@@ -32,7 +32,7 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
 
     private var attempts: [WriteAttempt] = []
     private var offer: Offer?
-    /// An attempt ended without a clear answer: the write may have happened.
+    /// Whether an earlier attempt may have taken effect, although the write has no result yet.
     private var isInDoubt = false
     /// The error with which the shard refused the call id as too old. The write may restart with a new id only if all
     /// attempts in flight turn out not to have been executed.

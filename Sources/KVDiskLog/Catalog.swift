@@ -1,6 +1,9 @@
 /// The files of a data directory. It creates files, lists the valid ones in the manifest, and deletes the others.
 ///
 /// `log-N` and `checkpoint-N` hold records. `spare-N` is reserved space.
+///
+/// The manifest is the file that says which of them to replay at startup. A checkpoint is a snapshot of all records,
+/// which replaces the older log files.
 struct Catalog: Sendable {
     let disk: any Disk
     let segmentBytes: Int

@@ -5,6 +5,9 @@ import Synchronization
 ///
 /// The disk always holds a prefix of an appender's entries, in order. There is no order between appenders, so all
 /// entries of a shard must use the same one.
+///
+/// Entries are buffered in frames, which are batches that share a checksum. If the disk falls too far behind, the log
+/// is interrupted: it drops all entries until a checkpoint (a snapshot of all records) begins.
 package final class LogAppender: Sendable {
     private struct Queue {
         /// The frame that is being filled.

@@ -2,6 +2,10 @@ import KVCore
 import Synchronization
 
 /// Writes the appenders' records to the disk. One thread at a time uses it.
+///
+/// An appender is an input buffer, a frame is a batch of records, a segment is a log file, and notes are the log's
+/// metadata. Once a record is dropped, the log has a gap and is interrupted: it drops all later records until a
+/// checkpoint (a snapshot of all records) begins.
 struct LogWriter: Sendable {
     var catalog: Catalog
     private let notes: LogNotes

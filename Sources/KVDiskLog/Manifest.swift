@@ -16,7 +16,8 @@ struct Manifest: Sendable {
         var end: Int?
         /// The size of a file that is still being written. It never shrinks before the manifest has its `end`.
         var room = 0
-        /// A log file that began after dropped records. The text omits it until its checkpoint is installed.
+        /// Whether this log file began after dropped records. If so, the manifest on disk omits it until the checkpoint
+        /// that covers those records is installed.
         var isProvisional = false
 
         var name: String { Segment.name(kind, number) }
@@ -25,9 +26,9 @@ struct Manifest: Sendable {
     var identity: LogIdentity
     /// The valid files in replay order: those of the checkpoint, then those of the log.
     var files: [File] = []
-    /// A file was found damaged or missing, and no checkpoint has replaced it yet.
+    /// Whether a file was found damaged or missing, and no checkpoint has replaced it yet.
     var isDamaged = false
-    /// The log was closed cleanly: it has all that the process had in memory.
+    /// Whether the log was closed cleanly, and so has all that the process had in memory.
     var isClosed = false
 
     /// A counter that grows with each change. It identifies the newer of the manifest's two copies.

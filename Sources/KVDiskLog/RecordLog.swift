@@ -74,8 +74,9 @@ package final class RecordLog: Sendable {
         return state == .healthy && hasGap ? .incomplete(reason: LogWriter.slowDiskReason) : state
     }
 
-    /// Records were dropped, and no checkpoint has made up for them yet. The disk holds an exact, older state, and a
-    /// flush makes nothing durable. If this is false after a successful flush, the disk has all that came before it.
+    /// Whether records were dropped, and no checkpoint has made up for them yet. If so, the disk holds an exact, older
+    /// state, and a flush makes nothing durable. If this is false after a successful flush, the disk has all that came
+    /// before it.
     package var hasGap: Bool { signals.hasGap }
 
     /// - Parameter now: the time in milliseconds, on the same clock as for `flush`.

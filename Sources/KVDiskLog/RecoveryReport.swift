@@ -42,7 +42,7 @@ package struct RecoveryReport: Sendable {
     package var files: [File] = []
     /// The losses of data that had been flushed. The list is empty if the directory is intact.
     package var faults: [LogFault] = []
-    /// The log was closed cleanly, so no record is missing. Otherwise the last second of writes may be missing.
+    /// Whether the log was closed cleanly. If not, the last second of writes may be missing.
     package var wasClosed: Bool
 
     /// Whether the directory holds everything that the node had in memory when it exited. It is false for a new

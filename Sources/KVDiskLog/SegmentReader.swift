@@ -1,7 +1,8 @@
 import CLinux
 import KVCore
 
-/// Reads the records of a segment, and distinguishes a torn end from damage.
+/// Reads a segment (a log or checkpoint file), which consists of frames: batches of records with a checksum. It
+/// distinguishes a torn end, left by an unfinished write, from damage to data that had been flushed.
 struct SegmentReader: ~Copyable {
     struct Outcome {
         var records = 0
@@ -96,7 +97,7 @@ struct SegmentReader: ~Copyable {
         return FrameHeader(bytes.baseAddress!, at: position, in: entry.id)
     }
 
-    /// Frames begin at multiples of 8.
+    /// Returns the offset of the next valid frame header, if any. Frames begin at multiples of 8.
     private mutating func nextFrame(from position: Int, before end: Int) -> Int? {
         var position = position
         while position < min(end, window.size) {

@@ -34,11 +34,12 @@ package struct BulkLoader: ~Copyable {
     private var usedBytes = [Int](repeating: 0, count: binCount)
     /// False if a record was lost because the system ran out of memory.
     package private(set) var isComplete = true
-    /// The values have passed the pool's limit. Later records are ignored.
+    /// Whether the values have exceeded the pool's limit. If so, later records are ignored.
     package private(set) var isOverLimit = false
 
     private static let binCount = 256
-    /// Bins fill evenly. A multiple of the page size would put their ends into the same sets of the cache.
+    /// The size of a bin. Bins fill at the same rate, so if this were a multiple of the page size, their write
+    /// positions would compete for the same sets of the CPU cache.
     private static let binBytes = 192 << 10 + 320
     private static let allBinsBytes = Pages.roundedUp(binCount * binBytes)
     private static let checkIntervalBytes = 1 << 20

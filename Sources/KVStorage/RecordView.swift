@@ -11,7 +11,7 @@ public struct RecordView {
     /// The expiry time in milliseconds, on the clock passed to `merge` and `sweep`. It is 0 for tombstones and for
     /// values that never expire.
     public let expiresAt: UInt64
-    /// The record is live until a write replaces it, even after its deadline.
+    /// Whether the record is a live value or a tombstone. An expired value counts as live until a write replaces it.
     public let kind: RecordKind
 
     @inlinable

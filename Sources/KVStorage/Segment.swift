@@ -31,7 +31,8 @@ struct SegmentHeader {
     }
 }
 
-/// An open-addressing table with linear probing: the records of one stripe whose hashes share their first `depth` bits.
+/// An open-addressing table with linear probing. It is one part of a larger hash table (`Stripe`), and holds the
+/// records whose hashes share their first `depth` bits. A key's home slot is where the search for it begins.
 struct Segment {
     let slots: UnsafeMutablePointer<Slot>
     let reference: SegmentReference

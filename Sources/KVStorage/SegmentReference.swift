@@ -4,6 +4,8 @@
 /// the one that it will begin with.
 ///
 ///     bits 63…56 size code | 55…48 depth | 47…0 address
+///
+/// A segment is one part of a hash table, and the directory is the array that maps a hash to its segment.
 @usableFromInline
 struct SegmentReference: Equatable {
     @usableFromInline var bits: UInt64

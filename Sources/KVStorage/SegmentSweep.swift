@@ -3,6 +3,9 @@ import KVCore
 
 /// One time slice of a sweep: the background pass over a store's hash table segments that reports expired values,
 /// removes old tombstones and compacts memory.
+///
+/// A record is due if it is an expired value, or a tombstone that is old enough to remove. A stripe is one of the
+/// store's separately locked hash tables, and consists of segments.
 struct SegmentSweep {
     let now: UInt64
     /// Tombstones created before this time are removed.

@@ -21,7 +21,7 @@ extension ShardStore {
                 stripe.unlock()
                 if isDone { cursor.advance(past: last) }
             }
-            // A later call looks again, in case something was stored after all.
+            // Reset the cursor, so that a later call frees any record that was stored in the meantime.
             cursor = .start
             return true
         }

@@ -11,7 +11,7 @@ package struct SweepResult: Hashable, Sendable {
     package var dropped = 0
     /// Records that compaction moved.
     package var moved = 0
-    /// The end of the store was reached: the next call begins anew.
+    /// Whether the sweep reached the end of the store. If so, the next call starts from the beginning.
     package var finishedPass = false
 
     package init() {}

@@ -9,7 +9,7 @@ public final class ShardStore: Sendable {
     @usableFromInline nonisolated(unsafe) let stripes: UnsafeMutableRawPointer
     let digests: BucketDigests
     @usableFromInline let horizonWord = Atomic<UInt64>(0)
-    /// The store's owner has given it up, and is about to release its records.
+    /// Whether the store's owner has given it up, and is about to release its records.
     package let isRetired = Atomic(false)
     let sweepPosition = Mutex(SweepPosition())
     let releasePosition = Mutex(ScanCursor.start)

@@ -1,7 +1,9 @@
 import CLinux
 import Glibc
 
-/// How the table grows and shrinks: segments are resized up to a fixed size, then split.
+/// How the hash table grows and shrinks. Its directory is an array that maps the leading bits of a hash to a segment,
+/// which is a small table of records. A depth is a number of such bits. Segments are resized up to a fixed size, then
+/// split.
 extension Stripe {
     var allocator: Allocator { state.pointee.allocator }
     var keyHash: KeyHash { state.pointee.allocator.state.pointee.keyHash }
