@@ -8,7 +8,8 @@ package enum SessionCommand: Sendable {
     case ping, echo, watch, blpop, script, evalsha
 }
 
-/// A row of the `CommandTable`.
+/// The description of one Redis command: a row of the `CommandTable`. The session, which serves a client's connection,
+/// executes some commands itself. It sends the others to a shard's `Interpreter`, in a batch called a Run.
 package struct CommandInfo: Sendable {
     package enum Group: String, Sendable, CaseIterable {
         case connection, discovery, keys, scans, strings, hashes, sets, lists
@@ -50,19 +51,19 @@ package struct CommandInfo: Sendable {
     /// Rows are immutable and never freed, so threads share them without counting references.
     nonisolated(unsafe) let row: UnsafePointer<Row>
 
-    /// In lowercase.
+    /// The command's name, in lowercase.
     package var name: String { row.pointee.name.description }
     package var group: Group { row.pointee.group }
     /// The number of arguments, including the name. A negative number is a minimum.
     package var arity: Int { row.pointee.arity }
     package var keys: Keys { row.pointee.keys }
-    /// It may change records, so its Run must not be read-only.
+    /// Whether the command may change records. If so, its Run must not be read-only.
     package var writes: Bool { row.pointee.flags.contains(.write) }
     package var isAllowedInMulti: Bool { !row.pointee.flags.contains(.noMulti) }
     package var isAllowedInScripts: Bool { isInterpreted && !row.pointee.flags.contains(.noScript) }
-    /// Nil if the session only passes the command on to the interpreter.
+    /// What the session does for this command, or nil if it only passes the command on to the interpreter.
     package var session: SessionCommand? { row.pointee.session }
-    /// It can be part of a Run.
+    /// Whether the interpreter implements the command, so that it can be part of a Run.
     package var isInterpreted: Bool { row.pointee.body != nil }
 
     var needsScriptWorker: Bool { row.pointee.flags.contains(.script) }

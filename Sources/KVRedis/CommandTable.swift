@@ -11,7 +11,7 @@ package enum CommandTable {
         }
     }
 
-    /// Ignores case, and does not allocate.
+    /// Looks a command up by name, ignoring case and without allocating.
     package static func find(name: Bytes) -> CommandInfo? { name.count > 32 ? nil : index[slot(of: name, in: index)] }
 
     /// The error reply to a command that is not in the table. Clients recognize it by Redis' words at its start.

@@ -15,7 +15,7 @@ package struct Glob: Sendable {
     private var loops: [UInt64]
     /// For each of the 256 bytes, the states that it advances.
     private var steps: [UInt64]
-    /// In Redis, `*` matches the empty text, but `**` does not.
+    /// Whether the pattern matches the empty text. In Redis, `*` does, but `**` does not.
     private let matchesEmptyText: Bool
 
     /// Returns nil if the pattern is too long.

@@ -1,6 +1,6 @@
 internal import KVWire
 
-/// Why a whole Run is dropped, with all its writes and replies.
+/// Why a Run (a batch of commands sent to a shard) is dropped, with all its writes and replies.
 package enum RunFailure: Error {
     /// The commands are not a series of whole RESP arrays.
     case malformed

@@ -5,6 +5,9 @@ package typealias Bytes = UnsafeRawBufferPointer
 ///
 /// A keyspace shows its own writes, and hides expired values. It copies the names and values that it is given. The
 /// values that it returns stay valid until the Run ends, even after their keys are overwritten.
+///
+/// A Run is a batch of commands sent to a shard. A partition is a whole database or, if the database is sharded, one of
+/// its hash slots.
 package protocol Keyspace: AnyObject {
     /// The time of the whole Run, in milliseconds since 1970.
     var now: Int64 { get }
@@ -12,9 +15,10 @@ package protocol Keyspace: AnyObject {
     var version: UInt64 { get }
     /// The size of the longest value that `set` accepts, in bytes. A longer one fails the whole Run.
     var maxValueBytes: Int { get }
-    /// The Run has written so much that it should end after the current command, unless it is atomic.
+    /// Whether the Run has written so much that it should end after the current command, unless it is atomic.
     var isFull: Bool { get }
-    /// False for a hash slot of a sharded database, which keeps each script once and not in every slot.
+    /// Whether EVAL stores its script here. It is false for a hash slot of a sharded database, which keeps each script
+    /// once and not in every slot.
     var storesScripts: Bool { get }
 
     /// Why the caller may not use a key or a channel; nil if it may. Ask before reading or writing.

@@ -2,6 +2,8 @@ package import KVWire
 
 /// The kinds of records that a Redis database has. A record's key is its partition's hash tag, then the separator of
 /// its space, then its name: the Redis key `cart` of database 0 is the record `{db0}:cart`.
+///
+/// A partition is a whole database, or one hash slot of a sharded one. A Run is a batch of commands for a partition.
 package enum RecordSpace: UInt8, Sendable {
     /// Named by the Redis key.
     case key

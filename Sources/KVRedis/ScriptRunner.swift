@@ -5,7 +5,7 @@ package struct ScriptCall {
     package var source: Bytes
     package var keys: Arguments
     package var arguments: Arguments
-    /// The command is EVAL_RO or EVALSHA_RO.
+    /// Whether the script may only read, as with EVAL_RO and EVALSHA_RO.
     package var isReadOnly: Bool
     package var maxCollectionBytes: Int
 
@@ -31,9 +31,9 @@ package protocol ScriptRunner: AnyObject {
     /// Whether a script may start now.
     var isReady: Bool { get }
 
-    /// The event loop calls this at the start of each pass.
+    /// The event loop calls this at the start of each iteration.
     func beginPass()
-    /// The node calls this before each Run, whose scripts share one time limit.
+    /// The node calls this before each Run (a batch of commands), whose scripts share one time limit.
     func beginRun()
     /// Writes exactly one reply. A script that fails or is killed changes nothing in the keyspace.
     /// - Throws: `scriptsBusy` if the script could not run, through no fault of its own.

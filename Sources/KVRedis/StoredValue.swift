@@ -99,7 +99,8 @@ package struct StoredCollection {
     private let record: KeyspaceRecord?
     private let budget: WorkBudget
     private var linearSearches = 0
-    /// Built after a few linear searches, so that a command with many arguments does not take quadratic time.
+    /// The index of each item by name. It is built after a few linear searches, so that a command with many arguments
+    /// does not take quadratic time.
     private var positions: [Name: Int]?
 
     /// Returns nil unless the bytes are a valid collection.

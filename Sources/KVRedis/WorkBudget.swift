@@ -1,4 +1,5 @@
-/// Bounds the time for which a Run holds its shard, without a clock. A step is roughly 10 ns of work.
+/// Bounds the time for which a Run (a batch of commands) blocks its shard. Instead of reading a clock it counts steps,
+/// each roughly 10 ns of work.
 final class WorkBudget {
     /// The cost of hashing one name into a table, or of sorting it.
     static var hashSteps: Int { 16 }
@@ -7,7 +8,7 @@ final class WorkBudget {
 
     @exclusivity(unchecked) private(set) var steps = 0
 
-    /// A Run that is not atomic should end.
+    /// Whether the Run has done so much work that it should end before its next command, unless it is atomic.
     var isLow: Bool { steps > 500_000 }
     var isExhausted: Bool { steps > 10_000_000 }
 

@@ -72,7 +72,7 @@ package struct LateAnswer: Sendable {
 package protocol LateAnswers: Sendable {
     func send(_ answer: LateAnswer)
 
-    /// Makes the handler's loop run a pass.
+    /// Wakes the handler's event loop, so that it runs a pass (one iteration).
     func wake()
 
     /// Sends one whole RESPONSE without a lock or a wake-up. Only the loop's own thread calls it, inside `endPass`.
@@ -140,7 +140,7 @@ package protocol RequestHandler: AnyObject, SendableMetatype {
     func accepted(connection: UInt64, from host: String)
     /// The other side of a connection has proved a certificate with these DNS names.
     func identified(connection: UInt64, names: [String])
-    /// Another server, or an operator, has proved on this connection that it belongs to the cluster.
+    /// Whether another server, or an operator, has proved on this connection that it belongs to the cluster.
     func isMember(connection: UInt64) -> Bool
     /// Whether the server requires a token or a certificate, and this connection has not presented a valid one.
     func isAnonymous(connection: UInt64) -> Bool

@@ -5,6 +5,9 @@ package import KVCore
 /// A wrong preface, or a frame that only a server sends, is the peer's fault: it gets GOAWAY and the connection ends. A
 /// REQUEST that is too large gets RESOURCE_EXHAUSTED. A malformed payload is the handler's to answer. Only payloads of
 /// requests are looked at: those of refused requests and of all other frames are skipped as they arrive, not stored.
+///
+/// The preface is the fixed bytes with which a client begins. Short requests are answered in batches as they arrive. A
+/// long-running one waits for its turn: the event loop decides when to begin it.
 package struct ServerConnection: ~Copyable {
     private enum Phase {
         case preface
@@ -20,9 +23,10 @@ package struct ServerConnection: ~Copyable {
         /// The total size of the incomplete frame at the start of the remaining input. It is 0 if processing stopped
         /// for another reason, such as the output limit.
         package var bytesNeeded: Int
-        /// Send what `output` holds, then close.
+        /// Whether the caller must close the connection after sending what `output` holds.
         package var closes: Bool
-        /// The remaining input starts with a long-running request. The caller passes it to `begin` when its turn comes.
+        /// Whether the remaining input starts with a long-running request, which the caller passes to `begin` when its
+        /// turn comes.
         package var awaitsTurn = false
     }
 
@@ -60,7 +64,7 @@ package struct ServerConnection: ~Copyable {
         self.init(limit: RequestLimit(bytes: limits.maxPayloadBytes), number: number)
     }
 
-    /// The preface was right and the connection is open.
+    /// Whether the connection is no longer waiting for the client's preface.
     package var isEstablished: Bool {
         if case .preface = phase { false } else { true }
     }

@@ -75,7 +75,8 @@ package enum Reason: UInt8, Sendable, CaseIterable {
     case wrongClock = 15
     /// INVALID_ARGUMENT: the shard remembers this id from a different request. Nothing was written.
     case idReused = 16
-    /// FAILED_PRECONDITION: the Run names no partition, but its Redis database is sharded. Nothing was written.
+    /// FAILED_PRECONDITION: a batch of Redis commands treats its database as unsharded, but it is sharded. Nothing was
+    /// written.
     case shardedDatabase = 17
     /// UNAVAILABLE, only between nodes: a forwarded Lock is still waiting. The forwarding node resends it at once.
     case lockIsHeld = 18

@@ -9,7 +9,7 @@ package struct ClusterRecord: Sendable {
     package private(set) var map: ShardMap?
     package private(set) var registrations: [String: (node: NodeRegistration, incarnation: UInt64)] = [:]
     package private(set) var views: [Int: ShardView] = [:]
-    /// Nil if no server has started yet.
+    /// The cluster's settings with their registry revision, or nil if no server has started yet.
     private(set) var settings: (value: ClusterSettings, revision: UInt64)?
     /// The settings that `shardkv init` left for the first server.
     private(set) var initialSettings: (value: SettingsChange, revision: UInt64)?
@@ -18,7 +18,8 @@ package struct ClusterRecord: Sendable {
 
     package var isPlanned: Bool { policy?.isPlanned == true }
 
-    /// The nodes that the map or a view names; before the first map, all that have registered.
+    /// The nodes that the shard map or a view (a shard's list of current replicas) names. Before the first map, these
+    /// are all nodes that have registered.
     var nodesInUse: Set<String> {
         guard let map else { return Set(registrations.keys) }
         return Set(map.nodes.keys).union(views.values.flatMap(\.replicas).map(\.node))

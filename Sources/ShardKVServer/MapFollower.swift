@@ -9,7 +9,7 @@ import Synchronization
 /// Watches the server's shard map file, and publishes each valid change to the whole cluster through the registry.
 /// An invalid file is reported in the node's status, and the current map stays in force.
 final class MapFollower: Sendable {
-    /// Nil if the server was started without `--shardmap`.
+    /// The watched file, or nil if the server was started without `--shardmap`.
     private let file: Mutex<ShardMapFile?>
     private let path: String
     private let logger: Logger

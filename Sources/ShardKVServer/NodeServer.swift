@@ -21,9 +21,9 @@ package final class NodeServer: Sendable {
         let node: String
         let version: String
         let security: ServerSecurity
-        /// Returns nil to use the local directory registry that belongs to the map file.
+        /// Opens the registry. It returns nil to use the local directory registry that belongs to the map file.
         package var openRegistry: @Sendable () throws(RegistryError) -> (any Registry)? = { nil }
-        /// Nil if the registry needs no TLS.
+        /// The TLS credentials for etcd, or nil if the registry needs no TLS.
         package var etcdSecurity: EtcdSecurity?
         /// The address to advertise in a cluster without map files. It defaults to the listener's, or to the host name.
         package var address: ListenAddress?
@@ -41,7 +41,8 @@ package final class NodeServer: Sendable {
         package var memory = MemoryLimits()
         /// The settings to use if this server bootstraps a new cluster.
         package var settings = SettingsChange()
-        /// Nothing of the cluster outlives this process, so each start decides the settings again.
+        /// Whether each start decides the cluster's settings again, because nothing of the cluster outlives this
+        /// process.
         package var beginsAnew = false
         package var drainTimeout = Duration.zero
         package var copyOptions = Node.CopyOptions()

@@ -16,7 +16,7 @@ package struct ServerSecurity: Sendable {
 
     /// The plaintext listener. If nil, it is at the node's address, unless the TLS listener is there.
     var plain: PlainListener?
-    /// Nil if the server speaks no TLS.
+    /// The certificates of the TLS listeners, or nil if the server speaks no TLS.
     var credentials: TLSCredentials?
     /// The certificates that this server presents to other servers and expects from them.
     var peerCredentials: TLSCredentials?

@@ -149,7 +149,8 @@ struct Startup {
         if record.policy?.removed.contains(node) == true {
             logger.warning("this node was removed, and gets no shards: shardkv node add \(node)")
         }
-        // A host often resolves its own name to a loopback address.
+        // Listen on all interfaces if the address is this host's name. A host often resolves its own name to a loopback
+        // address, which other nodes cannot reach.
         let isOwnName = named == nil && !isOneMachine && address.host == ownHost
         return (address, isOwnName ? NodeAddress(host: "0.0.0.0", port: address.port) : address)
     }
@@ -230,7 +231,8 @@ struct Startup {
         return (node, data)
     }
 
-    /// Any node may be the primary of a Redis database, whether or not it has a Redis port.
+    /// Prepares the node to execute Redis commands and scripts. Even a node without a Redis port needs this, because it
+    /// may be the primary of the shard that holds a Redis database.
     private func configureRedis(of node: Node) -> ScriptSupervisor {
         let scripts = ScriptSupervisor(
             memoryBytes: configuration.memory.scriptBytes(loopCount: configuration.loops.threadCount),

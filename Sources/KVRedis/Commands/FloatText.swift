@@ -20,7 +20,7 @@ struct FloatText {
         guard float_text_is_long_double(characters, text.count) else { return nil }
     }
 
-    /// Never NaN.
+    /// Parses the text. Returns nil if it is not a number, or is NaN.
     /// - Parameter strict: refuses empty text, leading spaces and overflow, which Redis accepts in ranges.
     func double(strict: Bool = true) -> Double? {
         let value = float_text_parse(characters, characters.count - 1, strict)

@@ -18,7 +18,8 @@ enum TimeFormat {
     private var unit: Int { self == .seconds || self == .unixSeconds ? 1000 : 1 }
     private var isRelative: Bool { self == .seconds || self == .milliseconds }
 
-    /// In milliseconds since 1970, and no later than a record can expire.
+    /// Converts an amount in this format to milliseconds since 1970, capped at the latest expiry that a record can
+    /// have.
     func deadline(_ amount: Int, for call: Call) throws -> Int64 {
         guard case (let milliseconds, false) = amount.multipliedReportingOverflow(by: unit),
             case (let deadline, false) = milliseconds.addingReportingOverflow(isRelative ? call.now : 0)
@@ -26,7 +27,7 @@ enum TimeFormat {
         return min(Int64(deadline), Int64(TimeToLive.latest))
     }
 
-    /// Rounded to the nearest unit.
+    /// Converts a deadline to an amount in this format, rounded to the nearest unit.
     func amount(until deadline: Int64, now: Int) -> Int {
         let milliseconds = Int(deadline) - (isRelative ? now : 0)
         return milliseconds / unit + (milliseconds % unit >= 500 ? 1 : 0)

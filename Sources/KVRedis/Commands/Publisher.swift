@@ -1,8 +1,9 @@
-/// Writes the messages of one Run as short-lived records, which subscribers watch.
+/// Implements PUBLISH for one Run (a batch of commands). It writes each message as a short-lived record, which
+/// subscribers watch. The record's name consists of the channel, the Run's version and an index.
 package struct Publisher {
     private static var retentionMilliseconds: Int64 { 10_000 }
 
-    /// For each channel, an index below which all are taken. A script may have taken more.
+    /// For each channel, where the search for an unused message index starts. A script may have used later ones.
     private var nextIndices: [[UInt8]: UInt32] = [:]
 
     package init() {}

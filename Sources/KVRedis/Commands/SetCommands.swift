@@ -21,7 +21,8 @@ enum SetCommands {
         guard let position = try source.position(of: call[3]) else { return call.reply.integer(0) }
         call.reply.integer(1)
         if call.key.equals(call[2]) { return }
-        // Only the set that grows can be refused, so it goes first.
+        // Store the destination first. Only a growing set can exceed the size limit, and a command must not fail after
+        // its first write.
         if try destination.position(of: call[3]) == nil {
             try destination.put(.init(name: call[3]))
             try call.store(destination)

@@ -71,7 +71,8 @@ struct WriteLog: ~Copyable {
             file = WriteFile(previous: nil, entries: whole.entries(since: 0))
         }
         let bytes = file.bytes
-        // The write must survive a power failure: recovery relies on it to know which disks have all records (R10).
+        // The write must survive a power failure: a shard's recovery relies on the registry to know which disks have
+        // all records (rule R10 in docs/replication.md).
         try writes.create("\(name)", bytes, flushed: true)
         guard try head.rename("\(previous)", to: "\(name)") else {
             writes.remove("\(name)")

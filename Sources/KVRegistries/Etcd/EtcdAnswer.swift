@@ -46,7 +46,7 @@ struct EtcdAnswer: Decodable {
         }
 
         let events: [Event]?
-        /// The watch has ended, for example because its revision was compacted.
+        /// Whether the watch has ended, for example because its revision was compacted.
         let canceled: Bool?
     }
 

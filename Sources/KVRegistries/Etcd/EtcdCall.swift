@@ -6,6 +6,8 @@ internal import KVRegistry
 /// member has forwarded to a dead leader is lost without an error. The call therefore polls the members' Raft terms,
 /// and retries where the term has grown or a member has become reachable again. An etcd that is merely slow gets at
 /// most one copy for each member.
+///
+/// A copy is one transmission of the request, a probe asks a member for its term, and a tick is a call of `tick`.
 struct EtcdCall {
     enum Reply: Sendable {
         case answer(EtcdAnswer)
@@ -35,7 +37,7 @@ struct EtcdCall {
         /// The Raft term in which this member last got the request. If nil, it is retried in any term.
         var term: UInt64?
         var isProbed = false
-        /// A probe has failed since it last got the request, so that copy is probably stuck too.
+        /// Whether a probe has failed since the member last got the request. If so, that copy is probably stuck too.
         var wasAway = false
         var failure = "no answer"
     }
@@ -45,7 +47,7 @@ struct EtcdCall {
     private var untried: ArraySlice<Int>
     /// The copies of the request that wait for their replies.
     private var openCount = 0
-    /// A copy of the request has failed in a way that leaves open whether it was executed.
+    /// Whether a copy of the request has failed, but may still have been executed.
     private var isInDoubt = false
     private var isLate = false
 

@@ -3,7 +3,7 @@ package import KVRegistry
 /// A member of an etcd cluster, as etcd lists it.
 package struct EtcdPeer: Sendable {
     fileprivate let id: String
-    /// Nil if it was added to a running cluster, and has not started yet.
+    /// The member's name, or nil if it was added to a running cluster and has not started yet.
     package let name: String?
     package let peerURL: String?
     /// Whether the member has been part of a quorum at least once.

@@ -13,7 +13,7 @@ package struct EtcdMonitor: Sendable {
         package let address: String
         /// Why the member does not count for the quorum, or nil if it is healthy.
         package let failure: String?
-        /// None of the addresses in `--registry` leads to this member.
+        /// Whether this member is missing from the addresses in `--registry`.
         package let isUnlisted: Bool
     }
 

@@ -23,13 +23,13 @@ package final class EtcdRegistry: Registry {
         var table = RegistryTable()
         /// The etcd revision up to which the cache is complete. Other users of etcd advance that revision too.
         var completeAt: UInt64 = 0
-        /// The cache cannot be trusted: it is new, a key was deleted, or etcd was unreachable and may have been
-        /// restored.
+        /// Whether all entries must be read again: the cache is new, a key was deleted, or etcd was unreachable and may
+        /// have been restored from a backup.
         var needsFullRead = true
         /// The greatest revision that was seen of each key.
         var revisions: [String: UInt64] = [:]
-        /// The last read was older than `revisions`, so etcd was rolled back. Writes are refused until that is repaired
-        /// (R12).
+        /// Whether the last full read was older than `revisions`, which means that etcd was rolled back. Writes are
+        /// refused until that is repaired (rule R12 in docs/replication.md).
         var isOutdated = false
         /// The last write that is known.
         var newest: Write?

@@ -31,7 +31,7 @@ struct HTTPConnection: Sendable {
         channel.closeFuture.whenComplete { [established] _ in established.fail(ChannelError.ioOnClosedChannel) }
     }
 
-    /// Checks on the connection's event loop, so that a close that has already arrived is noticed.
+    /// Whether the connection is open. The check runs on its event loop, to notice a close that has already arrived.
     var isOpen: Bool {
         get async { (try? await channel.eventLoop.submit { channel.isActive }.get()) == true }
     }

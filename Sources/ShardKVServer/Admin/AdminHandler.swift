@@ -16,7 +16,7 @@ final class AdminHandler: ChannelInboundHandler {
     private let admin: AdminServer
     private var timeout: Scheduled<Void>?
     private var request: HTTPRequestHead?
-    /// Requests that were pipelined behind the first are ignored.
+    /// Whether the first request has been read. Requests that were pipelined behind it are ignored.
     private var isDone = false
 
     init(_ admin: AdminServer) { self.admin = admin }

@@ -42,8 +42,9 @@ package final class AdminServer: Sendable {
     /// A thread of its own: the connections to other nodes must not wait for this port.
     private static let eventLoopGroup = MultiThreadedEventLoopGroup(numberOfThreads: 1)
 
-    /// Each slow path has its own reader. A flood of requests must not delay `/healthz`, or a supervisor kills the
-    /// node. And `/readyz` must not wait behind paths that query other nodes.
+    /// The queue on which each slow path computes its response. With separate queues, a flood of requests cannot delay
+    /// `/healthz`, which would make a supervisor kill the node, and `/readyz` does not wait behind paths that query
+    /// other nodes.
     private let readers = Dictionary(
         uniqueKeysWithValues: ["/readyz", "/may-stop", "/metrics", "/status.json"].map {
             ($0, DispatchQueue(label: "admin"))

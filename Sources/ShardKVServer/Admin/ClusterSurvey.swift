@@ -48,7 +48,7 @@ final class ClusterSurvey: Sendable {
 
     private func ask(_ names: [String], _ map: ShardMap) -> [ClusterStatus.Node] {
         let own = node.fullStatus(now: environment.now)
-        // A node that answers no heartbeat would only delay the others' answers.
+        // Skip the nodes that answer no heartbeats, because waiting for their timeouts would delay the result.
         let lost = Set(own.peers.filter(\.isLost).map(\.node))
         let asked = names.filter { $0 != node.name && !lost.contains($0) }
         let (answers, arrived) = (Answers(), DispatchSemaphore(value: 0))
@@ -59,7 +59,7 @@ final class ClusterSurvey: Sendable {
                 arrived.signal()
             }
         }
-        // A server that has stopped completes no request.
+        // Limit the wait, because the completion handlers are never called once this server has stopped.
         let deadline = DispatchTime.now() + .milliseconds(2 * Int(Self.timeoutMilliseconds))
         for _ in asked { _ = arrived.wait(timeout: deadline) }
         let byNode = answers.byNode.withLock { $0 }

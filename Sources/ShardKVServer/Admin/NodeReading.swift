@@ -28,7 +28,7 @@ struct NodeReading: Sendable {
     /// The resident set size of the process.
     var residentBytes = 0
     var scripts = ScriptSupervisor.Statistics()
-    /// Nil if the node keeps its records in memory only.
+    /// The state of the write-ahead log, or nil if the node keeps its records in memory only.
     var log: Log?
 
     struct Log: Sendable {

@@ -5,6 +5,9 @@ package import KVSharding
 package import KVWire
 
 /// Reads and writes the cluster's policy in the registry, for a server or for a command with `--registry`.
+///
+/// The policy tells the planner how to place shards, for example with how many replicas. A cluster is planned if its
+/// shard map comes from the planner and not from a file.
 package struct StoredPolicy: Sendable {
     private let registry: any Registry
 
@@ -115,7 +118,7 @@ extension ClusterRecord {
 }
 
 extension ChangePolicyRequest {
-    /// 100 years.
+    /// The longest duration that a policy accepts: 100 years.
     private static let maxMilliseconds: UInt64 = 36_500 * 86_400_000
 
     /// Why no cluster can take this change, or nil if it is valid.

@@ -4,6 +4,8 @@ import KVNode
 import Synchronization
 
 /// Keeps the memory limits of records and connections up to date as the settings and the usage change.
+///
+/// Working memory is what the node uses for other things than records, such as the buffers of connections.
 final class MemoryFollower: Sendable {
     /// After the working memory has shrunk by so much, the heap gives its free pages back.
     private static let trimBytes = 8 << 20
@@ -14,7 +16,8 @@ final class MemoryFollower: Sendable {
 
     init(_ limits: MemoryLimits) {
         self.limits = limits
-        // No part of the budget counts the freed buffers that the heap would keep.
+        // Make the heap return large freed buffers to the system. If it kept them, they would take memory that the
+        // budget does not count.
         if limits.totalBytes > 0 { linux_unmap_large_buffers() }
     }
 

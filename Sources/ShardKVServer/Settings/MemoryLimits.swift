@@ -2,7 +2,8 @@ import KVCore
 import KVEventLoop
 import KVSharding
 
-/// Divides `--max-memory` between the records and the reserve of the node's `MemoryBudget`.
+/// Divides `--max-memory` between the records and the reserve: the part of the node's `MemoryBudget` that is kept for
+/// other uses, such as the buffers of requests.
 package struct MemoryLimits: Sendable {
     /// The value of `--max-memory`, or 0 for no limit.
     let totalBytes: Int
