@@ -218,6 +218,7 @@ package struct SimulatedHistory: Sendable {
         _ report: inout Report
     ) {
         var history = History()
+        history.hashTags = scenario.hashTags
         history.operations = operations
         history.shardCount = scenario.shardCount
         history.losses = cluster.losses
