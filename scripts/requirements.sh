@@ -3,6 +3,8 @@
 
 # All debug builds use these options, because SwiftPM rebuilds everything when they change.
 compiler_options=(-debug-info-format none -Xswiftc -warnings-as-errors)
+# The toolchain's lld links faster than gold. SwiftPM needs an index to find tests, but none of the system's modules.
+compiler_options+=(-Xswiftc -use-ld=lld -Xswiftc -index-ignore-system-modules)
 # Builds for tests also check each target's imports. That takes some seconds, and changes no compiled file.
 # shellcheck disable=SC2034
 debug_options=("${compiler_options[@]}" --explicit-target-dependency-import-check error)
