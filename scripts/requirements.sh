@@ -5,6 +5,10 @@
 compiler_options=(-debug-info-format none -Xswiftc -warnings-as-errors)
 # The toolchain's lld links faster than gold. SwiftPM needs an index to find tests, but none of the system's modules.
 compiler_options+=(-Xswiftc -use-ld=lld -Xswiftc -index-ignore-system-modules)
+# Compiling each module in one process saves about a quarter of the CPU time. An edit then recompiles its whole module.
+for option in -wmo -disable-batch-mode -no-emit-module-separately-wmo -num-threads "$(getconf _NPROCESSORS_ONLN)"; do
+    compiler_options+=(-Xswiftc "$option")
+done
 # Builds for tests also check each target's imports. That takes some seconds, and changes no compiled file.
 # shellcheck disable=SC2034
 debug_options=("${compiler_options[@]}" --explicit-target-dependency-import-check error)
