@@ -9,7 +9,7 @@ extension Bytes {
     /// The bytes as UTF-8, with replacement characters where they are invalid.
     package var text: String { String(decoding: self, as: UTF8.self) }
 
-    /// The first 128 bytes as text. Use it for a client's words: comparing long Unicode strings can take quadratic time.
+    /// The first 128 bytes as text. Use it for input, because comparing long Unicode strings takes quadratic time.
     package var word: String { String(decoding: prefix(128), as: UTF8.self) }
 
     /// The value of a decimal integer in its canonical form: no plus sign, spaces or leading zeros, as Redis demands.

@@ -23,7 +23,7 @@ struct RunTests {
 
     @Test func aLongRunIsCutUnlessItIsAtomic() {
         var run = RunRequest((0..<600).map { ["INCR", "k\($0 % 300)"] })
-        #expect(send(run).response?.counter == 600 - 128)
+        #expect(send(run).response?.counter == 472)
         #expect(isStored("{db0}:k127") && !isStored("{db0}:k128"))
         run.atomic = true
         #expect(send(run).response?.counter == 0)
