@@ -155,7 +155,7 @@ struct LinkMonitor: Sendable {
             guard isCalled else { continue }
 
             // Report later than the failover happens, so that a short stall is not logged.
-            let hasEnded = roster.hasEnded(link.process)
+            let hasEnded = roster.hasExited(link.process)
             let wasExpected = link.contactAt > .zero || now > link.knownSince + 5 * times.lease
             let isLost = wasExpected && (hasEnded || now > max(link.heardAt, awakeAt) + 2 * times.lease)
             guard exchange(&link.isLost, with: isLost) != isLost else { continue }
@@ -205,7 +205,7 @@ struct LinkMonitor: Sendable {
             next.add(rowOf: name, down: row.down, late: row.late)
             for other in row.slow { accusers[other, default: 0] += 1 }
         }
-        next.absent = Set(links.lazy.filter { $0.process == 0 || roster.hasEnded($0.process) }.map(\.node))
+        next.absent = Set(links.lazy.filter { $0.process == 0 || roster.hasExited($0.process) }.map(\.node))
         slowNodes = Set(accusers.filter { $0.value >= 2 && 2 * $0.value >= rows.count }.keys)
         let changed = exchange(&matrix, with: next).down.symmetricDifference(next.down)
         if changed.contains(where: { next.down.contains($0) && [$0.first, $0.second].contains(roster.node) }) {
@@ -374,7 +374,7 @@ struct LinkMonitor: Sendable {
 
     func statuses(_ roster: Roster, of isChosen: (String) -> Bool) -> [PeerStatus] {
         links.filter { isChosen($0.node) }.map { link in
-            let hasEnded = roster.registrations[link.node].map { roster.hasEnded($0.node.process) } ?? false
+            let hasEnded = roster.registrations[link.node].map { roster.hasExited($0.node.process) } ?? false
             let isRecent = { (time: MonotonicTime) in time > .zero && now <= time + times.silence }
             return PeerStatus(
                 node: link.node,

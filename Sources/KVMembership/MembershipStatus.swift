@@ -177,7 +177,8 @@ package struct MembershipStatus: Sendable {
             if owners.isEmpty { continue }
             for member in members where isThere[member.process] == nil {
                 isThere[member.process] =
-                    !roster.isOver(member) && (known.reaches(member.node) || links.isStarting(member.node))
+                    !roster.hasExitedOrRestarted(member)
+                    && (known.reaches(member.node) || links.isStarting(member.node))
             }
             let usable = !members.isEmpty && members.allSatisfy { isThere[$0.process] == true } ? 1 : 0
             all = (all.count + 1, all.usable + usable)
@@ -190,7 +191,9 @@ package struct MembershipStatus: Sendable {
     package var shardsToCopy: [Int] {
         replicas.filter { replica in
             guard [.waiting, .joining].contains(state(of: replica.shard)), let view = replica.view else { return false }
-            return view.members.contains { $0.node != known.node && !roster.isOver($0) && !links.isLost($0.node) }
+            return view.members.contains {
+                $0.node != known.node && !roster.hasExitedOrRestarted($0) && !links.isLost($0.node)
+            }
         }.map(\.shard)
     }
 

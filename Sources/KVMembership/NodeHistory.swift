@@ -33,7 +33,7 @@ struct NodeHistory: Sendable {
 
         init(_ known: Knowledge, _ replicas: [Replica]) {
             for replica in replicas {
-                let members = replica.view?.members.filter { !known.roster.isOver($0) }.map(\.node) ?? []
+                let members = replica.view?.members.filter { !known.roster.hasExitedOrRestarted($0) }.map(\.node) ?? []
                 for name in known.roster.owners(of: replica.shard) {
                     shardCounts[name, default: 0] += 1
                     if members.contains(name) { continue }

@@ -49,7 +49,9 @@ struct RecoverEvaluator {
             return "\(name) or \(known.node) has just started: see shardkv status in a second"
         }
         guard plan == nil else { return nil }
-        let serving = view.members.filter { !known.roster.isOver($0) && known.reaches($0.node) }.map(\.node)
+        let serving = view.members.filter { !known.roster.hasExitedOrRestarted($0) && known.reaches($0.node) }.map(
+            \.node
+        )
         return serving.isEmpty
             ? "no other node is assigned to \(shard): assign one in the shard map first"
             : "\(shard) is still served by \(serving.listed); nothing to do"

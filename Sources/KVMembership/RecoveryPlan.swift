@@ -96,7 +96,7 @@ struct RecoveryPlan: Sendable {
         missingDisks = Set(missing.map(\.node)).subtracting(writeOffs.nodes).sorted()
 
         self.winner = winner
-        leavesGap = winner?.loss != nil || unseen.contains { $0.hasDisk || !roster.isOver($0) }
+        leavesGap = winner?.loss != nil || unseen.contains { $0.hasDisk || !roster.hasExitedOrRestarted($0) }
         newestView = reports.values.map(\.copy.newest.view).max() ?? 0
     }
 

@@ -179,7 +179,7 @@ package struct ReplicationCoordinator: Sendable {
             let process = known.links.heartbeatFailed(name, sentAt: sentAt, isRefused: error.reason == .refused)
             // The connection broke. Ask the operating system whether the process has exited, to fail over without a
             // timeout.
-            if error.code == .unavailable, process > 0, !known.roster.hasEnded(process) { emit(.findEnded([process])) }
+            if error.code == .unavailable, process > 0, !known.roster.hasExited(process) { emit(.findEnded([process])) }
         case .ended(let processes):
             known.roster.noteEnded(processes)
             queue.mark(
@@ -260,7 +260,7 @@ package struct ReplicationCoordinator: Sendable {
     private mutating func findEnded(in shards: [Int]) {
         guard now >= findEndedAt else { return }
         let named = shards.compactMap { self[$0].view }.flatMap { $0.replicas + $0.former.map(\.replica) }
-        let processes = Set(named.map(\.process)).filter { $0 != known.roster.process && !known.roster.hasEnded($0) }
+        let processes = Set(named.map(\.process)).filter { $0 != known.roster.process && !known.roster.hasExited($0) }
         guard !processes.isEmpty else { return }
         findEndedAt = now + Self.retryMilliseconds / 2
         emit(.findEnded(processes.sorted()))

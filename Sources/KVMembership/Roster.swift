@@ -65,9 +65,9 @@ struct Roster: Sendable {
     /// Returns the revision of a node's latest registration, or 0 if it has never registered.
     func incarnation(of name: String) -> UInt64 { registrations[name]?.incarnation ?? 0 }
 
-    /// Whether the operating system has confirmed the process's exit. Unlike `isOver`, this proves that it serves no
+    /// Whether the operating system has confirmed the process's exit. Unlike `hasExitedOrRestarted`, this proves that it serves no
     /// more reads, so its lease need not be waited out.
-    func hasEnded(_ process: UInt64) -> Bool { ended.contains(process) }
+    func hasExited(_ process: UInt64) -> Bool { ended.contains(process) }
 
     func hasDisk(_ name: String) -> Bool { registrations[name]?.node.disk != nil }
 
@@ -96,10 +96,12 @@ struct Roster: Sendable {
     func hasRestarted(_ replica: ShardView.Replica) -> Bool { incarnation(of: replica.node) > replica.incarnation }
 
     /// Whether the replica's process has exited, or its node has restarted.
-    func isOver(_ replica: ShardView.Replica) -> Bool { hasEnded(replica.process) || hasRestarted(replica) }
+    func hasExitedOrRestarted(_ replica: ShardView.Replica) -> Bool {
+        hasExited(replica.process) || hasRestarted(replica)
+    }
 
     /// Whether the replica's records are still in its memory or on its disk, as far as this node knows.
     func hasCopy(_ replica: ShardView.Replica) -> Bool {
-        !isOver(replica) || replica.hasDisk && registrations[replica.node]?.node.disk == replica.disk
+        !hasExitedOrRestarted(replica) || replica.hasDisk && registrations[replica.node]?.node.disk == replica.disk
     }
 }

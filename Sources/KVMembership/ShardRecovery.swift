@@ -33,7 +33,8 @@ struct ShardRecovery: Sendable {
 
     /// Whether no member of the view runs and is in reach of this node.
     static func isNeeded(in view: ShardView, _ known: Knowledge) -> Bool {
-        !view.members.isEmpty && !view.members.contains { !known.roster.isOver($0) && known.reaches($0.node) }
+        !view.members.isEmpty
+            && !view.members.contains { !known.roster.hasExitedOrRestarted($0) && known.reaches($0.node) }
     }
 
     // MARK: Asking

@@ -127,12 +127,13 @@ struct ViewRules {
         }
         var next = view
         if let earlier = view.member(node) {
-            guard roster.hasEnded(earlier.process) else { return .wait }
+            guard roster.hasExited(earlier.process) else { return .wait }
             next.members.removeAll { $0 == earlier }
         }
         // Join only with working links to all members, or they would drop this node again (R8).
         let isWelcome = next.members.allSatisfy {
-            !roster.isOver($0) && links.isInContact($0.node) && known.grants.isGranted(by: $0.node, at: known.now)
+            !roster.hasExitedOrRestarted($0) && links.isInContact($0.node)
+                && known.grants.isGranted(by: $0.node, at: known.now)
         }
         guard isWelcome, !next.members.isEmpty, links.matrix.connects(node, to: next.members.map(\.node)) else {
             return .wait
@@ -150,7 +151,9 @@ struct ViewRules {
         let complete = view.former.filter { $0.leftIn > view.lastWritable && roster.hasCopy($0.replica) }.map(
             \.replica.node
         )
-        let joining = view.joining.count { $0.node != node && !roster.isOver($0) && complete.contains($0.node) }
+        let joining = view.joining.count {
+            $0.node != node && !roster.hasExitedOrRestarted($0) && complete.contains($0.node)
+        }
         return complete.contains(node) && view.members.count + joining >= view.minMembers
     }
 
@@ -205,7 +208,7 @@ struct ViewRules {
     /// better group to act first (R8). It is nil if no replica has to be left out.
     var split: (leftOut: Set<String>, waitLeases: Int)? {
         guard !links.matrix.down.isEmpty, replica.member != nil, let view = replica.view else { return nil }
-        let isRunning = { (other: ShardView.Replica) in other.node == node || !roster.isOver(other) }
+        let isRunning = { (other: ShardView.Replica) in other.node == node || !roster.hasExitedOrRestarted(other) }
         let members = view.members.filter(isRunning).map(\.node)
         let choice = links.matrix.choose(for: node, among: members)
         let joiners = view.joining.filter { isRunning($0) && !links.matrix.connects($0.node, to: choice.kept) }
@@ -219,7 +222,7 @@ struct ViewRules {
     /// Drops the replicas whose processes have exited, and those that this member's group leaves out.
     /// - Returns: whether one of them has to stay for now.
     private func dropFaultyReplicas(from next: inout ShardView) -> Bool {
-        let isOver = { (other: ShardView.Replica) in other.node != node && roster.isOver(other) }
+        let isOver = { (other: ShardView.Replica) in other.node != node && roster.hasExitedOrRestarted(other) }
         next.members.removeAll { isOver($0) && !mayRead($0) }
         next.joining.removeAll(where: isOver)
         guard let (leftOut, waitLeases) = split else { return next.members.contains(where: isOver) }
@@ -249,7 +252,7 @@ struct ViewRules {
     /// Whether a member may still hold a read lease. Checking this node's own grant suffices: all replicas knew of this
     /// node before it became a member (S9), so none has a lease without its grant.
     private func mayRead(_ member: ShardView.Replica) -> Bool {
-        !roster.hasEnded(member.process) && known.grants.isValid(for: member, at: known.now) && known.keeps(.wait)
+        !roster.hasExited(member.process) && known.grants.isValid(for: member, at: known.now) && known.keeps(.wait)
     }
 
     private func isReplaced(in view: ShardView) -> Bool {
@@ -285,7 +288,7 @@ struct ViewRules {
         // Hand over only if all replicas are healthy, because the next primary must collect their uncommitted writes.
         let areWell = replica.others(than: node).allSatisfy { other in
             let condition = links.condition(of: other.node)
-            return links.isInContact(other.node) && !roster.isOver(other) && !condition.isLeaving
+            return links.isInContact(other.node) && !roster.hasExitedOrRestarted(other) && !condition.isLeaving
                 && !condition.isDiskBehind
         }
         return areWell ? members : nil
@@ -341,7 +344,7 @@ struct ViewRules {
         }
         return former.filter { former in
             let old = former.replica
-            let hasEnded = roster.isOver(old) || old.node == node && known.isLeaving
+            let hasEnded = roster.hasExitedOrRestarted(old) || old.node == node && known.isLeaving
             return (old.hasDisk || !hasEnded) && next.member(old.node) == nil
                 && replica.recovery?.writtenOff.contains(old.node) != true
         }

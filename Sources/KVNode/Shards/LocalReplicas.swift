@@ -84,7 +84,7 @@ final class LocalReplicas: Sendable {
         directory.set(replicaState, of: shard)
         let context = node.streamContext
         let store = withStream(shard) { stream in
-            if stream.store != nil { stream.take(replicaState, context) }
+            if stream.store != nil { stream.adoptView(replicaState, context) }
             return stream.store
         }
         store?.fence()

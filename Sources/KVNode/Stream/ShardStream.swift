@@ -232,7 +232,7 @@ struct ShardStream: ~Copyable {
     // MARK: Views
 
     /// Adopts a new view, or a new role in the current view.
-    mutating func take(_ next: ReplicaState, _ context: StreamContext) {
+    mutating func adoptView(_ next: ReplicaState, _ context: StreamContext) {
         precondition(next.view >= view, "views follow each other")
         let opensView = next.role.isPrimary && (next.view != view || !role.isPrimary)
         (view, role, replicaState) = (next.view, next.role, next)
