@@ -55,9 +55,10 @@ final class Channel {
 
     func receive() throws(ExchangeFailure) -> MessageReader {
         clear()
-        var length = 8
+        // On a shared core the worker often runs as soon as it is woken, so its answer may be there without a poll.
+        var (length, isFirstRead) = (8, true)
         while buffer.count < length {
-            try wait(for: POLLIN, on: input)
+            try wait(for: POLLIN, on: input, polls: !Swift.exchange(&isFirstRead, with: false))
             let room = max(length - buffer.count, 16 << 10)
             let count = read(input, buffer.reserve(room), room)
             guard count > 0 || count < 0 && (errno == EAGAIN || errno == EINTR) else { throw .exited }
@@ -69,10 +70,11 @@ final class Channel {
         return MessageReader(buffer.bytes.part(8..<length))
     }
 
-    private func wait(for event: Int32, on descriptor: Int32) throws(ExchangeFailure) {
+    private func wait(for event: Int32, on descriptor: Int32, polls: Bool = true) throws(ExchangeFailure) {
         guard let deadline else { return }
         let nanoseconds = deadline.nanoseconds(since: StopwatchTime(of: CLOCK_MONOTONIC))
         guard nanoseconds > 0 else { throw .timedOut }
+        guard polls else { return }
         var request = pollfd(fd: descriptor, events: Int16(event), revents: 0)
         poll(&request, 1, Int32(nanoseconds / 1_000_000) + 1)
     }

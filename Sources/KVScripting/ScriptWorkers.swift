@@ -24,6 +24,7 @@ package final class ScriptWorkers: ScriptRunner {
     private var spentInRun: UInt64 = 0
     private var cpuTimeBeforeRun: StopwatchTime?
     private var hasLostWorkerInRun = false
+    private var cpuSample = (at: StopwatchTime.zero, time: StopwatchTime.zero)
     /// The last script that timed out for lack of CPU, and the total CPU time of its attempts. Such a script may be
     /// retried until the total reaches `starvedNanoseconds`, so that an endless loop is not retried forever.
     private var starved: (source: CopiedBytes, cpuNanoseconds: UInt64)?
@@ -73,9 +74,12 @@ package final class ScriptWorkers: ScriptRunner {
         if hasLostWorkerInRun { return "ERR Script not run, because an earlier script of its transaction was killed" }
         do { _ = try currentWorker() } catch { return "ERR The server cannot start a script worker: \(error.reason)" }
         guard let worker else { throw .scriptsBusy }
-        let (start, cpuStart) = (
-            StopwatchTime(of: CLOCK_MONOTONIC), cpuTimeBeforeRun ?? StopwatchTime(of: worker.cpuClock)
-        )
+        let start = StopwatchTime(of: CLOCK_MONOTONIC)
+        // Reading another process's CPU time is a system call. A reading of the last millisecond is exact enough.
+        if start.nanoseconds(since: cpuSample.at) > 1_000_000 {
+            cpuSample = (start, StopwatchTime(of: worker.cpuClock))
+        }
+        let cpuStart = cpuTimeBeforeRun ?? cpuSample.time
         cpuTimeBeforeRun = cpuStart
         worker.channel.deadline = start.later(byNanoseconds: Self.runNanoseconds - min(Self.runNanoseconds, spentInRun))
         defer {
@@ -94,6 +98,7 @@ package final class ScriptWorkers: ScriptRunner {
             let cpuTime = StopwatchTime(of: worker.cpuClock).nanoseconds(since: cpuStart)
             let loss = loss(of: source, after: error, cpuNanoseconds: cpuTime)
             (self.worker, hasLostWorkerInRun, spentInPass) = (nil, true, Self.passNanoseconds)
+            cpuSample.at = .zero
             supervisor.discard(worker, because: loss)
             return "ERR Script killed, and its writes discarded: \(try explanation(of: loss))"
         }
