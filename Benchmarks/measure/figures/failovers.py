@@ -1,8 +1,9 @@
 """One redis-py program through failovers, on ShardKV and on Valkey with Sentinel.
 
 The reference cluster (disks, etcd, TLS and tokens) runs beside a Valkey primary with two replicas and three Sentinels.
-Each server has its own network namespace. Valkey has an AOF, no TLS, and `down-after-milliseconds 1000`. Its
-replication is asynchronous, as by default; `WAIT` and `min-replicas-to-write` would reduce its losses.
+Each server has its own network namespace. Valkey has an AOF, no TLS, and `down-after-milliseconds 2000`. Its
+replication is asynchronous, as by default; `WAIT` and `min-replicas-to-write` would reduce its losses. With a
+timeout of 1000 ms, Sentinel also tried to replace healthy primaries, so about a second of its pause is our setting.
 
 Both primaries suffer the same fault at the same time: a kill, a hang, or a partition from all other servers while the
 clients still reach them. A fault lasts until both sides have a new primary, and at least for `--seconds`, which is 5 by
@@ -78,7 +79,7 @@ class Valkey(Resources):
                 configuration = self._folder / f"{name}.conf"
                 configuration.write_text(
                     f"sentinel monitor mymaster {self._hosts['v1']} {PORT} 2\n"
-                    "sentinel down-after-milliseconds mymaster 1000\nsentinel failover-timeout mymaster 3000\n"
+                    "sentinel down-after-milliseconds mymaster 2000\nsentinel failover-timeout mymaster 3000\n"
                 )
                 self._run(name, configuration, "--sentinel")
 
