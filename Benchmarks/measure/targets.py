@@ -144,5 +144,5 @@ TARGETS = {
         Target("Memory after / before that restart", "memory", "result", 1.1, place=-1),
     ],
     "simulation": [Target("Violations in the latest recorded run", "", "violations", 0)],
-    "chaos": [Target("Violations in a run of the latest revision", "", "violations", 0)],
+    "chaos": [Target("Violations in the latest recorded run", "", "violations", 0)],
 }

@@ -42,7 +42,8 @@ extension NodeConnection {
         return handler
     }
 
-    /// Completes the check of a gateway's certificate. Nothing but the preface has been sent yet.
+    /// Checks the certificate of a gateway, an address that may lead to any node, now that the node has named itself.
+    /// No token or request has been sent yet.
     func checkCertificate(of hello: Hello) throws(RPCError) {
         guard checksNameAtHello else { return }
         let certificate = state.withLock { $0.certificate }

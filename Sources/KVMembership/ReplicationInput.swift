@@ -70,7 +70,7 @@ package enum ReplicationAction: Sendable {
     case eraseCopy(Int)
     /// Publish a shard's new state. After this action, no request uses the old state.
     case publish(Int, ReplicaState)
-    /// The end of a shard's lease. Until then, reads need no other replica.
+    /// Sets the time at which a shard's lease expires. Until then, reads need no other replica.
     case lease(Int, until: MonotonicTime)
     case answerHeartbeat(HeartbeatResponse)
     case answerPositions(GetPositionsResponse)

@@ -107,7 +107,7 @@ struct ViewRules {
         guard let kind = winner.loss else { return .change(next) }
         let nodes = view.members.map(\.node).sorted()
         var loss = ShardView.Loss(kind: kind, view: number, nodes: nodes, source: winner.node, wallMilliseconds: 0)
-        // A milder loss must not hide one that nobody has acknowledged.
+        // A report of lost data stays in the view until an operator acknowledges it. A milder one must not replace it.
         if let earlier = view.loss, earlier.kind.isWorse(than: kind) { loss = earlier }
         (loss.view, loss.wallMilliseconds) = (number, known.wall.milliseconds)
         next.loss = loss
