@@ -73,7 +73,8 @@ extension HTTP2Connection {
         fail(call, RPCError(.unavailable, advice, reason: .draining))
     }
 
-    /// Converts a call into a native request. Returns nil if the call is still compressed, has expired, or has no native method.
+    /// Converts a call into a native request. Returns nil if the call is still compressed, has expired, or has no
+    /// native method.
     private func request(of call: Call, now: MonotonicTime) -> RequestFrame? {
         guard let method = call.endpoint?.method, call.ending == nil, call.deadline > now,
             !call.isNextMessageCompressed, let message = call.onlyMessage

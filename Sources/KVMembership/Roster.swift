@@ -65,8 +65,8 @@ struct Roster: Sendable {
     /// Returns the revision of a node's latest registration, or 0 if it has never registered.
     func incarnation(of name: String) -> UInt64 { registrations[name]?.incarnation ?? 0 }
 
-    /// Whether the operating system has confirmed the process's exit. Unlike `hasExitedOrRestarted`, this proves that it serves no
-    /// more reads, so its lease need not be waited out.
+    /// Whether the operating system has confirmed the process's exit. Unlike `hasExitedOrRestarted`, this proves that
+    /// it serves no more reads, so its lease need not be waited out.
     func hasExited(_ process: UInt64) -> Bool { ended.contains(process) }
 
     func hasDisk(_ name: String) -> Bool { registrations[name]?.node.disk != nil }
