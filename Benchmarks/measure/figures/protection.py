@@ -29,7 +29,7 @@ CLIENTS = {
     "least cost": {"balancing": "least-cost"},
     "least cost, hedged": {"balancing": "least-cost", "hedge": True},
     "round robin": {"balancing": "round-robin"},
-    "no protection": {"balancing": "round-robin", "unlimited_repetitions": True},
+    "no protection": {"balancing": "round-robin", "unlimited_retries": True},
 }
 
 
