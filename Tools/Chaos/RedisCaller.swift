@@ -54,11 +54,7 @@ struct RedisCaller {
             case 7: try write(key, .write(value, .absent), by: words("SET", key) + [value] + words("NX"))
             default:
                 guard let old = try read(key) else { break }
-                try write(
-                    key,
-                    .write(value, .value(old)),
-                    by: words("EVAL", Self.compareAndSet, "1", key) + [old, value]
-                )
+                try compareAndSet(key, from: old, to: value)
             }
             if random.chance(0.05) { disconnect() }
             usleep(UInt32(1000 * random.number(0...pause)))
@@ -77,13 +73,39 @@ struct RedisCaller {
         return value
     }
 
-    private mutating func write(_ key: String, _ action: KVHistory.Operation.Action, by command: [[UInt8]]) throws {
+    @discardableResult
+    private mutating func write(_ key: String, _ action: KVHistory.Operation.Action, by command: [[UInt8]]) throws
+        -> Reply
+    {
         let begin = recorder.now
-        switch try send(command) {
+        let reply = try send(command)
+        switch reply {
         case .inDoubt: record(key, action, .unknown, Span(begin, Span.never))
         case .refused, .value(nil): record(key, action, .failed, Span(begin, recorder.now))
         case .value: record(key, action, .done, Span(begin, recorder.now))
         }
+        return reply
+    }
+
+    /// EVAL also stores its source for a day, which scans and watchers see. So that write goes into the history too.
+    /// Each call has a source of its own, because no two writes of a history may have the same value.
+    private mutating func compareAndSet(_ key: String, from old: [UInt8], to value: [UInt8]) throws {
+        let (source, begin) = (Array("--\(name).\(lastValue)\n\(Self.compareAndSet)".utf8), recorder.now)
+        let reply = try write(
+            key,
+            .write(value, .value(old)),
+            by: words("EVAL") + [source] + words("1", key) + [old, value]
+        )
+        recorder.add(
+            .init(
+                client: "script of \(name)",
+                key: RecordSpace.script.prefix(in: RedisPartition(whole: 0)) + source.withUnsafeBytes(\.sha1Hex),
+                action: .write(source, .none),
+                ttlMilliseconds: 24 * 3_600_000,
+                outcome: reply == .inDoubt ? .unknown : reply == .refused ? .failed : .done,
+                span: Span(begin, reply == .inDoubt ? Span.never : recorder.now)
+            )
+        )
     }
 
     private func record(
