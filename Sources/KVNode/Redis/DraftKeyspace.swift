@@ -37,6 +37,9 @@ final class DraftKeyspace: Keyspace {
     @exclusivity(unchecked) private var memory = RunMemory()
     @exclusivity(unchecked) private var index = ItemIndex()
     @exclusivity(unchecked) private var deniedKey: [UInt8]?
+    /// The wall clock minus the monotonic clock, in milliseconds. It ignores the changes of one millisecond that
+    /// rounding causes, so that PEXPIRETIME returns what PEXPIREAT has set.
+    @exclusivity(unchecked) private var wallOffset: UInt64 = 0
 
     init(_ settings: StreamSettings, maxCollectionBytes: Int) {
         self.settings = settings
@@ -47,7 +50,9 @@ final class DraftKeyspace: Keyspace {
 
     /// - Parameter draft: must be empty.
     func begin(_ request: UnsafePointer<Kv__RunRequest>, in partition: RedisPartition, tag: Bytes, on draft: Draft) {
-        let (limits, now) = (settings.cluster.limits, Int64(clamping: settings.wall(at: draft.now).milliseconds))
+        let offset = settings.wall(at: draft.now).milliseconds &- draft.now.milliseconds
+        if Int64(bitPattern: offset &- wallOffset).magnitude > 1 { wallOffset = offset }
+        let (limits, now) = (settings.cluster.limits, Int64(clamping: draft.now.milliseconds &+ wallOffset))
         state.initialize(
             to: State(draft: draft, request: request, partition: partition, tag: tag, limits: limits, now: now)
         )
