@@ -42,7 +42,7 @@ package final class Route: Sendable {
     }
 
     package var members: [String] { nodes.map(\.name) }
-    /// The nodes that do not answer for the shard.
+    /// All known nodes that are not in `nodes`, including joining replicas.
     var others: [String] { everyone.filter { name in !nodes.contains { $0.name == name } } }
     var hasView: Bool { view != View.Number.unknown }
 

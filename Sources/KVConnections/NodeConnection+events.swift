@@ -247,7 +247,8 @@ extension NodeConnection {
         former?.cancel()
     }
 
-    /// Ends the calls that have timed out, and resumes the tasks whose `leavesAt` has passed without a response.
+    /// Fails the calls that have timed out. A task that wanted to wait only until an earlier time (`leavesAt`) is
+    /// resumed then, but its call stays pending.
     private func expire() {
         let now = Self.now
         let (expired, left, timerAt, isSilent, mustFlush, isDone) = state.withLock { state in

@@ -151,7 +151,7 @@ extension RecordLog {
     package func wantsCheckpoint(liveBytes: Int) -> Bool {
         let limit = max(liveBytes, segmentBytes)
         return switch state {
-        // The checkpoint itself is too large after shards were erased, or many keys deleted.
+        // Either the log has outgrown the live data, or the last checkpoint has, as after many deletes.
         case .healthy:
             lastLogBytes.load(ordering: .relaxed) > limit || lastCheckpointBytes.load(ordering: .relaxed) > 2 * limit
         case .incomplete: true

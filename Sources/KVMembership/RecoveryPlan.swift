@@ -71,15 +71,15 @@ struct RecoveryPlan: Sendable {
         let bestView = winner?.position.view ?? 0
         let former = view.former.filter { bestView < max($0.leftIn, 1) && known.keeps(.formerReplicas) }
         let unseen = (view.replicas + former.map(\.replica)).filter { !roster.hasCopy($0) || reports[$0.node] == nil }
-        let running = view.members.filter { member in
+        let notYetRestarted = view.members.filter { member in
             !roster.hasRestarted(member) && roster.hasCopy(member) && !writeOffs.nodes.contains(member.node)
         }
         let unanswered = owners.filter { known.reaches($0) && reports[$0] == nil }
-        let awaited = Set((running + unseen.filter(roster.hasCopy)).map(\.node) + unanswered).subtracting(
+        let awaited = Set((notYetRestarted + unseen.filter(roster.hasCopy)).map(\.node) + unanswered).subtracting(
             writeOffs.nodes
         )
         self.awaited = awaited.sorted()
-        hasLostAllMembers = running.isEmpty
+        hasLostAllMembers = notYetRestarted.isEmpty
 
         // Continuing without absent members is safe. To serve, they would need read leases from processes that have
         // restarted, or a new view, which conflicts with this recovery's. The restarted members' disks have all durable

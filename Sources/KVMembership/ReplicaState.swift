@@ -34,7 +34,7 @@ package struct ReplicaState: Sendable, Hashable {
     /// replica has an older entry.
     package var streamStart: UInt64 = 0
     /// Whether the shard has been recovered, which loses the call ids that deduplicate retries of earlier writes.
-    package var isAfterLoss = false
+    package var hasEarlierStream = false
     /// Whether the copy from which the shard was recovered may lack earlier writes.
     package var isAfterGap = true
     /// Whether the view names this node as the primary, even if the takeover is not complete.
@@ -75,7 +75,7 @@ package struct ReplicaState: Sendable, Hashable {
             isFull: others.contains { !known.links.condition(of: $0).hasRoom }
         )
         (view, viewEntry, joined) = (shardView.number, replica.viewEntry, replica.joined)
-        (streamStart, isAfterLoss) = (shardView.streamStart, shardView.hasEarlierStream)
+        (streamStart, hasEarlierStream) = (shardView.streamStart, shardView.hasEarlierStream)
         isAfterGap = shardView.gaps.contains { $0.view >= shardView.streamStart }
         isFirstMember = replica.isFirstMember
         tooFewMembers = shardView.tooFewMembersText.map { "shard \(replica.shard): \($0)" }

@@ -177,8 +177,8 @@ package struct ReplicationCoordinator: Sendable {
         case .heartbeatEnded(let name, let sentAt, .success(let answer)): take(answer, from: name, sentAt: sentAt)
         case .heartbeatEnded(let name, let sentAt, .failure(let error)):
             let process = known.links.heartbeatFailed(name, sentAt: sentAt, isRefused: error.reason == .refused)
-            // The connection broke. Ask the operating system whether the process has exited, to fail over without a
-            // timeout.
+            // The connection broke. If the whole cluster is on one machine, the operating system can tell whether the
+            // process has exited, which saves the failover a timeout. With etcd, the lease must expire.
             if error.code == .unavailable, process > 0, !known.roster.hasExited(process) { emit(.findEnded([process])) }
         case .ended(let processes):
             known.roster.noteEnded(processes)
@@ -256,7 +256,7 @@ package struct ReplicationCoordinator: Sendable {
     }
 
     /// Asks the operating system whether the processes of these shards' replicas have exited. The lease of an exited
-    /// process need not be waited out.
+    /// process need not be waited out. Only a registry directory gives an answer, because etcd spans several machines.
     private mutating func findEnded(in shards: [Int]) {
         guard now >= findEndedAt else { return }
         let named = shards.compactMap { self[$0].view }.flatMap { $0.replicas + $0.former.map(\.replica) }

@@ -311,8 +311,8 @@ struct ViewRules {
         guard known.isDurable else { return .onRequest }
         let isLowered = primary.loweredAt.map { known.now < $0 + known.times.loweredLevel } ?? false
         let wanted: ShardView.DurableWrites = isLowered ? .byDefault : .all
-        // Only the current replicas have flushed, so the next view needs its minimum of members. Otherwise a recovery
-        // could rely on a former replica that has not flushed.
+        // Raise the durability level only if `next` has its minimum of members. With fewer, a recovery could rely on
+        // a replica that has left the view, and that replica has not flushed its log.
         let hasFlushed = primary.raise == .flushed && next.members.count >= minMembers(of: next)
         return hasFlushed || view.durableWrites == .all ? wanted : view.durableWrites
     }

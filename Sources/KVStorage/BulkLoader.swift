@@ -2,15 +2,15 @@ import CLinux
 import Glibc
 package import KVCore
 
-/// Replays many records into stores that no other thread knows yet. The last record of a key wins, whatever its
+/// Replays many records into stores that no other thread can access yet. The last record of a key wins, whatever its
 /// version. A tombstone removes its key and raises the store's horizon (the version of its newest removed tombstone),
 /// so dead keys take no memory.
 ///
-/// A full node must be able to start. So the pool's limit bounds only the values, with an eighth to spare.
+/// A node that stopped at its memory limit must be able to restart. So loading fails only if the live records alone
+/// exceed the limit by more than an eighth.
 ///
-/// A record first waits in the bin (a staging buffer) of its stripe, one of the store's hash tables. A full bin is
-/// merged at once, so its records meet one table while that is in the cache. They also lie side by side in memory
-/// afterwards, which makes the table cheaper to grow.
+/// Records are buffered in bins, one for each stripe (one of a store's hash tables). A full bin is merged in one go,
+/// while its table is in the CPU cache. Its records are then adjacent in memory, which makes the table cheaper to grow.
 package struct BulkLoader: ~Copyable {
     /// The header that precedes the key and the value in a bin.
     private struct Header {

@@ -1,11 +1,10 @@
-/// A directory entry, in 8 bytes: where a segment's slots are, how many, and how many leading hash bits its records
-/// share. With the size beside the pointer a look-up goes from the directory to the slot at once, without a stop at the
-/// segment's header. Without memory (`slots` is nil) it stands for an empty segment, and the size is
-/// the one that it will begin with.
+/// An entry of a hash table's directory. The table consists of segments, and the directory maps a hash to one of them.
+///
+/// The entry packs the address of the segment's slots, a code for their number, and the segment's depth (the number of
+/// leading hash bits that its records share) into 8 bytes, so a lookup need not read the segment's header. If `slots`
+/// is nil, the segment is not allocated yet, and the size is its initial one.
 ///
 ///     bits 63…56 size code | 55…48 depth | 47…0 address
-///
-/// A segment is one part of a hash table, and the directory is the array that maps a hash to its segment.
 @usableFromInline
 struct SegmentReference: Equatable {
     @usableFromInline var bits: UInt64

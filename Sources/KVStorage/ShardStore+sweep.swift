@@ -28,18 +28,16 @@ struct SweepPosition {
 }
 
 extension ShardStore {
-    /// Continues the repeated pass that reports values past their deadline, and drops tombstones that are older than
-    /// the retention. It changes no value. It moves records out of slabs that compaction empties. It skips segments
-    /// in which nothing is due.
+    /// Runs one slice of the background sweep, which reports expired values, drops old tombstones, and moves records
+    /// out of the slabs that are being compacted. It changes no value, and skips segments in which nothing is due.
     ///
-    /// A call ends at the end of a pass, or once it did `budget` nanoseconds of work by estimate, and holds a stripe's
-    /// lock for no more than that: the next call goes on in the middle of a segment. Times are in milliseconds.
+    /// The slice ends at the end of the store, or after an estimated `budget` nanoseconds. The next call resumes there,
+    /// even in the middle of a segment. All other times are in milliseconds.
     ///
     /// - Parameters:
-    ///   - removable: tombstones of a greater version stay.
-    ///   - maxExpiryLagMilliseconds: how long due records in a segment of 512 records or more may wait to be batched;
-    ///     in a smaller one, less; tombstones that are due wait four times as long. Looking through a segment
-    ///     costs the same for one record that is due as for some.
+    ///   - removable: only tombstones up to this version are dropped.
+    ///   - maxExpiryLagMilliseconds: how long expired records may wait, so that one visit to a segment handles several.
+    ///     The wait is shorter in a segment of under 512 records, and four times as long for tombstones.
     ///   - expired: gets the key of each value past its deadline, once or more in each pass, until a write replaces the
     ///     value. It runs under the stripe's lock, so it must not call this store. It returns whether it took the key.
     package func sweep(

@@ -44,11 +44,11 @@ struct LogCommand: ParsableCommand {
             if !report.faults.isEmpty { throw ExitCode(2) }
         }
 
-        static func read(_ directory: String) throws(CommandFailure) -> RecoveryReport {
+        static func read(_ directory: String) throws(CommandFailure) -> ReplayReport {
             do {
-                let recovery = try Recovery(disk: FileDisk(path: directory, creates: false), identity: nil)
-                while recovery.loadNext({ _ in }) {}
-                return recovery.report
+                let logReplay = try LogReplay(disk: FileDisk(path: directory, creates: false), identity: nil)
+                while logReplay.loadNext({ _ in }) {}
+                return logReplay.report
             } catch {
                 throw CommandFailure("\(directory): \(error)")
             }
@@ -71,7 +71,7 @@ private struct Document: Encodable {
     let files: [File]
     let faults: [String]
 
-    init(_ report: RecoveryReport) {
+    init(_ report: ReplayReport) {
         (node, cluster, closedCleanly) = (report.identity.node, report.identity.cluster, report.wasClosed)
         files = report.files.map {
             File(name: $0.name, records: $0.records, tombstones: $0.tombstones, bytes: $0.bytes)
@@ -80,7 +80,7 @@ private struct Document: Encodable {
     }
 }
 
-extension RecoveryReport {
+extension ReplayReport {
     /// What `shardkv log check` shows.
     var text: String {
         var table = TextTable(header: ["FILE", "RECORDS", "TOMBSTONES", "BYTES"])

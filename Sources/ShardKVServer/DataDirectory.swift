@@ -35,14 +35,14 @@ struct DataDirectory: Sendable {
     ) throws(StartFailure) -> DataDirectory {
         do throws(LogError) {
             let disk = try disk(path)
-            let recovery = try Recovery(disk: disk, identity: LogIdentity(cluster: cluster, node: node))
-            let found = try FoundRecords(recovery, pool: pool, routing: routing)
-            let report = recovery.report
+            let logReplay = try LogReplay(disk: disk, identity: LogIdentity(cluster: cluster, node: node))
+            let found = try FoundRecords(logReplay, pool: pool, routing: routing)
+            let report = logReplay.report
             let count = report.files.reduce(0) { $0 + $1.records }
             logger.info("read \(count) records from \(path)")
             for fault in report.faults { logger.error("\(path): \(fault)") }
             return DataDirectory(
-                log: try start(recovery),
+                log: try start(logReplay),
                 found: found,
                 asideFolder: AsideDirectories(path: path, disk: disk)
             )
@@ -53,8 +53,8 @@ struct DataDirectory: Sendable {
         do throws(DiskError) { return try FileDisk(path: path, creates: true) } catch { throw .disk(error) }
     }
 
-    private static func start(_ recovery: Recovery) throws(LogError) -> RecordLog {
-        do throws(DiskError) { return try recovery.start(now: SteadyClock().now.milliseconds) } catch {
+    private static func start(_ logReplay: LogReplay) throws(LogError) -> RecordLog {
+        do throws(DiskError) { return try logReplay.start(now: SteadyClock().now.milliseconds) } catch {
             throw .disk(error)
         }
     }

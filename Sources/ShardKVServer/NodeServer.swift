@@ -275,7 +275,8 @@ package final class NodeServer: Sendable {
         }
     }
 
-    /// - Returns: the shards with records that no other node has taken over.
+    /// Hands this node's shards over to other nodes, and lets its clients finish their requests.
+    /// - Returns: the non-empty shards of which this node still has the last copy.
     private func drain() async -> [Int] {
         logger.info("draining")
         // A map that was changed just now may give the node's shards to others.

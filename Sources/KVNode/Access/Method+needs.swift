@@ -28,7 +28,8 @@ extension Method {
         }
     }
 
-    /// Whether only members of the cluster may call this method, even on a server without an ACL.
+    /// Whether a server without an ACL accepts this method only from other nodes of its cluster: Recover, and the
+    /// methods between servers except Introduce.
     @inline(__always)
     var isForMembers: Bool { rawValue >> 8 == 1 && self != .introduce || self == .recover }
 

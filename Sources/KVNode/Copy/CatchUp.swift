@@ -4,7 +4,8 @@ import KVWire
 import Synchronization
 
 /// Updates a returning replica's old copy of a shard in place, from a member (an in-sync replica). A record is removed
-/// only when the member shows it to be wrong, so the copy never gets worse (rule R9 of docs/replication.md).
+/// only when the member shows it to be wrong, so no correct record is lost (rule R9 of docs/replication.md). Until the
+/// update is complete, the copy is mixed: it matches no single version of the shard.
 ///
 /// 1. Copy the records that are newer than the mark, the version up to which the old copy is trusted.
 /// 2. Find the suspects: the old records that may be wrong. An exact mark lists them, unless the member has removed a

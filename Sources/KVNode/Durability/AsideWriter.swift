@@ -119,9 +119,9 @@ final class AsideWriter: Sendable {
         configuration.reservedSegments = 0
         configuration.segmentBytes = min(configuration.segmentBytes, max(64 << 10, store.statistics.liveBytes))
         let identity = LogIdentity(cluster: node.cluster.name, node: LogIdentity.backupNode)
-        let recovery = try Recovery(disk: disk, identity: identity, configuration: configuration)
-        while recovery.loadNext({ _ in }) {}
-        let backup = try recovery.start(now: 0)
+        let logReplay = try LogReplay(disk: disk, identity: identity, configuration: configuration)
+        while logReplay.loadNext({ _ in }) {}
+        let backup = try logReplay.start(now: 0)
         let appender = backup.makeAppender()
         var cursor: ScanCursor? = .start
         while let position = cursor {

@@ -44,20 +44,21 @@ package struct FoundRecords: Sendable {
     /// - Parameters:
     ///   - pool: the node's memory pool.
     ///   - bucketCount: the number of digest buckets per shard, which must match the node's.
-    package init(_ recovery: Recovery, pool: MemoryPool, routing: KeyRouting, bucketCount: Int? = nil) throws(LogError)
+    package init(_ logReplay: LogReplay, pool: MemoryPool, routing: KeyRouting, bucketCount: Int? = nil)
+        throws(LogError)
     {
         let shardCount = routing.shardCount
         let bucketCount = bucketCount ?? BucketLayout.bucketCount(shardCount: shardCount)
-        let counts = NodeNote.numbers(recovery.hint(NodeNote.recordCounts) ?? [])
+        let counts = NodeNote.numbers(logReplay.hint(NodeNote.recordCounts) ?? [])
         func makeStore(at index: Int) -> ShardStore {
             let store = ShardStore(pool: pool, shardCount: shardCount, bucketCount: bucketCount)
-            if index < counts.count { store.expect(min(Int(clamping: counts[index]), recovery.bytes / 8)) }
+            if index < counts.count { store.expect(min(Int(clamping: counts[index]), logReplay.bytes / 8)) }
             return store
         }
         var traces = [Trace](repeating: Trace(), count: shardCount)
         var loader = BulkLoader(stores: (0..<shardCount).map(makeStore), pool: pool)
         while loader.isComplete, !loader.isOverLimit,
-            recovery.loadNext({ entry in
+            logReplay.loadNext({ entry in
                 switch entry {
                 case .record(let record):
                     let index = routing.shard(of: record.key) - 1
@@ -97,7 +98,7 @@ package struct FoundRecords: Sendable {
         if loader.isOverLimit { throw .overLimit(bytes: pool.limitBytes) }
         loader.finish()
         guard loader.isComplete else { throw .noMemory }
-        let report = recovery.report
+        let report = logReplay.report
         var copies: [Int: KeptCopy] = [:]
         for (index, trace) in traces.enumerated() {
             guard let position = report.faults.isEmpty ? trace.position : CopyPosition(isMixed: true) else { continue }
@@ -110,14 +111,14 @@ package struct FoundRecords: Sendable {
                 isByWallClock: true
             )
         }
-        let stop = report.hasEverything ? CleanStop(recovery.notes[NodeNote.cleanStop]) : nil
-        for saved in SavedSet.all(in: recovery.notes[NodeNote.savedSets]) {
+        let stop = report.hasEverything ? CleanStop(logReplay.notes[NodeNote.cleanStop]) : nil
+        for saved in SavedSet.all(in: logReplay.notes[NodeNote.savedSets]) {
             let shard = saved.set.request.key.withUnsafeBytes(routing.shard(of:))
             if copies[shard]?.position.version == saved.position { copies[shard]?.mark.sets.append(saved.set) }
         }
         for (shard, ceiling) in zip(1..., stop?.callCeilings ?? []) { copies[shard]?.mark.callCeiling = ceiling }
         self.copies = copies
-        incarnation = DiskLabel(recovery.notes[NodeNote.label])?.incarnation ?? 0
+        incarnation = DiskLabel(logReplay.notes[NodeNote.label])?.incarnation ?? 0
         intactSince = stop?.intactSince
         wasClosed = report.hasEverything
     }

@@ -34,7 +34,7 @@ extension RecordLog {
     }
 }
 
-extension Recovery {
+extension LogReplay {
     /// How the log's keys map to shards, or nil if it does not say. Load the whole log first.
     package var routing: KeyRouting? {
         let numbers = NodeNote.numbers(notes[NodeNote.routing] ?? [])

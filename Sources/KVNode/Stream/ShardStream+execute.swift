@@ -300,7 +300,7 @@ extension ShardStream {
         housekeeping.calls = nil
         // Without its call table the shard cannot tell which calls have taken effect: it refuses all that may be under
         // way.
-        let hasLostCalls = replicaState.isAfterLoss && last.count == 0 && keeps(.lossFloor)
+        let hasLostCalls = replicaState.hasEarlierStream && last.count == 0 && keeps(.lossFloor)
         showCopy(stream: replicaState.streamStart, now: context.now)
         replayWitnessed(context)
         var floor = hasLostCalls ? (settings.wall(at: context.now) + CallTimes.afterLoss).milliseconds : 0

@@ -108,7 +108,7 @@ extension ShardStream {
     }
 
     /// Appends a run for a follower: the next entries that fit into `maxBytes`, and the commit.
-    mutating func appendRun(for index: Int, maxBytes: Int, to runs: inout [UInt8]) -> Run {
+    mutating func appendRun(for index: Int, maxBytes: Int, to runs: inout [UInt8]) -> EntryRun {
         var next = UnsafeRawBufferPointer(start: nil, count: 0)
         if followers[index].state == .streaming, maxBytes > 0 {
             let position = max(followers[index].position, tail.start)
@@ -120,7 +120,7 @@ extension ShardStream {
             }
         }
         followers[index].sentCommit = commit
-        let run = Run(
+        let run = EntryRun(
             shard: UInt32(shard),
             entryBytes: UInt32(next.count),
             view: view,
@@ -135,7 +135,7 @@ extension ShardStream {
 
     /// Takes in a follower's answer to a run. `position.view` is 0 if the Store has failed.
     /// - Returns: whether the run was for a follower of the view in force.
-    mutating func take(_ position: StreamPosition, for run: Run, from link: Int) -> Bool {
+    mutating func take(_ position: StreamPosition, for run: EntryRun, from link: Int) -> Bool {
         guard run.view == view, let index = followers.firstIndex(where: { $0.link == link }) else { return false }
         let isAnswered = position.view == view
         if isAnswered {

@@ -281,7 +281,7 @@ struct ShardStream: ~Copyable {
 
     /// Applies a run (a batch of entries) in order, if it comes from the primary of this replica's view (S2).
     mutating func receive(
-        _ run: Run,
+        _ run: EntryRun,
         _ entries: UnsafeRawBufferPointer,
         shift: ClockShift,
         _ context: StreamContext

@@ -184,7 +184,7 @@ struct StreamEntry {
 }
 
 /// The header of one shard's part in a replication request (Store). The shard's entries follow it.
-struct Run: BitwiseCopyable {
+struct EntryRun: BitwiseCopyable {
     var shard: UInt32
     var entryBytes: UInt32
     var view: UInt64
@@ -196,12 +196,12 @@ struct Run: BitwiseCopyable {
 
     /// Calls `body` with each run of `bytes` and its entries. Returns false if a run is truncated.
     @inline(__always) @discardableResult
-    static func forEach(in bytes: UnsafeRawBufferPointer, _ body: (Run, UnsafeRawBufferPointer) -> Void) -> Bool {
+    static func forEach(in bytes: UnsafeRawBufferPointer, _ body: (EntryRun, UnsafeRawBufferPointer) -> Void) -> Bool {
         var offset = 0
         while offset < bytes.count {
-            let first = offset + MemoryLayout<Run>.size
+            let first = offset + MemoryLayout<EntryRun>.size
             guard first <= bytes.count else { return false }
-            let run = bytes.loadUnaligned(fromByteOffset: offset, as: Run.self)
+            let run = bytes.loadUnaligned(fromByteOffset: offset, as: EntryRun.self)
             offset = first + Int(run.entryBytes)
             guard offset <= bytes.count else { return false }
             body(run, UnsafeRawBufferPointer(rebasing: bytes[first..<offset]))

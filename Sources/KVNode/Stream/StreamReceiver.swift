@@ -41,7 +41,7 @@ final class StreamReceiver {
         let wantsFlush = store.pointee.flush != 0
         var response = StoreResponse(positions: Swift.exchange(&spareBytes, with: []))
         var flushes: [ShardFlush] = []
-        Run.forEach(in: runs) { run, entries in
+        EntryRun.forEach(in: runs) { run, entries in
             let position = loop.withStream(Int(run.shard)) { stream in
                 let position = stream.receive(run, entries, shift: shift, context)
                 if wantsFlush { flushes.append(stream.beginFlush()) }
@@ -92,7 +92,7 @@ final class StreamReceiver {
                 }
                 count = 0
             }
-            let isWhole = Run.forEach(in: runs) { run, entries in
+            let isWhole = EntryRun.forEach(in: runs) { run, entries in
                 guard run.shard >= 1, run.shard <= loop.table.shardCount else { return isValid = false }
                 let store = runs.count > 4 * StreamEntry.headerBytes ? loop.table.store(Int(run.shard)) : nil
                 // Prefetch only for the first entry's client: with many shards, most runs have just one entry.

@@ -13,7 +13,7 @@ final class StreamSender: @unchecked Sendable {
     private struct Channel {
         /// The next Store: its bytes, the runs among them, and its number.
         var bytes: [UInt8] = []
-        var runs: [Run] = []
+        var runs: [EntryRun] = []
         var number: UInt64 = 1
         var inFlight = 0
         var bytesInFlight = 0
@@ -102,7 +102,7 @@ final class StreamSender: @unchecked Sendable {
         -> Bool
     {
         let follower = stream.followers[index]
-        let maxBytes = stream.settings.messageBytes - MemoryLayout<Run>.size
+        let maxBytes = stream.settings.messageBytes - MemoryLayout<EntryRun>.size
         let (room, flushRoom) = (
             maxBytes - link.entries.bytes.count - link.viewBytes, maxBytes - link.flushes.bytes.count
         )
@@ -248,8 +248,13 @@ final class StreamSender: @unchecked Sendable {
         }
     }
 
-    private func end(_ runs: [Run], bytes: Int, on link: Int, flushes: Bool, _ result: Result<StoreResponse, RPCError>)
-    {
+    private func end(
+        _ runs: [EntryRun],
+        bytes: Int,
+        on link: Int,
+        flushes: Bool,
+        _ result: Result<StoreResponse, RPCError>
+    ) {
         withChannel(of: link, flushes: flushes) { channel in
             channel.inFlight -= 1
             channel.bytesInFlight -= bytes

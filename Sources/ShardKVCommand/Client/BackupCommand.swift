@@ -120,9 +120,9 @@ private final class BackupWriter {
             configuration.reservedSegments = 0
             let identity = LogIdentity(cluster: cluster, node: LogIdentity.backupNode)
             try Self.clear(disk, for: identity)
-            let recovery = try Recovery(disk: disk, identity: identity, configuration: configuration)
-            while recovery.loadNext({ _ in }) {}
-            log = try recovery.start(now: 0)
+            let logReplay = try LogReplay(disk: disk, identity: identity, configuration: configuration)
+            while logReplay.loadNext({ _ in }) {}
+            log = try logReplay.start(now: 0)
             log.note(routing)
             appender = log.makeAppender()
         } catch { throw CommandFailure("can't write a backup to \(directory): \(error)") }
@@ -133,7 +133,7 @@ private final class BackupWriter {
         // Ignore lost+found, which exists even on a freshly formatted volume.
         let names = try disk.names().filter { $0 != "lost+found" }
         if names.isEmpty { return }
-        let report = try? Recovery(disk: disk, identity: nil).report
+        let report = try? LogReplay(disk: disk, identity: nil).report
         let manifests = names.filter { $0.hasPrefix("manifest") }
         let segments = names.filter { $0.hasPrefix("log-") && Int($0.dropFirst(4)) != nil }
         guard report?.identity == identity, report?.wasClosed == false, manifests.count + segments.count == names.count

@@ -56,7 +56,7 @@ struct RecordArchive: Sendable {
             do {
                 let disk = try FileDisk(path: path, creates: false)
                 disks.append((path, disk))
-                _ = try Recovery(disk: disk, identity: nil)
+                _ = try LogReplay(disk: disk, identity: nil)
                 let aside = try disk.names().filter { AsideName($0) != nil }.map { "\(path)/\($0)" }
                 paths += aside.filter { !named.contains($0) }
             } catch { throw CommandFailure("\(path): \(error)") }
@@ -69,7 +69,7 @@ struct RecordArchive: Sendable {
         var survey = Survey()
         for index in disks.indices {
             var directory = Directory()
-            let recovery = try replay(index) { entry in
+            let logReplay = try replay(index) { entry in
                 survey.greatestVersion = max(survey.greatestVersion, entry.version)
                 switch entry {
                 case .record, .renewal: directory.recordCount += 1
@@ -77,10 +77,10 @@ struct RecordArchive: Sendable {
                 case .shard: break
                 }
             }
-            directory.routing = recovery.routing
+            directory.routing = logReplay.routing
             survey.directories.append(directory)
-            survey.faults += recovery.report.faults.map { "\(disks[index].path): \($0)" }
-            survey.hasDistinctKeys = disks.count == 1 && recovery.notes[Self.distinctKeysNote] != nil
+            survey.faults += logReplay.report.faults.map { "\(disks[index].path): \($0)" }
+            survey.hasDistinctKeys = disks.count == 1 && logReplay.notes[Self.distinctKeysNote] != nil
         }
         return survey
     }
@@ -93,7 +93,7 @@ struct RecordArchive: Sendable {
     ) throws(CommandFailure) {
         let directory = survey.directories[index]
         var count = 0
-        let recovery = try replay(index) { entry in
+        let logReplay = try replay(index) { entry in
             let key: UnsafeRawBufferPointer
             switch entry {
             case .record(let record): key = record.key
@@ -104,16 +104,16 @@ struct RecordArchive: Sendable {
             count += 1
         }
         guard count == directory.recordCount else {
-            let fault = recovery.report.faults.first.map { "\($0)" } ?? "the files have changed while they were read"
+            let fault = logReplay.report.faults.first.map { "\($0)" } ?? "the files have changed while they were read"
             throw CommandFailure("\(disks[index].path): \(fault)")
         }
     }
 
-    private func replay(_ index: Int, _ body: (LogEntry) -> Void) throws(CommandFailure) -> Recovery {
+    private func replay(_ index: Int, _ body: (LogEntry) -> Void) throws(CommandFailure) -> LogReplay {
         do throws(LogError) {
-            let recovery = try Recovery(disk: disks[index].disk, identity: nil)
-            while recovery.loadNext(body) {}
-            return recovery
+            let logReplay = try LogReplay(disk: disks[index].disk, identity: nil)
+            while logReplay.loadNext(body) {}
+            return logReplay
         } catch { throw CommandFailure("\(disks[index].path): \(error)") }
     }
 }

@@ -22,12 +22,12 @@ final class SimulatedAsideFolder: AsideFolder, @unchecked Sendable {
     func keys() throws -> Set<String> {
         var keys: Set<String> = []
         for (name, disk) in directories where AsideName(name) != nil {
-            let recovery = try Recovery(disk: disk, identity: nil)
-            while recovery.loadNext({ entry in
+            let logReplay = try LogReplay(disk: disk, identity: nil)
+            while logReplay.loadNext({ entry in
                 guard case .record(let record) = entry, record.kind == .live else { return }
                 keys.insert(String(decoding: record.key, as: UTF8.self))
             }) {}
-            if !recovery.report.faults.isEmpty { return [] }
+            if !logReplay.report.faults.isEmpty { return [] }
         }
         return keys
     }

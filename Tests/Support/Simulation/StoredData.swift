@@ -26,17 +26,17 @@ struct StoredData {
         configuration.segmentBytes = 16 << 10
         configuration.frameBytes = 1 << 10
         if let bufferBytes { configuration.maxBufferedBytes = bufferBytes }
-        let recovery = try Recovery(
+        let logReplay = try LogReplay(
             disk: disk,
             identity: LogIdentity(cluster: cluster.name, node: node),
             configuration: configuration
         )
         found = try FoundRecords(
-            recovery,
+            logReplay,
             pool: pool,
             routing: cluster.routing,
             bucketCount: SimulatedProcess.bucketCount
         )
-        log = try recovery.start(now: now.milliseconds)
+        log = try logReplay.start(now: now.milliseconds)
     }
 }

@@ -8,14 +8,14 @@ import Testing
 
     private func refusal(identity: LogIdentity?) -> LogError? {
         do throws(LogError) {
-            _ = try Recovery(disk: disk, identity: identity)
+            _ = try LogReplay(disk: disk, identity: identity)
             return nil
         } catch {
             return error
         }
     }
 
-    private func begin() throws { try Loaded(disk).recovery.start(now: 0).close() }
+    private func begin() throws { try Loaded(disk).logReplay.start(now: 0).close() }
 
     @Test func anEmptyDirectoryBegins() throws {
         #expect(refusal(identity: nil) == .noData)
@@ -54,7 +54,7 @@ import Testing
 
     /// The frames that are left are whole, so only the file's size tells.
     @Test func aTruncatedLogIsDamage() throws {
-        let log = try Loaded(disk).recovery.start(now: 0)
+        let log = try Loaded(disk).logReplay.start(now: 0)
         log.makeAppender().append(Row("k", "v", at: 1))
         log.flush(now: 0)
         #expect(try Loaded(disk).faults.isEmpty)
@@ -64,7 +64,7 @@ import Testing
     }
 
     @Test func aMissingFileIsReported() throws {
-        let log = try Loaded(disk).recovery.start(now: 0)
+        let log = try Loaded(disk).logReplay.start(now: 0)
         log.makeAppender().append(Row("k", "v", at: 1))
         try log.close()
         let file = try #require(try disk.names().first { $0.hasPrefix("log") })
@@ -73,14 +73,14 @@ import Testing
         #expect(loaded.faults.map { "\($0)" } == ["cannot open \(file): no such file"])
 
         // It stays known until a checkpoint is complete.
-        let next = try loaded.recovery.start(now: 0)
+        let next = try loaded.logReplay.start(now: 0)
         #expect(next.wantsCheckpoint(liveBytes: 0))
         try next.close()
         #expect(try !Loaded(disk).faults.isEmpty)
-        let last = try Loaded(disk).recovery.start(now: 0)
+        let last = try Loaded(disk).logReplay.start(now: 0)
         try last.checkpoint([Row("k", "v", at: 1)])
         #expect(last.state == .healthy)
         try last.close()
-        #expect(try Loaded(disk).recovery.report.hasEverything)
+        #expect(try Loaded(disk).logReplay.report.hasEverything)
     }
 }

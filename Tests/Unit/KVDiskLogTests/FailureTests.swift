@@ -10,7 +10,7 @@ import Testing
     private let appender: LogAppender
 
     init() throws {
-        log = try Loaded(disk).recovery.start(now: 0)
+        log = try Loaded(disk).logReplay.start(now: 0)
         appender = log.makeAppender()
     }
 
@@ -30,7 +30,7 @@ import Testing
         #expect(log.flush(now: 501) && log.state == .healthy)
         #expect(log.backlog(now: 501).bytes == 0 && log.backlog(now: 501).milliseconds == 0)
         let loaded = try reload()
-        #expect(loaded.rows["k"] != nil && loaded.faults.isEmpty && !loaded.recovery.report.wasClosed)
+        #expect(loaded.rows["k"] != nil && loaded.faults.isEmpty && !loaded.logReplay.report.wasClosed)
     }
 
     /// The event loop goes on, in bounded memory, while a flush hangs.
@@ -43,7 +43,7 @@ import Testing
         try log.close()
 
         let loaded = try reload()
-        #expect(loaded.faults.isEmpty && !loaded.recovery.report.wasClosed && (1..<999).contains(loaded.rows.count))
+        #expect(loaded.faults.isEmpty && !loaded.logReplay.report.wasClosed && (1..<999).contains(loaded.rows.count))
         #expect(Set(loaded.rows.keys) == Set(loaded.rows.keys.enumerated().map { "k\($0.offset + 1)" }), "a prefix")
     }
 
@@ -113,8 +113,8 @@ import Testing
         try log.checkpoint([])
         while log.tidy() {}
         let loaded = try reload()
-        #expect(loaded.recovery.notes == ["incarnation": [2], "floor": [7]] && loaded.rows.isEmpty)
-        #expect(try loaded.recovery.start(now: 0).note("incarnation") == [2])
+        #expect(loaded.logReplay.notes == ["incarnation": [2], "floor": [7]] && loaded.rows.isEmpty)
+        #expect(try loaded.logReplay.start(now: 0).note("incarnation") == [2])
     }
 
     /// A newer record that is expired hides an older one without a deadline, so a loader sees both.
@@ -129,13 +129,13 @@ import Testing
     @Test func whatTheNextProcessReadsAfterAFailedFlushOutlivesAPowerCut() throws {
         for seed in 0..<200 as Range<UInt64> {
             let disk = SimulatedDisk(seed: seed)
-            let log = try Loaded(disk).recovery.start(now: 0)
+            let log = try Loaded(disk).logReplay.start(now: 0)
             log.makeAppender().append(Row("k", "v", at: 1))
             disk.setFaults { $0.failures = 0.5 }
             _ = log.flush(now: 1)
             disk.setFaults { $0.failures = 0 }
             let before = try Loaded(disk)
-            _ = try before.recovery.start(now: 2)
+            _ = try before.logReplay.start(now: 2)
             disk.restart()
             let after = try Loaded(disk)
             try #require(after.faults.isEmpty && after.rows.keys == before.rows.keys, "seed \(seed)")
@@ -190,7 +190,7 @@ import Testing
         let disk = SimulatedDisk(seed: 1)
         var configuration = RecordLog.Configuration.small
         configuration.reservedSegments = 0
-        let log = try Loaded(disk, configuration).recovery.start(now: 0)
+        let log = try Loaded(disk, configuration).logReplay.start(now: 0)
         #expect(try log.state == .healthy && !disk.names().contains { $0.hasPrefix("spare") })
     }
 
@@ -210,7 +210,7 @@ import Testing
         try log.close()
         let file = try disk.names().first { $0.hasPrefix("log") }
         disk.setFaults { $0.forbidden = file }
-        #expect(throws: DiskError.self) { try Loaded(disk).recovery.start(now: 0) }
+        #expect(throws: DiskError.self) { try Loaded(disk).logReplay.start(now: 0) }
         disk.setFaults { $0.forbidden = nil }
         #expect(try reload().rows["k"] != nil)
     }
@@ -219,7 +219,7 @@ import Testing
         try log.close()
         let missing = try disk.names().filter { !$0.hasPrefix("manifest") }
         for name in missing { try disk.remove(name) }
-        _ = try Loaded(disk).recovery.start(now: 0)
+        _ = try Loaded(disk).logReplay.start(now: 0)
         #expect(try !disk.names().contains { $0.hasPrefix("log") && missing.contains($0) })
     }
 }

@@ -32,7 +32,7 @@ import Testing
         let table = Table()
         var configuration = RecordLog.Configuration.small
         configuration.maxBufferedBytes = .max
-        let log = try Loaded(FileDisk(path: path, creates: true), configuration).recovery.start(now: 0)
+        let log = try Loaded(FileDisk(path: path, creates: true), configuration).logReplay.start(now: 0)
         await withTaskGroup { group in
             for loop in 0..<4 {
                 group.addTask { await Self.append(loop, to: log.makeAppender(), table) }
@@ -64,7 +64,7 @@ import Testing
         try FileManager.default.copyItem(atPath: path, toPath: copy)
         let loaded = try Loaded(FileDisk(path: copy, creates: false))
         #expect(loaded.rows == table.contents)
-        #expect(loaded.recovery.report.hasEverything, "\(loaded.faults)")
+        #expect(loaded.logReplay.report.hasEverything, "\(loaded.faults)")
     }
 
     private static func append(_ loop: Int, to appender: LogAppender, _ table: Table) async {
@@ -80,7 +80,7 @@ import Testing
     @Test func aLimitOnFilesEndsNoProcess() async throws {
         await #expect(processExitsWith: .success) {
             try Self.withFolder { path in
-                let log = try Loaded(FileDisk(path: path, creates: true)).recovery.start(now: 0)
+                let log = try Loaded(FileDisk(path: path, creates: true)).logReplay.start(now: 0)
                 let appender = log.makeAppender()
                 setrlimit(__rlimit_resource_t(1), [rlimit(rlim_cur: 6 << 10, rlim_max: .max)])
                 for time in 1...2000 {

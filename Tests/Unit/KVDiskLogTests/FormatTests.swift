@@ -13,7 +13,7 @@ import Testing
 
     /// Rows in flushes of four, in a log that was not closed.
     private func write() throws {
-        let log = try Loaded(disk).recovery.start(now: 0)
+        let log = try Loaded(disk).logReplay.start(now: 0)
         let appender = log.makeAppender()
         for (index, row) in rows.enumerated() {
             appender.append(row)
@@ -44,7 +44,7 @@ import Testing
 
     /// By the tables of docs/log.md, not by the module's own reader.
     @Test func bytesAreAsDocumented() throws {
-        let log = try Loaded(disk).recovery.start(now: 0)
+        let log = try Loaded(disk).logReplay.start(now: 0)
         let appender = log.makeAppender()
         appender.append(Row("color", "green", at: 0x1122, deadline: 77))
         appender.append(Row(deleted: "a", at: 0x1123))
@@ -66,7 +66,7 @@ import Testing
     }
 
     @Test func controlRecordsAreAsDocumented() throws {
-        let log = try Loaded(disk).recovery.start(now: 0)
+        let log = try Loaded(disk).logReplay.start(now: 0)
         let appender = log.makeAppender()
         let version = Version(rawValue: 5)
         Row("k", "", at: 5).withRecord {
@@ -83,13 +83,13 @@ import Testing
         let expected = starts.flatMap { $0 + [UInt8](repeating: 0, count: 7) }
         #expect(disk.contents(of: file)?.dropFirst(4096 + 32).starts(with: expected) == true)
         var found: [ShardEvent] = []
-        let recovery = try Recovery(disk: disk, identity: nil)
-        while recovery.loadNext({ if case .shard(7, let event) = $0 { found.append(event) } }) {}
+        let logReplay = try LogReplay(disk: disk, identity: nil)
+        while logReplay.loadNext({ if case .shard(7, let event) = $0 { found.append(event) } }) {}
         #expect(found == events)
     }
 
     @Test func neighboursMayDifferInAnyBits() throws {
-        let log = try Loaded(disk).recovery.start(now: 0)
+        let log = try Loaded(disk).logReplay.start(now: 0)
         let appender = log.makeAppender()
         var random = SeededRandom(seed: 2)
         func number() -> UInt64 { UInt64.max >> Int.random(in: 0...64, using: &random) }
@@ -118,7 +118,7 @@ import Testing
     }
 
     @Test func recordsOfAnySizeComeBack() throws {
-        let log = try Loaded(disk).recovery.start(now: 0)
+        let log = try Loaded(disk).logReplay.start(now: 0)
         let appender = log.makeAppender()
         var rows: [String: Row] = [:]
         for size in [0, 1, 7, 8, 9, 400, 511, 512, 513, 4095, 4096, 8192, 100_000] {
@@ -169,7 +169,7 @@ import Testing
     }
 
     @Test func everyFlippedBitIsNoticed() throws {
-        let log = try Loaded(disk).recovery.start(now: 0)
+        let log = try Loaded(disk).logReplay.start(now: 0)
         let appender = log.makeAppender()
         for row in rows.prefix(3) { appender.append(row) }
         log.setNote("n", to: [1])
@@ -185,7 +185,7 @@ import Testing
                 let bit = UInt8(1) << (index % 8)
                 let loaded = try damaged(name) { $0[index] ^= bit }
                 #expect(Set(loaded.rows.values).isSubset(of: expected))
-                let isWhole = loaded.rows.count == 4 && loaded.recovery.notes == ["n": [1]]
+                let isWhole = loaded.rows.count == 4 && loaded.logReplay.notes == ["n": [1]]
                 #expect(isWhole || !loaded.faults.isEmpty, "\(name), byte \(index)")
             }
         }
@@ -196,7 +196,7 @@ import Testing
         try write()
         let file = try #require(try disk.names().first { $0.hasPrefix("log") })
         let copy = try #require(disk.contents(of: file))[4096..<5000]
-        let log = try Loaded(disk).recovery.start(now: 0)
+        let log = try Loaded(disk).logReplay.start(now: 0)
         let appender = log.makeAppender()
         copy.withUnsafeBytes { value in
             "copy".utf8.withContiguousStorageIfAvailable {

@@ -277,11 +277,11 @@ struct LogHistory {
         var found: [Copy] = []
         while true {
             do {
-                let recovery = try Recovery(disk: disk, identity: Self.identity, configuration: configuration)
-                found = replay(recovery)
+                let logReplay = try LogReplay(disk: disk, identity: Self.identity, configuration: configuration)
+                found = replay(logReplay)
                 if disk.isPowered {
-                    check(found, recovery, after: end, damaged: damaged)
-                    log = try recovery.start(now: now)
+                    check(found, logReplay, after: end, damaged: damaged)
+                    log = try logReplay.start(now: now)
                     break
                 }
             } catch {
@@ -296,10 +296,10 @@ struct LogHistory {
         shards = found.map { Shard(moments: [$0]) }
     }
 
-    private func replay(_ recovery: Recovery) -> [Copy] {
+    private func replay(_ logReplay: LogReplay) -> [Copy] {
         var copies = [Copy](repeating: Copy(), count: Self.shardCount)
         func shard(of key: UnsafeRawBufferPointer) -> Int { Int(key[0] - UInt8(ascii: "0")) }
-        while recovery.loadNext({ entry in
+        while logReplay.loadNext({ entry in
             switch entry {
             case .record(let record): copies[shard(of: record.key)].apply(.rows([Row(record)]))
             case .renewal(let renewal):
@@ -314,8 +314,8 @@ struct LogHistory {
         return copies
     }
 
-    private mutating func check(_ found: [Copy], _ recovery: Recovery, after end: End, damaged: String?) {
-        let report = recovery.report
+    private mutating func check(_ found: [Copy], _ logReplay: LogReplay, after end: End, damaged: String?) {
+        let report = logReplay.report
         // One copy of the manifest is enough.
         if damaged?.hasPrefix("manifest") == false { isDamaged = true }
         guard report.faults.isEmpty else {

@@ -3,20 +3,20 @@ import SimulatedDisk
 
 /// What a directory gives back.
 struct Loaded {
-    var recovery: Recovery
+    var logReplay: LogReplay
     /// The last record of each key.
     var rows: [String: Row] = [:]
 
     init(_ disk: any Disk, _ configuration: RecordLog.Configuration = .small) throws(LogError) {
-        recovery = try Recovery(disk: disk, identity: .test, configuration: configuration)
-        while recovery.loadNext({ entry in
+        logReplay = try LogReplay(disk: disk, identity: .test, configuration: configuration)
+        while logReplay.loadNext({ entry in
             guard case .record(let record) = entry else { return }
             let row = Row(record)
             rows[row.key] = row
         }) {}
     }
 
-    var faults: [LogFault] { recovery.report.faults }
+    var faults: [LogFault] { logReplay.report.faults }
 }
 
 extension LogIdentity {

@@ -47,9 +47,9 @@ import Testing
         server.node.flushLog()
         #expect(levels([]) == [.ofServer, .durable])
         disk.restart()
-        let recovery = try Recovery(disk: disk, identity: nil)
+        let logReplay = try LogReplay(disk: disk, identity: nil)
         var count = 0
-        while recovery.loadNext({ if case .record = $0 { count += 1 } }) {}
+        while logReplay.loadNext({ if case .record = $0 { count += 1 } }) {}
         #expect(count == 4)
     }
 
@@ -60,7 +60,7 @@ import Testing
             server.node.flushLog()
         }
         disk.restart()
-        let hint = try #require(try Recovery(disk: disk, identity: nil).hint(NodeNote.recordCounts))
+        let hint = try #require(try LogReplay(disk: disk, identity: nil).hint(NodeNote.recordCounts))
         #expect(NodeNote.numbers(hint) == [100])
     }
 
@@ -113,7 +113,7 @@ import Testing
         let replicas = Replicas(hasDisks: true)
         _ = replicas.n1.submit(replicas.set([1], [1]))
         let stores = try replicas.n1.world.takeSent(to: ["n2"]).map { try StoreRequest(decoding: $0.payload) }
-        #expect(stores.count == 1 && stores[0].flushes && stores[0].runs.count > MemoryLayout<Run>.size)
+        #expect(stores.count == 1 && stores[0].flushes && stores[0].runs.count > MemoryLayout<EntryRun>.size)
     }
 
     /// No clock moves, and no disk flushes.

@@ -199,9 +199,9 @@ import Testing
             _ = replicas.n1.submit(transaction(replicas, value: value, keys: first..<first + 7))
         }
         replicas.n1.node.flushLog()
-        let recovery = try Recovery(disk: replicas.disks[0], identity: LogIdentity(cluster: "test", node: "n1"))
+        let logReplay = try LogReplay(disk: replicas.disks[0], identity: LogIdentity(cluster: "test", node: "n1"))
         var counts: [Version: Int] = [:]
-        while recovery.loadNext({ if case .record(let record) = $0 { counts[record.version, default: 0] += 1 } }) {}
+        while logReplay.loadNext({ if case .record(let record) = $0 { counts[record.version, default: 0] += 1 } }) {}
         #expect(Set(counts.values) == [7] && counts.count < 10)
     }
 }

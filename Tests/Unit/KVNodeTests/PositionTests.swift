@@ -12,7 +12,7 @@ import Testing
 @Suite struct PositionTests {
     private func load(_ disk: SimulatedDisk, shardCount: Int = 1) throws -> FoundRecords {
         try FoundRecords(
-            Recovery(disk: disk, identity: nil),
+            LogReplay(disk: disk, identity: nil),
             pool: MemoryPool(hashSeed: 1),
             routing: KeyRouting(shardCount: shardCount)
         )
@@ -93,8 +93,8 @@ import Testing
         let exact = CopyPosition(version: n1.last)
         #expect(n3.position == exact && found.positions[1] == exact && found.liveCounts[1] == 2)
         var recordCount = 0
-        let recovery = try Recovery(disk: replicas.disks[2], identity: nil)
-        while recovery.loadNext({ if case .record = $0 { recordCount += 1 } }) {}
+        let logReplay = try LogReplay(disk: replicas.disks[2], identity: nil)
+        while logReplay.loadNext({ if case .record = $0 { recordCount += 1 } }) {}
         #expect(recordCount == 5 && !n3.node.advanceCheckpoint(), "it writes only what has changed")
     }
 

@@ -191,8 +191,8 @@ extension SimulatedDisk {
         configuration.frameBytes = 512
         configuration.maxBufferedBytes = 4 << 10
         let identity = LogIdentity(cluster: "test", node: "n1")
-        let recovery = try Recovery(disk: self, identity: identity, configuration: configuration)
-        while recovery.loadNext({ _ in }) {}
-        return try recovery.start(now: World().now.milliseconds)
+        let logReplay = try LogReplay(disk: self, identity: identity, configuration: configuration)
+        while logReplay.loadNext({ _ in }) {}
+        return try logReplay.start(now: World().now.milliseconds)
     }
 }

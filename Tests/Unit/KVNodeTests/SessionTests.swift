@@ -126,11 +126,15 @@ import Testing
         }
         while replicas.n2.node.advanceCheckpoint() {}
         replicas.disks[1].restart()
-        let recovery = try Recovery(disk: replicas.disks[1], identity: nil)
-        let found = try FoundRecords(recovery, pool: MemoryPool(hashSeed: 1), routing: replicas.n2.node.cluster.routing)
+        let logReplay = try LogReplay(disk: replicas.disks[1], identity: nil)
+        let found = try FoundRecords(
+            logReplay,
+            pool: MemoryPool(hashSeed: 1),
+            routing: replicas.n2.node.cluster.routing
+        )
         let record = found.copies[1]?.store.withRecord([1]) { (Array($0.value), $0.version) }
         #expect(record?.0 == value && record?.1 == replicas.n1.last)
-        #expect(recovery.report.files.reduce(0) { $0 + $1.bytes - 4096 } < 3000)
+        #expect(logReplay.report.files.reduce(0) { $0 + $1.bytes - 4096 } < 3000)
     }
 
     @Test func aTransactionThatFitsOnlyAsRenewalsWaitsForAJoiningReplica() {

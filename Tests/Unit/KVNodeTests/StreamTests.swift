@@ -293,7 +293,7 @@ import Testing
     @Test func afterALossCallsThatMayBeUnderWayAreTooOld() throws {
         let earlier = replicas.set([1], [1])
         n1.node.replicas.drop(1)
-        replicas.publish([n1]) { ($0.streamStart, $0.isAfterLoss) = ($0.view, true) }
+        replicas.publish([n1]) { ($0.streamStart, $0.hasEarlierStream) = ($0.view, true) }
         let floor = try #require(n1.submit(earlier).error).callFloorMilliseconds
         #expect(floor == n1.world.wall.milliseconds + CallTimes.afterLoss)
         var next = replicas.set([1], [2])

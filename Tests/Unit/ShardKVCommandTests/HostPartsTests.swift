@@ -67,9 +67,9 @@ struct HostPartsTests {
             (configuration.reservedSegments, configuration.segmentBytes) = (0, 1 << 20)
             let disk = try FileDisk(path: "\(folder)/\(node)", creates: true)
             let identity = LogIdentity(cluster: "c", node: node)
-            let recovery = try Recovery(disk: disk, identity: identity, configuration: configuration)
-            while recovery.loadNext({ _ in }) {}
-            let log = try recovery.start(now: 0)
+            let logReplay = try LogReplay(disk: disk, identity: identity, configuration: configuration)
+            while logReplay.loadNext({ _ in }) {}
+            let log = try logReplay.start(now: 0)
             let appender = log.makeAppender()
             for (key, number, kind) in records {
                 [key, UInt8(number)].withUnsafeBytes { bytes in

@@ -11,9 +11,9 @@ import Testing
         defer { try? FileManager.default.removeItem(atPath: path) }
         do {
             let identity = LogIdentity(cluster: "c1", node: "n1")
-            let recovery = try Recovery(disk: FileDisk(path: path, creates: true), identity: identity)
-            #expect(!recovery.loadNext { _ in })
-            let log = try recovery.start(now: 0)
+            let logReplay = try LogReplay(disk: FileDisk(path: path, creates: true), identity: identity)
+            #expect(!logReplay.loadNext { _ in })
+            let log = try logReplay.start(now: 0)
             let appender = log.makeAppender()
             for kind in [RecordKind.live, .live, .deleted] {
                 let key = UnsafeRawBufferPointer(start: nil, count: 0)

@@ -28,7 +28,7 @@ extension LogIdentity {
 }
 
 /// The result of reading a data directory: its owner, its files and any damage.
-package struct RecoveryReport: Sendable {
+package struct ReplayReport: Sendable {
     package struct File: Sendable {
         package var name: String
         package var records: Int

@@ -6,11 +6,11 @@ import Synchronization
 /// Keep values that are past their deadline, because a later entry may renew them.
 ///
 /// ```
-/// let recovery = try Recovery(disk: disk, identity: identity)
-/// while recovery.loadNext({ entry in table.replay(entry) }) {}
-/// let log = try recovery.start(now: milliseconds)
+/// let logReplay = try LogReplay(disk: disk, identity: identity)
+/// while logReplay.loadNext({ entry in table.replay(entry) }) {}
+/// let log = try logReplay.start(now: milliseconds)
 /// ```
-package final class Recovery: Sendable {
+package final class LogReplay: Sendable {
     private struct State {
         var next = 0
         var outcomes: [SegmentReader.Outcome?]
@@ -94,9 +94,9 @@ package final class Recovery: Sendable {
     }
 
     /// The files and faults found so far. The report is complete once `loadNext` has returned false.
-    package var report: RecoveryReport {
+    package var report: ReplayReport {
         state.withLock { state in
-            var report = RecoveryReport(identity: manifest.identity, faults: state.faults, wasClosed: manifest.isClosed)
+            var report = ReplayReport(identity: manifest.identity, faults: state.faults, wasClosed: manifest.isClosed)
             for (file, outcome) in zip(manifest.files, state.outcomes) {
                 guard let outcome else { continue }
                 report.files.append(
