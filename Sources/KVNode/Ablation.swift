@@ -20,7 +20,7 @@ package enum Ablation: String, Sendable, CaseIterable {
     case twins
     /// R8: an unresponsive member is dropped before its read lease has expired.
     case wait
-    /// R8: a replica that is being dropped goes on getting grants.
+    /// R8: a replica that is being dropped still receives grants.
     case regrant
     /// R8: a node ignores what other nodes report about the health of their connections.
     case rows
@@ -38,15 +38,15 @@ package enum Ablation: String, Sendable, CaseIterable {
     case markStream = "mark-stream"
     /// R9: a returning replica leaves records on its disk that were never committed.
     case suspects
-    /// R10: a recovery goes on with any copy, whatever its position.
+    /// R10: a recovery resumes from any copy, regardless of its position.
     case greatestPosition = "greatest-position"
     /// R10: a recovery does not wait for former replicas.
     case formerReplicas = "former-replicas"
-    /// R10: a replica that left before the last acknowledged write vouches that nothing is lost.
+    /// R10: a replica that left before the last acknowledged write is accepted as proof that no write was lost.
     case lastWritable = "last-writable"
-    /// R10: a shard goes on without absent members though its writes are not durable.
+    /// R10: a shard is recovered without waiting for absent members, although its writes are not durable.
     case absentMembers = "absent-members"
-    /// R10: a shard goes on by itself though its members have started without their disks.
+    /// R10: a shard is recovered automatically although its members have restarted without their disks.
     case missingDisks = "missing-disks"
     /// R11: a member removes tombstones that are not committed.
     case committedTombstones = "committed-tombstones"
@@ -54,13 +54,13 @@ package enum Ablation: String, Sendable, CaseIterable {
     case admission
     /// R13: a replica rejects entries when it is at its memory limit.
     case fullReplica = "full-replica"
-    /// R14: a replica joins before its disk has what it copied.
+    /// R14: a replica becomes a member before it has flushed the records that it copied.
     case kept
     /// R14: a joining replica does not log that its copy is inconsistent while it catches up.
     case mixedMark = "mixed-mark"
-    /// R14: an entry without records leaves no trace in the log.
+    /// R14: an entry without records does not advance the position in the write-ahead log.
     case positionRecord = "position-record"
-    /// R14: the log does not say that a copy is erased.
+    /// R14: the write-ahead log does not record that a copy was erased.
     case erasedMark = "erased-mark"
     /// R14: a durable write waits only for the primary's disk.
     case flushed
@@ -68,11 +68,12 @@ package enum Ablation: String, Sendable, CaseIterable {
     case keepCopy = "keep-copy"
     /// R16: a copy with records that its shard lacks is overwritten without a backup.
     case setAside = "set-aside"
-    /// R17: a replica stays though its disk fails.
+    /// R17: a replica stays in the view although its disk has failed.
     case failedDisk = "failed-disk"
     /// R18: a view says that all writes are durable before the replicas have flushed the earlier ones.
     case raisedLevel = "raised-level"
-    /// R18: a write of a lower level is answered before its flush, though the view says that all writes are durable.
+    /// R18: a write that asks for less durability is acknowledged before its flush, although the view says that all
+    /// writes are durable.
     case loweredLevel = "lowered-level"
     /// S1: a write whose condition fails makes no entry.
     case entryForEveryWrite = "entry-for-every-write"
@@ -89,7 +90,7 @@ package enum Ablation: String, Sendable, CaseIterable {
     case holdRead = "hold-read"
     case holdRetry = "hold-retry"
     case holdPage = "hold-page"
-    /// S4: a shard takes writes, and answers them, below its minimum of members.
+    /// S4: a shard accepts and acknowledges writes while it has fewer than its minimum of members.
     case minMembers = "min-members"
     /// S5: a retried call is executed again.
     case callTable = "call-table"
@@ -115,31 +116,32 @@ package enum Ablation: String, Sendable, CaseIterable {
     /// S9: a joining replica becomes a member as soon as it has copied the records, without waiting for a commit in its
     /// view.
     case caughtUp = "caught-up"
-    /// S10: a witness takes a Set of any view.
+    /// S10: a witness accepts a Set that names any view.
     case witnessView = "witness-view"
-    /// S10: a replica takes a Set while an earlier write of its key is under way.
+    /// S10: a replica accepts a direct Set while an earlier write of the same key is pending.
     case witnessConflict = "witness-conflict"
-    /// S10: a replica takes a Set while a call on several keys is uncommitted.
+    /// S10: a replica accepts a direct Set while a call on several keys is uncommitted.
     case severalKeys = "several-keys"
-    /// S10: a replica takes a Set while a read-only call on several keys is uncommitted.
+    /// S10: a replica accepts a direct Set while a read-only call on several keys is uncommitted.
     case severalKeysRead = "several-keys-read"
     /// S11: a witness forgets a Set as soon as it has passed it to the primary.
     case witnessKeeps = "witness-keeps"
     /// S11: a witness never passes a Set to the primary.
     case witnessPasses = "witness-passes"
-    /// S12: a new primary forgets what it has witnessed.
+    /// S12: a new primary discards its witnessed Sets instead of executing them.
     case replay
-    /// S12: a new primary executes a client's later call first.
+    /// S12: a new primary executes a client's witnessed Sets in reverse order.
     case replayOrder = "replay-order"
-    /// S13: a replica that is dropped forgets what it has witnessed.
+    /// S13: a replica that is dropped discards its witnessed Sets.
     case keptWitness = "kept-witness"
-    /// S14: a read of several keys that meets an uncommitted record only waits for that record.
+    /// S14: a read of several keys that finds an uncommitted record waits only for that record's commit, instead of
+    /// appending an entry of its own.
     case orderedRead = "ordered-read"
     /// W1: a member removes tombstones that a watcher will need after its pass over the table.
     case passTombstones = "pass-tombstones"
     /// W2: a watcher gets changes before they are committed.
     case holdWatch = "hold-watch"
-    /// W3: a watch goes on though tombstones after its cursor are gone.
+    /// W3: a watch continues although tombstones newer than its cursor have been removed.
     case watchHorizon = "watch-horizon"
     /// W4: a node that is cut off lets its watchers keep waiting.
     case isolatedWatch = "isolated-watch"
@@ -147,11 +149,11 @@ package enum Ablation: String, Sendable, CaseIterable {
     case lockQueue = "lock-queue"
     /// L2: a retried Lock goes to the end of the queue.
     case lockRetry = "lock-retry"
-    /// L3: a node does not release a lock that it acquired for a caller that has left.
+    /// L3: a node does not release a lock that it acquired for a caller that has disconnected.
     case abandonedLock = "abandoned-lock"
 }
 
-/// The rules that a node leaves out. Only a build for tests, which defines `ABLATIONS`, can leave one out.
+/// The rules that are disabled on a node. Only a test build, which defines `ABLATIONS`, can disable any.
 package struct Ablations: Sendable, Hashable, ExpressibleByArrayLiteral {
     #if ABLATIONS
         private let rules: [Ablation]

@@ -3,13 +3,15 @@ import KVStorage
 import KVWire
 import Synchronization
 
-/// Accounts for all memory that `--max-memory` limits, and decides what may grow (docs/operations.md, "Memory").
+/// Accounts for all memory that `--max-memory` limits, and decides which allocations to admit (docs/operations.md,
+/// "Memory").
 ///
-/// Records cannot give memory back, so their pool has a limit of its own. The other parts share the *working memory*: a
-/// reserve, and whatever the records leave of their limit. Call tables (results kept for retries) and waiting Watches
-/// and Locks may take fixed fractions of it. Writes under way take the rest by dynamic thresholds (Choudhury and Hahne,
-/// 1998): a shard may hold as much as half of what is still free. So one busy shard can borrow much, and shards that
-/// hang never take it all.
+/// Records cannot be evicted, so their pool has its own limit. All other parts share the *working memory*, which is a
+/// reserve plus the unused part of the records' limit.
+///
+/// Call tables (results kept for retries) and waiting Watches and Locks are limited to fixed fractions of the working
+/// memory. In-flight writes share the rest by dynamic thresholds (Choudhury and Hahne, 1998): a shard may buffer up to
+/// half as much as is still free. One busy shard can thus use a lot, but stalled shards cannot exhaust the memory.
 package final class MemoryBudget: Sendable {
     /// The working memory of a node without a limit.
     private static let unlimitedBytes = 2 << 30
@@ -35,10 +37,10 @@ package final class MemoryBudget: Sendable {
     /// Whether another node was short of memory for its call tables at the last timer tick.
     let peerHasCrowdedCalls = Atomic(false)
 
-    /// The requests that were refused for want of working memory.
+    /// The number of requests refused for lack of working memory.
     private let refusals = Atomic(0)
-    /// A bit for each recent second that had a refusal, and the refusal count and the time at the start of the current
-    /// second.
+    /// `seconds` has one bit for each of the last ten seconds, set if it had a refusal. `refusals` and `at` are the
+    /// refusal count and the time at the start of the current second.
     private let history = Mutex<(seconds: UInt16, refusals: Int, at: MonotonicTime)>((0, 0, .zero))
 
     init(pool: MemoryPool) {
@@ -94,15 +96,16 @@ package final class MemoryBudget: Sendable {
     /// refusal.
     var admitsLargeResult: Bool { calls.load(ordering: .relaxed) < maxCallBytes / 4 * 3 }
 
-    /// Whether a call table, which keeps results for retries, may take another call. Clients that hold more are refused
-    /// first.
+    /// Whether a call table, which keeps results for retries, has room for another call. As memory runs short, the
+    /// clients with the most stored results are refused first.
     /// - Parameter clientBytes: the memory that this client's results would need, or 0 if the table need not grow.
     @inline(__always)
     func admitsCall(clientBytes: Int) -> Bool {
         clientBytes == 0 || 16 * clientBytes <= maxCallBytes - calls.load(ordering: .relaxed)
     }
 
-    /// The bytes still available to watchers and lock waiters. A connection that already holds this much gets no more.
+    /// The bytes still available to watchers and lock waiters. A connection whose waiters already use this much may not
+    /// add another.
     var roomForWaiters: Int { min(256 << 20, workingBytes / 8) - waiters.load(ordering: .relaxed) }
 
     /// Whether watchers may buffer more changes ahead of their next request.

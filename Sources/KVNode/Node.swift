@@ -177,7 +177,7 @@ package final class Node: Sendable {
     /// The shard map in force, or nil before the first one.
     package var map: ShardMap? { membership.read { $0.map } }
 
-    /// The number of the shard map in force, or 0 before the first one.
+    /// The epoch (number) of the shard map in force, or 0 before the first one.
     package var mapEpoch: UInt64 { membership.read { $0.epoch } }
 
     /// The addresses of all registered nodes, including those that the shard map no longer names.

@@ -46,7 +46,7 @@ final class NodeContext: Sendable {
     /// instead.
     var streamContext: StreamContext { StreamContext(now: environment.now) }
 
-    /// How much of their memory limit the records use, or 0 if there is no limit.
+    /// The percentage of their memory limit that the records use, or 0 if there is no limit.
     var memoryPercent: Int {
         pool.limitBytes == 0 ? 0 : Int(100 * Double(pool.allocatedBytes) / Double(pool.limitBytes))
     }

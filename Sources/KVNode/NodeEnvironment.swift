@@ -3,7 +3,7 @@ package import KVRegistry
 package import KVSharding
 package import KVWire
 
-/// All that a node needs from outside: other nodes, the registry, and the time. Tests simulate it.
+/// The node's external dependencies: other nodes, the registry, and the clocks. Tests simulate them.
 ///
 /// Completions are called once, on any thread, perhaps before the call returns.
 package protocol NodeEnvironment: Sendable {
@@ -20,7 +20,7 @@ package protocol NodeEnvironment: Sendable {
 
     func after(milliseconds: UInt64, _ body: @escaping @Sendable () -> Void)
 
-    /// Sends a request on a connection that has proved to belong to this cluster.
+    /// Sends a request to another node, over a connection that is authenticated as belonging to this cluster.
     func send<Request: RequestMessage>(
         _ request: Request,
         to node: String,
@@ -38,7 +38,7 @@ package protocol NodeEnvironment: Sendable {
 
     func findEnded(_ processes: [UInt64], _ completion: @escaping @Sendable (Set<UInt64>) -> Void)
 
-    /// Changes the cluster's settings in the registry, unless one of its nodes cannot meet them.
+    /// Changes the cluster's settings in the registry, unless some node cannot support the new settings.
     func changeSettings(
         _ change: SettingsChange,
         _ completion: @escaping @Sendable (Result<SettingsReport, RPCError>) -> Void

@@ -3,8 +3,8 @@ import KVSecurity
 import KVWire
 import Synchronization
 
-/// Knows who is behind each connection of one loop, and decides what they may do. It is the only check of permissions:
-/// every request of every port passes `verdict` before it is decoded.
+/// Tracks the identity of each connection of one event loop, and authorizes its requests. This is the only permission
+/// check: on a server with an ACL, every request from every port passes `verdict` before it is decoded.
 final class AccessControl: Authenticator {
     enum Verdict {
         case allowed
@@ -66,7 +66,8 @@ final class AccessControl: Authenticator {
         update(connection) { $0.token = token.map(TokenDigest.init(of:)) }
     }
 
-    /// Adopts the connection's token, and throws if it is unknown. A server without an ACL accepts every token.
+    /// Sets the connection's token, and throws if the ACL does not list it. A server without an ACL accepts every
+    /// token.
     func authenticate(_ request: AuthenticateRequest, on connection: UInt64) throws(RPCError) {
         guard rules != nil else { return }
         present(token: Array(request.token.utf8), on: connection)
@@ -77,7 +78,7 @@ final class AccessControl: Authenticator {
     func forget(_ connection: UInt64) { (entries[connection], latest) = (nil, nil) }
 
     /// Applies a changed access list to the open connections.
-    /// - Returns: whether it has changed.
+    /// - Returns: whether the access list has changed.
     func followRules() -> Bool {
         guard let rules, revision != rules.revision else { return false }
         (revision, list) = (rules.revision, rules.current)
@@ -110,7 +111,8 @@ final class AccessControl: Authenticator {
         }
     }
 
-    /// Whether a caller with the verdict `limited` may use a key, and so all keys that begin with it.
+    /// Whether a caller with the verdict `limited` may use `key`. Permissions are granted by prefix, so true also
+    /// covers every key that begins with `key`.
     func allows(_ key: UnsafeRawBufferPointer, to permission: Permissions, on connection: UInt64) -> Bool {
         guard let prefixes = prefixes(of: entry(connection), for: permission) else { return false }
         if prefixes.contains(where: { key.begins(with: $0.bytes) }) { return true }
@@ -154,7 +156,7 @@ final class AccessControl: Authenticator {
     /// Counts a request for its token's metric.
     func count(on connection: UInt64) { entry(connection).counter?.requests.add(1, ordering: .relaxed) }
 
-    /// The error for a request that is not allowed. It also goes to the audit log.
+    /// Returns the error for a request that is not allowed, and writes it to the audit log.
     func denial(of method: Method, on connection: UInt64) -> RPCError {
         guard rules != nil, method.need != .membership else { return denial(ofNonMember: connection, method.name) }
         return audited(caller(connection).refusal(of: method, at: node), on: connection)

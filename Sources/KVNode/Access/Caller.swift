@@ -10,7 +10,7 @@ struct Caller {
     /// The DNS names in the caller's verified certificate. They are used only if it has sent no token.
     var certificateNames: [String] = []
     var token: TokenDigest?
-    /// The caller's permissions, or nil if the access list does not know it.
+    /// The caller's permissions, or nil if the caller is not in the access list.
     private(set) var grant: Grant?
 
     /// The caller's name in the access list, `(cluster)` for another server, or `(none)` if it is unknown.

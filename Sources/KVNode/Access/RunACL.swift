@@ -6,8 +6,9 @@ import KVWire
 
 /// The key prefixes that a token allows, as carried in a Run request (a batch of Redis commands).
 ///
-/// A script chooses its keys as it runs, often on another node than the one that knows the caller. So that node adds
-/// the caller's ACL to the request. A key must pass every ACL of the request, so a caller gains nothing by adding one.
+/// A script chooses its keys as it runs, often on a different node from the one that authenticated the caller. The
+/// authenticating node therefore adds the caller's ACL to the request. A key must pass every ACL in the request, so a
+/// caller gains nothing by adding its own.
 struct RunACL {
     private let lists: UnsafeBufferPointer<UnsafeMutablePointer<Kv__RunRequest__Acl>?>
 
@@ -15,8 +16,8 @@ struct RunACL {
         lists = UnsafeBufferPointer(start: request.pointee.acls, count: request.pointee.n_acls)
     }
 
-    /// The encoding of `RunRequest.acls` for a grant, or nil if the grant covers all keys. It must go before the
-    /// caller's own bytes, because an unfinished field at their end would swallow it.
+    /// The encoding of `RunRequest.acls` for a grant, or nil if the grant covers all keys. Prepend it to the caller's
+    /// request: if it were appended, a truncated field at the end of that request could swallow it.
     static func encodedField(for grant: Grant) -> [UInt8]? {
         let read = grant.permissions.contains(.read) ? grant.readPrefixes?.map(\.bytes) ?? [[]] : []
         let write = grant.permissions.contains(.write) ? grant.writePrefixes?.map(\.bytes) ?? [[]] : []
@@ -28,6 +29,7 @@ struct RunACL {
 
     var tokenName: String { lists.first?.map { String(cString: $0.pointee.token_name) } ?? "" }
 
+    /// Whether every ACL allows reading `key`, or writing it if `writing` is set.
     /// - Parameter database: the prefix of the database's keys, such as `{db0}:`.
     func allows(_ key: Bytes, in database: [UInt8], writing: Bool) -> Bool {
         hasPrefix(in: database, writing: writing) { key.starts(with: $0) }

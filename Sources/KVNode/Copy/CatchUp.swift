@@ -8,15 +8,17 @@ import Synchronization
 /// update is complete, the copy is mixed: it matches no single version of the shard.
 ///
 /// 1. Copy the records that are newer than the mark, the version up to which the old copy is trusted.
-/// 2. Find the suspects: the old records that may be wrong. An exact mark lists them, unless the member has removed a
-///    newer tombstone. Otherwise they are the records of all buckets whose digests differ.
+/// 2. Find the suspects: the old records that may be wrong. An exact mark lists these records, unless the member has
+///    removed a tombstone newer than the mark. Otherwise the suspects are the records of all buckets whose digests
+///    differ.
 /// 3. Copy the buckets of the suspects. The member's record replaces a suspect, whatever its version.
 /// 4. Remove the suspects that the member lacks. The log gets a tombstone for each.
 ///
 /// The catch-up starts once the replica has committed its opening entry, the first entry of a view (replica list) that
-/// includes it. The source is a member of that view, so it has every entry that a suspect could hide.
+/// includes it. The source is a member of that view, so it already has the correct record for every suspect's key.
 final class CatchUp: Sendable {
-    /// The clock skew to the member above which the expiry times that were read from disk are not trusted.
+    /// If the member's clock differs from this node's by more than this, the expiry times read from disk are not
+    /// trusted.
     private static let clockToleranceMilliseconds: UInt64 = 250
 
     private let copier: ShardCopier
@@ -130,7 +132,7 @@ final class CatchUp: Sendable {
     // MARK: Resolving suspects
 
     /// Resolves the suspects in a page from the member. The page is already merged, so a suspect that is still stored
-    /// is either correct or hides the correct record.
+    /// is either correct, or has prevented the merge of the member's record and must be replaced by it.
     @Sendable private func settle(_ page: GetShardContentsResponse) {
         horizon.withLock { $0 = max($0, page.horizon) }
         let (context, hasWrongDeadlines) = (node.streamContext, hasWrongDeadlines.load(ordering: .relaxed))
@@ -159,7 +161,7 @@ final class CatchUp: Sendable {
 
     // MARK: Stores
 
-    /// Removes the record of a key if it still has this version. Returns whether it did.
+    /// Removes the key's record if it still has this version and `isWrong` holds. Returns whether it did.
     private func remove(_ key: [UInt8], _ version: Version, from store: ShardStore, if isWrong: (RecordView) -> Bool)
         -> Bool
     {

@@ -68,7 +68,7 @@ struct ContentsService {
         return ContentsAnswer(loop, request, bare, store: store, generation: generation, from: cursor)
     }
 
-    /// Whether this replica may answer a client's request for a page itself (S6).
+    /// Whether this replica may serve a client's page request itself, instead of forwarding or refusing it (S6).
     private func mayShow(_ request: GetShardContentsRequest, isRouted: Bool, now: MonotonicTime) -> Bool {
         guard loop.table.hasLease(request.shard, now: now) else { return false }
         // A page token is valid only at the replica that issued it. So requests that nodes may forward (routed ones)
@@ -80,8 +80,8 @@ struct ContentsService {
             || !loop.table.gate(request.shard).pointee.hasWitnessed.load(ordering: .acquiring)
     }
 
-    /// Answers with a page of a snapshot. The page token has the snapshot's id and the number of pages so far. It is
-    /// valid only once, because the snapshot frees the records that it has returned.
+    /// Answers with a page of a snapshot. The page token has the snapshot's id and the number of pages so far. Each
+    /// token is valid only once, because the snapshot frees the records that it has returned.
     private func answerFromSnapshot(
         _ request: GetShardContentsRequest,
         _ frame: RequestFrame,

@@ -4,7 +4,7 @@ import Synchronization
 /// Tracks the progress of the shard transfers into this node, and limits their combined rate.
 final class Copies: Sendable {
     struct Progress {
-        /// Tells this copy from earlier ones of the shard.
+        /// Distinguishes this copy from earlier copies of the same shard.
         let id: UInt64
         let source: String
         let startedAt: MonotonicTime
@@ -12,14 +12,14 @@ final class Copies: Sendable {
         var bytes = 0
     }
 
-    /// The maximum number of concurrent multi-page copies. They share the rate, so a low limit completes the first
-    /// shards early.
+    /// The maximum number of concurrent multi-page copies. They share one rate limit, so running only a few at a time
+    /// lets the first shards finish sooner.
     private static let longCopiesMax = 2
     /// The factor by which copies for rebalancing are slower than copies that replace a missing replica.
     private static let balancingSlowdown = 4
 
     let pageBytes: Int
-    /// The keys and values that all copies have brought since the start, in bytes.
+    /// The bytes of keys and values that all copies have received since the node started.
     let receivedBytes = Atomic(0)
     private let turns = Mutex<(taken: Int, waiting: [(members: Int, body: @Sendable () -> Void)])>((0, []))
     private let pacer: Mutex<CopyPacer>

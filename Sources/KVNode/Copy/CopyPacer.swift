@@ -4,12 +4,13 @@ import KVCore
 struct CopyPacer: Sendable {
     /// The rate limit, or 0 for no limit.
     let bytesPerSecond: Int
-    /// When the rate limit has covered all bytes copied so far, in microseconds of the clock of `pause`.
+    /// The time at which the bytes copied so far would have finished at `bytesPerSecond`, in microseconds of the
+    /// monotonic clock.
     private var paidAt: UInt64 = 0
 
     init(bytesPerSecond: Int) { self.bytesPerSecond = bytesPerSecond }
 
-    /// How long the next request has to wait, in milliseconds, after one that brought so many bytes.
+    /// Accounts for `bytes` just received, and returns how many milliseconds to wait before the next request.
     mutating func pause(after bytes: Int, now: MonotonicTime) -> UInt64 {
         guard bytesPerSecond > 0, bytes > 0 else { return 0 }
         let start = max(paidAt, now.milliseconds * 1000)

@@ -11,15 +11,15 @@ import Synchronization
 struct CopyMark: Sendable {
     /// The version above which a catch-up fetches all records. Older ones may be missing too, unless `isExact` is set.
     var version: Version
-    /// Whether `version` was known to be committed while the replica was in sync. If so, the copy has all records up to
-    /// it, and only `suspects` may be wrong.
+    /// Whether the replica was in sync, and `version` was its committed version. If so, the copy has all records up to
+    /// `version`, and only `suspects` may be wrong.
     var isExact = false
     /// The keys and versions of the writes that were uncommitted when the replica was dropped. The shard may never have
     /// committed them.
     var suspects: [[UInt8]: Version] = [:]
     /// Whether the expiry times came from disk, and have not been checked against another replica's clock.
     var hasDiskDeadlines = false
-    /// The Sets from replicating clients that were still pending when the replica was last in sync.
+    /// The Sets that clients sent directly to the replica, and that were still pending when it was last in sync.
     var sets: [KeptSet] = []
     /// An upper bound on the start times of all calls applied to the copy, in wall-clock milliseconds, or nil if it is
     /// unknown. If the shard is recovered from the copy, a call (a client's write) that began later cannot be a retry
@@ -38,7 +38,7 @@ struct KeptSet: Sendable {
         KeptSet(request: request, takenAt: MonotonicTime(milliseconds: time.milliseconds))
     }
 
-    /// The Set with the time to live that is left.
+    /// Returns the Set with its time to live reduced by the time since `takenAt`.
     func request(at now: MonotonicTime) -> SetRequest {
         var aged = request
         let elapsed = Int64(clamping: now.milliseconds(since: takenAt))
@@ -52,7 +52,7 @@ struct KeptSet: Sendable {
 struct KeptCopy: Sendable {
     let store: ShardStore
     let position: CopyPosition
-    /// The version of its newest record or entry.
+    /// The version of the copy's newest record or entry.
     let newest: Version
     var mark: CopyMark
     /// Whether the store's deadlines are still wall-clock times, as loaded from disk, because no replica of this
@@ -90,8 +90,8 @@ extension ShardStream {
         return keeps(.keptWitness) ? witnessed.sets.map { KeptSet(request: $0.request, takenAt: $0.takenAt) } : []
     }
 
-    /// The current value for `CopyMark.callCeiling`. It is nil unless the replica is in sync and has the first entry of
-    /// its view, because only then does it know all calls.
+    /// The current value for `CopyMark.callCeiling`. It is nil unless the replica is in sync and has applied the first
+    /// entry of a view that includes it, because only then has it seen all calls.
     var callCeiling: UInt64? { role.isMember && !opening.isNone ? max(calls.floor, calls.newestBegan) : nil }
 
     /// The `CopyMark` to keep with this replica's records if it is dropped now.

@@ -1,7 +1,8 @@
 import KVStorage
 
-/// The position of the next page of a shard, as 28 bytes that a client sends back: the process, the store, and the
-/// position in the store. A token of another process or store is stale, and the scan must begin again.
+/// The position of the next page of a shard, encoded in 28 bytes that the client sends back. It identifies the server
+/// process, the store, and the position in that store. A token from another process or store is stale, and the scan
+/// must restart.
 struct PageToken {
     let incarnation: UInt64
     let store: UInt64

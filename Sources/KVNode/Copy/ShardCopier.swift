@@ -23,7 +23,7 @@ struct ShardCopier: Sendable {
 
     let replica: ReplicaHandle
     private let source: String
-    /// The view in which the replica joined. The source must know it.
+    /// The view in which the replica joined. The source must have adopted this view or a later one.
     let view: UInt64
     /// Distinguishes this copy from other attempts for the same shard.
     private let id: UInt64
@@ -81,7 +81,8 @@ struct ShardCopier: Sendable {
         }
         let view = max(view, opening.view)
         guard var mark = kept else { return copyAll(view: view, completion) }
-        // R9: if the shard has lost its data since the copy was kept, even the copy's committed records may be wrong.
+        // R9: if the shard has been recovered since the copy was kept, even the copy's committed records may be wrong.
+        // Mark it as inexact, so that the catch-up compares digests.
         if mark.version.view < streamStart, !node.ablations.contains(.markStream) { mark.isExact = false }
         CatchUp(self, mark, view: view).run(completion)
     }
@@ -119,8 +120,8 @@ struct ShardCopier: Sendable {
                 let (members, isRepair) = urgency()
                 @Sendable func next() {
                     guard !page.nextPageToken.isEmpty else { return completion(.success(())) }
-                    // Only a full copy queues for a turn, after its first page. Other transfers are small, and should
-                    // not wait behind it.
+                    // After its first page, a full copy waits for one of the few slots for long copies. Other transfers
+                    // are small, so they skip that queue.
                     guard token.isEmpty, part.part == .records, part.since.isNone, part.buckets.isEmpty else {
                         return copy(part, from: page.nextPageToken, visit: visit, completion)
                     }
@@ -137,8 +138,8 @@ struct ShardCopier: Sendable {
         }
     }
 
-    /// Copies all records. The source's horizon (its newest removed tombstone) is adopted only with the last page,
-    /// because it claims that the replica is complete for all older versions.
+    /// Copies all records. The source's horizon (the version of its newest removed tombstone) is adopted only with the
+    /// last page, because a horizon implies that the replica is complete up to that version.
     func copyAll(view: UInt64, _ completion: @escaping Completion) {
         copy(
             ShardCopy(part: .records, view: view),
@@ -171,7 +172,7 @@ struct ShardCopier: Sendable {
         }
         let (context, pool) = (node.streamContext, node.pool)
         for value in page.values {
-            // Allow an eighth more than the memory limit. The source may be slightly over its own limit, and a full
+            // Let the copy exceed the memory limit by 12.5 %. The source may be slightly over its own limit, and a full
             // shard could otherwise never be copied (R13).
             let hasRoom = pool.allocatedBytes < pool.limitBytes + pool.limitBytes / 8
             guard let isStored = replica.change({ $0.put(value, in: $1, ignoresLimit: hasRoom, context) }) else {

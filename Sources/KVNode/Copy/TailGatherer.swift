@@ -5,8 +5,8 @@ import KVWire
 /// Fetches, for a new primary, the entries that one other replica has and the primary lacks (rule S7 of
 /// docs/replication.md).
 ///
-/// Entries are the writes in the shard's replication log, and a replica's tail is those that it does not yet know to be
-/// on all replicas. A view is a numbered list of the shard's replicas.
+/// Entries are the writes in the shard's replication log, and a replica's tail consists of its uncommitted entries,
+/// which other replicas may lack. A view is a numbered list of the shard's replicas.
 struct TailGatherer: Sendable {
     private let replica: ReplicaHandle
     private let source: String
@@ -26,10 +26,11 @@ struct TailGatherer: Sendable {
 
     /// Requests entries until the source has no more. A response is ignored if the view has changed, or if this replica
     /// has already started to order writes.
-    /// - Parameter isLarge: allows the time of a bulk transfer, after a first attempt got no response.
+    /// - Parameter isLarge: use the longer timeout for bulk transfers. It is set after an attempt got no response.
     func fetch(isLarge: Bool = false) {
         let (after, entry) = replica.replicas.withStream(replica.shard) { ($0.last, $0.replicaState?.viewEntry) }
-        // The source adopts `views` before it answers, so the old primary cannot add entries to it afterwards.
+        // Send the new view along. The source adopts it before responding, and from then on rejects the old primary's
+        // entries.
         let request = GatherRequest(
             shard: replica.shard,
             view: view,

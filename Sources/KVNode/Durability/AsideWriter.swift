@@ -6,8 +6,8 @@ import KVStatus
 import KVStorage
 import Synchronization
 
-/// The folder in which a node sets aside (saves) copies of shards that have writes which a recovery lost. Each copy is
-/// a directory in the format of a backup.
+/// The folder in which a node sets aside (saves) a shard's old data if it contains writes that were lost in a recovery.
+/// Each such copy is a directory in the format of a backup.
 package protocol AsideFolder: Sendable {
     /// The folder's path, for messages.
     var path: String { get }
@@ -23,7 +23,7 @@ package protocol AsideFolder: Sendable {
 /// The name of a directory with a copy that was set aside, such as `set-aside-3-1800-17`.
 package struct AsideName: Sendable, Hashable {
     private static let prefix = "set-aside-"
-    /// The directory that is being written.
+    /// The temporary name of a directory while it is being written.
     fileprivate static let unfinished = "setting-aside"
 
     package let shard: Int
@@ -46,14 +46,14 @@ package struct AsideName: Sendable, Hashable {
     }
 }
 
-/// Saves a kept copy (the data of a shard that the node has left) as a backup if it has writes that its shard lost in a
-/// recovery, so that an operator can still restore them (rule R16 of docs/replication.md).
+/// Saves a kept copy as a backup, so that an operator can restore writes that the shard lost in a recovery (rule R16 of
+/// docs/replication.md). A kept copy is the data that remains on a node after its replica was dropped.
 final class AsideWriter: Sendable {
     private struct Work {
         var queue: [AsideName] = []
         /// Why the last attempt failed, and when the next one may start.
         var failure: (reason: String, retryAt: MonotonicTime)?
-        /// The copies in the folder. It is listed periodically, because the operator removes them.
+        /// The copies in the folder. The folder is listed periodically, because the operator may remove copies.
         var names: [AsideName] = []
         var listAt = MonotonicTime.zero
     }

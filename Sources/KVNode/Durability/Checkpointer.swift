@@ -32,7 +32,8 @@ final class Checkpointer: Sendable {
         let appender: LogAppender
         /// The shard that is being written, or 0 before the first.
         var shard = 0
-        /// That shard's store, or nil once it is written. If the shard gets a new store, the log has all its records.
+        /// That shard's store, or nil once it is written. If the shard gets a new store meanwhile, the checkpoint can
+        /// skip that store, because all of its records are in the log.
         var store: ShardStore?
         var cursor = ScanCursor.start
     }
@@ -46,7 +47,7 @@ final class Checkpointer: Sendable {
     private let membership: MembershipDriver
     private let current = Mutex<CheckpointRun?>(nil)
     private let sliceTimes = Mutex(CheckpointSlices())
-    /// The memory that the records used when `noteRecordCounts` last counted them.
+    /// The records' memory use when `noteRecordCounts` last saved the counts.
     private let countedAtBytes = Atomic(0)
     /// The size of the last checkpoint if it did not fit, and when the next one may start.
     private let shortage = Mutex<(bytes: Int, retryAt: MonotonicTime)?>(nil)
@@ -155,9 +156,9 @@ final class Checkpointer: Sendable {
         run.cursor = next ?? .start
         guard next == nil else { return false }
         run.store = nil
-        // Read the horizon (the newest removed tombstone) last, so that it covers removals during the scan. The
-        // position (the copy's last version) may be read at any time, because a restart replays all its changes since
-        // the checkpoint began.
+        // Read the horizon (the version of the newest removed tombstone) after the scan, so that it covers removals
+        // during the scan. The position (the copy's last version) may be read at any time, because a restart replays
+        // every position logged since the checkpoint began.
         if let copy = membership.copy(of: run.shard) {
             run.appender.append(ShardEvent(copy.loggedPosition), of: run.shard)
             run.appender.append(.horizon(copy.store.horizon), of: run.shard)

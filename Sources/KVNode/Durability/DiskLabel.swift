@@ -5,8 +5,8 @@ import KVSharding
 import KVWire
 import Synchronization
 
-/// Identifies a data directory among all that its node has had. Without it, a recovery could mistake an unmounted
-/// volume for a disk whose shards are empty (rule R10 of docs/replication.md).
+/// Distinguishes a data directory from any other that its node has used. Without it, a recovery could mistake an
+/// unmounted volume for a disk whose shards are empty (rule R10 of docs/replication.md).
 struct DiskLabel: Sendable {
     /// The random id of the first process that used the directory.
     let id: UInt64
@@ -28,7 +28,7 @@ extension DiskLabel {
 /// The note that a process writes to its log at a clean shutdown. It is valid only if the log was then closed with no
 /// records missing. The next process can then act as if the node had never lost its memory.
 struct CleanStop: Sendable {
-    /// The earliest incarnation since which each process of the node has stopped in this way.
+    /// The incarnation that began the current unbroken series of clean shutdowns.
     let intactSince: UInt64
     /// For each shard, an upper bound on the times at which clients began the writes that it has applied (see
     /// `CopyMark.callCeiling`).
@@ -46,9 +46,9 @@ extension CleanStop {
     }
 }
 
-/// A Set from a replicating client that the primary had not yet replicated here when the process shut down (S13). It
-/// stays valid for as long as the shard's copy on the disk stays at the version `position`, even if later processes
-/// crash.
+/// A Set that a client sent directly to this replica, and that the primary had not yet replicated here when the process
+/// shut down (S13). It stays valid as long as the shard's copy on disk stays at the version `position`, even if later
+/// processes crash.
 struct SavedSet {
     /// The Set, with its arrival time converted to the wall clock.
     let set: KeptSet

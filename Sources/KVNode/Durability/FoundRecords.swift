@@ -31,7 +31,8 @@ package struct FoundRecords: Sendable {
     package let incarnation: UInt64
     /// The incarnation since which the node has always shut down cleanly, or nil if the last shutdown was not clean.
     let intactSince: UInt64?
-    /// Whether the log was closed cleanly and is undamaged, so that it has all that the last process had in memory.
+    /// Whether the log was closed cleanly and is undamaged, and so contains every record that the last process had in
+    /// memory.
     package let wasClosed: Bool
 
     /// The position of each shard's copy. On a damaged disk, all copies are marked inconsistent and have no version.
@@ -40,7 +41,7 @@ package struct FoundRecords: Sendable {
     /// Live records by shard.
     package var liveCounts: [Int: Int] { copies.mapValues { $0.store.statistics.liveCount } }
 
-    /// Replays all that the disk holds, in order.
+    /// Rebuilds the shards' stores by replaying the log in order.
     /// - Parameters:
     ///   - pool: the node's memory pool.
     ///   - bucketCount: the number of digest buckets per shard, which must match the node's.

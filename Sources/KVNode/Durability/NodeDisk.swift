@@ -14,7 +14,7 @@ final class NodeDisk: Sendable {
     private let replicas: LocalReplicas
     private let membership: MembershipDriver
     private let checkpointer: Checkpointer?
-    /// Whether a disk failure has been reported to the operator, and its end has not.
+    /// Whether the last report to the operator was that the disk has failed.
     private let isFailureReported = Atomic(false)
 
     init(_ node: NodeContext, replicas: LocalReplicas, membership: MembershipDriver, checkpointer: Checkpointer?) {
@@ -96,9 +96,10 @@ final class NodeDisk: Sendable {
         return log.records.flush(now: node.environment.now.milliseconds)
     }
 
-    /// Saves the state that only a clean stop preserves: the Sets that clients sent directly to this node and that are
-    /// not applied yet (S13), and the start time of each shard's newest write, which limits the retries that a recovery
-    /// must reject (S5).
+    /// Saves the state that only a clean stop preserves:
+    /// - the Sets that clients sent directly to this node and that are not applied yet (S13);
+    /// - the start time of each shard's newest write, so that a recovery need not reject later writes as possible
+    ///   retries (S5).
     func noteCleanStop() {
         guard let log else { return }
         let stop = membership.withCoordinator { coordinator in

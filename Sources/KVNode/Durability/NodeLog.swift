@@ -22,7 +22,7 @@ final class NodeLog: Sendable {
         var failureCount = 0
         /// Whether the next flush has already been requested.
         var isFlushWanted = false
-        /// For how long durable writes have waited without the end of a flush, in milliseconds.
+        /// How long durable writes have waited since a flush last finished, in milliseconds.
         var waited: UInt64 = 0
         /// A moving average of the duration of flushes for durable writes, and when the last one ended.
         var flushTime = (milliseconds: 0.0, at: MonotonicTime.zero)
@@ -37,7 +37,7 @@ final class NodeLog: Sendable {
     let label: DiskLabel
     private let appenders: [LogAppender]
     private let state = Mutex(State())
-    /// The start time of the last flush that left the log healthy. The disk has everything that was logged before it.
+    /// The start time of the last flush that left the log healthy. All records logged before that time are on the disk.
     private let completeAt: Atomic<MonotonicTime>
 
     /// How far the wall clock is ahead of the monotonic clock, in milliseconds. Deadlines on disk use the wall clock,
@@ -46,8 +46,8 @@ final class NodeLog: Sendable {
     /// The value of `wallAhead` that the deadlines on disk assume. If the two differ by more than
     /// `wallToleranceMilliseconds`, a checkpoint rewrites the deadlines.
     private let wallAheadOnDisk = Atomic<Int64>(0)
-    /// The maximum number of appenders, which the shards share. It is high enough that event loops rarely contend,
-    /// while one appender for each shard would split the log into many small frames.
+    /// The maximum number of appenders, which the shards share. Eight are enough to make contention between event loops
+    /// rare. One for each shard would split the log into many small frames.
     private static let maxAppenders = 8
     /// The number of consecutive failed flushes after which the waiting callbacks are told of the failure.
     private static let maxFailures = 4
@@ -70,10 +70,10 @@ final class NodeLog: Sendable {
     /// A shard always has the same appender, so its entries stay in order.
     func appender(of shard: Int) -> LogAppender { appenders[shard % appenders.count] }
 
-    /// - Parameter wakeUp: called when something waits for the disk.
+    /// Sets the function that wakes the flushing thread when a flush is requested.
     func onWaiting(_ wakeUp: (@Sendable () -> Void)?) { state.withLock { $0.wakeUp = wakeUp } }
 
-    /// Calls back after the next flush that covers all that is in the log now.
+    /// Calls `completion` after the next flush that covers all records now in the log.
     /// - Parameter completion: receives false if the disk fails, or lacks records until a checkpoint is complete.
     func whenFlushed(isForWrite: Bool, _ completion: @escaping @Sendable (_ isDurable: Bool) -> Void) {
         state.withLock { state in
@@ -120,12 +120,12 @@ final class NodeLog: Sendable {
         state.withLock { now > $0.flushTime.at + 2000 ? 0 : UInt64($0.flushTime.milliseconds) }
     }
 
-    /// How long the disk has been behind the memory, in milliseconds.
+    /// The time since the start of the last flush that left the log healthy, in milliseconds.
     func unflushed(now: MonotonicTime) -> UInt64 { now.milliseconds(since: completeAt.load(ordering: .relaxed)) }
 
     /// Adds one timer tick to the time that durable writes have waited. It counts ticks instead of reading the clock,
     /// so that a paused process is not mistaken for a hung disk.
-    /// - Returns: for how long durable writes have waited without the end of a flush, in milliseconds.
+    /// - Returns: how long durable writes have waited since a flush last finished, in milliseconds.
     func countWaiting(milliseconds: UInt64) -> UInt64 {
         state.withLock { state in
             state.waited = state.barriers.contains(where: \.isForWrite) ? state.waited + milliseconds : 0
@@ -157,7 +157,7 @@ final class NodeLog: Sendable {
     /// Whether a checkpoint must rewrite the deadlines on disk, because the wall clock has jumped.
     var needsCheckpoint: Bool { state.withLock { $0.clockCheckpoint != nil } }
 
-    /// - Returns: the checkpoint's number.
+    /// Counts a new checkpoint, and returns its number for `checkpointIsInstalled`.
     func checkpointBegins() -> Int {
         state.withLock { state in
             state.checkpointCount += 1

@@ -3,8 +3,9 @@ package import KVRegistry
 import KVSharding
 package import KVWire
 
-/// Decides whether a new process may register. It asks the running servers and its own disk whether the registry is up
-/// to date (rule R12 of docs/replication.md), and whether its node runs already (R10).
+/// Decides whether a new process may register. It checks the registry against the running servers and the local disk,
+/// to detect that the registry has lost writes (rule R12 of docs/replication.md) or that this node is already running
+/// (R10).
 package struct Admission: Sendable {
     private let node: String
     private let registry: String

@@ -198,7 +198,8 @@ final class MembershipDriver: Sendable {
 
     private func replica(_ shard: Int) -> ReplicaHandle { ReplicaHandle(shard, in: replicas, of: node) }
 
-    /// Fills the replica that joined in the view `joined` from the member on `source` (S8).
+    /// Copies the shard from the in-sync replica on `source` into the local replica, which joined in view `joined`
+    /// (S8).
     func copy(_ shard: Int, joined: UInt64, from source: String, id: UInt64) {
         let urgency: ShardCopier.Urgency = { self.read { $0.urgency(of: shard) } }
         ShardCopier(replica(shard), from: source, view: joined, id: id, copies: copies, urgency: urgency)

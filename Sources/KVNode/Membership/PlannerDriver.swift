@@ -35,7 +35,8 @@ struct PlannerDriver: Sendable {
         guard let map = plan.map, round.mayWrite else { return end() }
         let change = RegistryChange(key: "map", expected: round.epoch, value: Array(map.json().utf8))
         node.environment.replace([change]) { [self] result in
-            // After a conflict, wait for the registry to deliver the winning map: a new policy may come with it.
+            // Apply the map locally only if this node's write won. After a conflict, wait for the registry to deliver
+            // the winning map, because a new policy may come with it.
             if case .written(let revision)? = try? result.get().first {
                 membership.step(.registry([RegistryEntry(key: change.key, value: change.value, revision: revision)]))
                 node.report(.planned(epoch: revision, plan.summary(after: round.planner.map)))
@@ -49,7 +50,7 @@ struct PlannerDriver: Sendable {
         membership.endPlanning(round, wantsChange: wantsChange)
     }
 
-    /// Asks the nodes for the sizes of their shards, and runs the round again with those.
+    /// Asks the nodes for the sizes of their shards, and runs the round again with these sizes.
     private func measure(_ round: PlanningRound) {
         survey(round.planner.conditions) { [self] statuses in
             var measured = round

@@ -24,14 +24,15 @@ final class DraftKeyspace: Keyspace {
         var failure: Refusal?
     }
 
-    /// The limit on `workBytes`. It keeps the time for which a Run locks its shard well below that of a read lease.
+    /// The limit on `workBytes`. It keeps a Run from holding its shard's lock for anywhere near the duration of a read
+    /// lease.
     private static var maxWorkBytes: Int { 128 << 20 }
     /// The cost of looking up a key, expressed in bytes of work.
     private static var lookupWorkBytes: Int { 512 }
 
     private let settings: StreamSettings
     private let maxCollectionBytes: Int
-    /// The prefix by which ACLs know the keys of each database.
+    /// For each database, the prefix that its keys have in ACLs.
     private let aclPrefixes = (0..<RedisPartition.databaseCount).map { RecordSpace.key.prefix(in: .init(whole: $0)) }
     private let state = UnsafeMutablePointer<State>.allocate(capacity: 1)
     @exclusivity(unchecked) private var memory = RunMemory()
@@ -48,7 +49,7 @@ final class DraftKeyspace: Keyspace {
 
     deinit { state.deallocate() }
 
-    /// - Parameter draft: must be empty.
+    /// Starts a Run on `draft`, which must be empty.
     func begin(_ request: UnsafePointer<Kv__RunRequest>, in partition: RedisPartition, tag: Bytes, on draft: Draft) {
         let offset = settings.wall(at: draft.now).milliseconds &- draft.now.milliseconds
         if Int64(bitPattern: offset &- wallOffset).magnitude > 1 { wallOffset = offset }
@@ -69,6 +70,7 @@ final class DraftKeyspace: Keyspace {
     var steps: Int { state.pointee.workBytes / 32 }
     var newestVersionRead: Version { state.pointee.newestVersionRead }
 
+    /// Ends the Run, and frees its memory.
     /// - Returns: a key that the caller's ACL refused, if there was one.
     func end() -> [UInt8]? {
         memory.reset()
@@ -131,8 +133,8 @@ final class DraftKeyspace: Keyspace {
 
     func expire(_ name: Bytes, in space: RecordSpace, at expiresAt: Int64) {
         guard let item = writableItem(name, in: space), item.pointee.hasValue else { return }
-        // Count the value too: while a new replica is copying the shard, a change of expiry is replicated with its
-        // value.
+        // Count the value's size too: while a new replica is copying the shard, a change of expiry is replicated
+        // together with the value.
         state.pointee.writtenBytes += item.pointee.key.count + item.pointee.value.count
         state.pointee.draft.renew(item, ttlMilliseconds: ttl(until: expiresAt))
     }

@@ -49,7 +49,8 @@ final class RunExecutor {
     /// Whether no Run has been executed yet in this iteration of the event loop.
     @exclusivity(unchecked) private var isNewPass = true
     @exclusivity(unchecked) private var stepsInPass = 0
-    /// About 100 ms of work. Further Runs are then retried in a later pass of the event loop, so that heartbeats go on.
+    /// The work limit for one iteration of the event loop, about 100 ms. Further Runs are refused as not ready and must
+    /// be retried, so that they do not delay heartbeats.
     private static var maxStepsInPass: Int { 10_000_000 }
 
     init(_ support: RedisSupport, _ table: ShardTable) {
@@ -154,7 +155,7 @@ final class RunExecutor {
             ? .shardedDatabase : .notReady(shard: shard)
     }
 
-    /// Hashes what the Run asks for, so that the shard can tell a retry from another request with the same id.
+    /// Hashes the Run's contents, so that the shard can distinguish a retry from a different request with the same id.
     func add(to digest: inout RequestDigest) {
         let run = request.pointee
         digest.add(run.commands)
@@ -164,8 +165,8 @@ final class RunExecutor {
             digest.add(watched.pointee.key)
             digest.add(watched.pointee.version)
         }
-        // Include the name of a restricted token, so that it cannot read another token's stored replies by reusing an
-        // id.
+        // Include the name of a restricted token, so that its holder cannot read another token's stored replies by
+        // reusing an id.
         if run.n_acls > 0 { for byte in RunACL(request).tokenName.utf8 { digest.add(byte) } }
     }
 

@@ -85,8 +85,8 @@ final class RunService {
         }
         guard let wait else { return nil }
         loop.look(at: shard)
-        // Give a Run without an id one, so that this node retries it at the primary if the local replica is dropped
-        // meanwhile.
+        // If the Run has no id, assign one, so that this node can retry it at the primary if the local replica is
+        // dropped while the response is held.
         let call = options.hasID ? CallID.none : responder.nameCall(of: shard, .commit, began: 0)
         responder.hold(
             request,

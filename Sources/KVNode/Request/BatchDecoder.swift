@@ -7,7 +7,7 @@ import KVWire
 import Synchronization
 
 /// Turns a batch of frames into validated, authorized commands, and prefetches the memory that they will need. Looking
-/// up a key takes two dependent cache misses, and prefetching lets those of a whole batch overlap.
+/// up a key takes two dependent cache misses, and prefetching overlaps the misses of a whole batch.
 final class BatchDecoder {
     private let decoder = RequestDecoder()
     private let commands = UnsafeMutablePointer<Command>.allocate(capacity: ServerConnection.batchLimit)

@@ -4,8 +4,8 @@ import KVSecurity
 import KVSharding
 import KVWire
 
-/// Answers the requests that concern the cluster instead of keys: handshakes, the shard map, views, and the questions
-/// that replicas ask each other. Rules such as R1 are those of docs/replication.md.
+/// Handles the requests that concern the cluster instead of keys: handshakes, the shard map, views, and queries between
+/// replicas. Rules such as R1 are those of docs/replication.md.
 ///
 /// A view is a numbered list of a shard's replicas. An entry is one write in the shard's replication log, and the
 /// commit is the newest version that all replicas have.
@@ -76,7 +76,8 @@ struct ClusterService {
         return GatherResponse(entries: entries, now: now.milliseconds)
     }
 
-    /// As the primary, returns the shards' commits, and announces the requested ones as soon as they are reached (S3).
+    /// Returns the commit of each requested shard of which this node is the primary. If a requested version is not
+    /// committed yet, its commit is sent to the other replicas as soon as it happens (S3).
     func commits(_ request: GetCommitsRequest) -> GetCommitsResponse {
         var response = GetCommitsResponse()
         for wanted in request.shards where node.isShard(wanted.shard) {

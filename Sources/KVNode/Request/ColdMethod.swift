@@ -50,8 +50,7 @@ struct ColdMethod: Sendable {
         throw RPCError(.resourceExhausted, message, reason: .tooLarge)
     }
 
-    /// The handlers by their methods' full names. A new method needs a line here and nothing in the
-    /// transport.
+    /// The handlers by their methods' full names. A new method needs an entry here, and no change in the transport.
     private static let byName: [String: ColdMethod] = [
         "kv.Kv.GetShardContents": ColdMethod(.medium) { (handler, frame, now, output) throws(RPCError) in
             try ContentsService(handler.loop, router: handler.router).contents(frame, now: now, output)
@@ -161,7 +160,7 @@ struct ColdMethod: Sendable {
         return table
     }
 
-    /// A completion that answers the request.
+    /// Defers the response, and returns a completion handler that sends it.
     private static func reply<Response: Message>(to frame: RequestFrame, _ handler: NodeHandler)
         -> @Sendable (Result<Response, RPCError>) -> Void
     {

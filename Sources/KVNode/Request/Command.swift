@@ -2,7 +2,8 @@ import CKeyValueProto
 import KVStorage
 import KVWire
 
-/// Where a request's key lives. Found without a lock, so the shard may have another store by the time it is used.
+/// The location of a request's key. It is looked up without a lock, so the shard's store may have been replaced by the
+/// time it is used.
 struct Target {
     let shard: Int
     let place: KeyPlace
@@ -15,7 +16,7 @@ struct Target {
 enum Command {
     case get(UnsafeMutablePointer<Kv__GetRequest>, Target)
     case write(Mutation, Target)
-    /// Redis commands, which are decoded when their turn comes.
+    /// A batch of Redis commands, which is decoded only when it is executed.
     case run
     case store(UnsafeMutablePointer<Kv__StoreRequest>)
     /// A method off the hot path, whose request is decoded when it is executed.

@@ -3,7 +3,7 @@ import KVMembership
 import KVWire
 import Synchronization
 
-/// Whether a client's connection has ended, for other threads.
+/// A flag by which other threads learn that a client's connection has closed.
 final class ConnectionLiveness: Sendable {
     let hasEnded = Atomic(false)
 }
@@ -17,7 +17,7 @@ final class Forwarder: Sendable {
         /// When the caller stops waiting, by the monotonic clock.
         let deadline: MonotonicTime
         let connection: ConnectionLiveness?
-        /// The size of the request, and of its answer if that is known.
+        /// The size of the request, plus the expected size of its response if known.
         let bytes: Int
         fileprivate(set) var attempts = 0
     }
@@ -60,8 +60,8 @@ final class Forwarder: Sendable {
         budget.forwarded.load(ordering: .relaxed) < budget.maxForwardedBytes * (added > Self.requestBytes ? 1 : 2)
     }
 
-    /// Sends a request to a certain node, once, and passes on its answer or the connection's error.
-    /// - Parameter bytes: the size that the answer will probably have.
+    /// Sends a request to the given node without retries, and passes the response or error on to `address`.
+    /// - Parameter bytes: the expected size of the response.
     func relay(
         _ request: some RequestMessage,
         to node: String,
@@ -70,7 +70,8 @@ final class Forwarder: Sendable {
         _ address: ReplyAddress
     ) {
         budget.forwarded.add(bytes, ordering: .relaxed)
-        // The caller must hear of the other node's silence before its own timeout, or it would blame this node.
+        // Time out earlier than the caller does, so that it gets an error about the other node instead of blaming this
+        // one.
         let timeout = UInt32(clamping: max(1, timeoutMilliseconds * 3 / 4))
         environment.send(request, to: node, timeoutMilliseconds: timeout) { [budget] result in
             budget.forwarded.subtract(bytes, ordering: .relaxed)
@@ -159,8 +160,9 @@ final class Forwarder: Sendable {
         }
     }
 
-    /// Releases a lock that was acquired for a caller that has disconnected (L3). Use it only if the caller sent no id.
-    /// With an id it could retry, get the stored result, and believe that it holds the released lock.
+    /// Releases a lock that was acquired for a caller that has disconnected (L3). Returns whether it did. Use it only
+    /// if the caller sent no id: a caller with an id could retry, get the stored result, and believe that it holds the
+    /// released lock.
     private func release(_ key: [UInt8], after response: MutationResponse, _ caller: Caller) -> Bool {
         guard !response.isConditionFailed, !response.wasFound, !ablations.contains(.abandonedLock),
             caller.connection?.hasEnded.load(ordering: .relaxed) == true
@@ -200,8 +202,8 @@ final class Forwarder: Sendable {
         environment.now < caller.deadline && caller.connection?.hasEnded.load(ordering: .relaxed) != true
     }
 
-    /// Sends one attempt to the current primary. Its timeout is normally shorter than a failover, so that a hung
-    /// primary adds no further delay.
+    /// Sends one attempt to the current primary. Its timeout is normally shorter than a failover, so an attempt at a
+    /// hung primary does not delay the retry at the new one.
     private func send<Request: RequestMessage>(
         _ request: Request,
         _ caller: Caller,

@@ -18,7 +18,7 @@ final class LoopContext {
     let node: Node
     /// The loop's number, from 0.
     let index: Int
-    /// The bit that stands for this loop in a stream's `LoopSignals`.
+    /// This loop's bit in the masks that record which loops to notify about a shard (`LoopSignals`).
     let loopBit: UInt64
     let frames = ResponseFrames()
     let responder: Responder
@@ -103,7 +103,7 @@ final class LoopContext {
     /// Schedules a visit to the shard before the loop's pass ends.
     func look(at shard: Int) { dueShards.append(shard) }
 
-    /// Schedules visits ahead of all others.
+    /// Schedules visits to these shards, ahead of the visits that are already scheduled.
     func lookFirst(at shards: some Collection<Int>) { dueShards.insert(contentsOf: shards, at: 0) }
 
     /// Calls `visit` for each scheduled shard, including those that a visit schedules.

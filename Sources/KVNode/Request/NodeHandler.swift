@@ -116,8 +116,8 @@ package final class NodeHandler: RequestHandler {
         return rest
     }
 
-    /// Executes one decoded command. Services return a refusal instead of answering with it, so that the error message
-    /// is built while no lock is held.
+    /// Executes one decoded command. Services return a refusal instead of writing the error response themselves, so
+    /// that the error message is built while no lock is held.
     @inline(__always)
     private func dispatch(_ index: Int, _ exchange: Exchange) {
         let (start, before) = (responder.batchStart, exchange.output.count)
@@ -137,7 +137,8 @@ package final class NodeHandler: RequestHandler {
             deny(exchange)
             refusal = nil
         case .cold:
-            // Inside a batch, a long answer cannot take turns with other requests, so it runs to its end.
+            // A response that is built in steps cannot yield to other requests inside a batch, so run all its steps
+            // now.
             let rest = beginCold(exchange.request.pointee, now: exchange.now, output: exchange.output)
             while rest?.step(now: exchange.now, output: exchange.output) == false {}
             refusal = nil

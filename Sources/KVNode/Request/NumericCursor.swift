@@ -2,9 +2,9 @@ import KVStorage
 
 /// The form of a `ScanToken` for Redis' SCAN: a number of 53 bits, which a double can hold. 0 is the start.
 ///
-/// From the top it has 16 bits that identify the replica's hash table, 6 for the stripe (a part of that table), and 31
-/// for the shard and the upper bits of the position in the stripe. As a page token it is 8 bytes in little-endian
-/// order, whose highest bit is `isForwarded`.
+/// From the most significant bit down, it has 16 bits that identify the replica's hash table, 6 bits for the stripe (a
+/// part of that table), and 31 bits shared by the shard and the upper bits of the position in the stripe. As a page
+/// token it is a little-endian 64-bit integer, whose top bit is `isForwarded`.
 struct NumericCursor {
     private let firstShard: Int
     private let positionBits: Int

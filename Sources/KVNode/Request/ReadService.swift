@@ -21,7 +21,8 @@ final class ReadService {
     }
 
     /// Answers a Get. The fast path locks only the key's stripe, a part of the shard's hash table. It applies if the
-    /// replica has a lease and the record is committed.
+    /// caller allows a stale read. It also applies if the replica has a lease and no pending direct Sets, and the
+    /// record is committed and not expired.
     func read(_ get: UnsafePointer<Kv__GetRequest>, at target: Target, _ exchange: Exchange) -> Refusal? {
         let gate = loop.table.gate(target.shard)
         target.stripe.lock()
@@ -101,7 +102,8 @@ final class ReadService {
         var needed = Version.none
         if stream.role.isPrimary, isExpired || !hasLease && stream.keeps(.emptyEntry) {
             guard stream.hasRoom else { return .refused(.overloaded) }
-            // Replicate a tombstone or an empty write. If the other replicas accept it, this one is still the primary.
+            // Append an entry: a tombstone if the value has expired, and otherwise an empty one. Its commit proves that
+            // this replica is still the primary.
             if isExpired {
                 stream.expire([Array(key)], StreamContext(now: now))
             } else {

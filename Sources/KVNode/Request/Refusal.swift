@@ -5,8 +5,8 @@ import KVStorage
 import KVSharding
 import KVWire
 
-/// Why a request is refused. The sender must correct it or send it elsewhere. The value is small, because it is made on
-/// the hot path. Its message is built only for the answer.
+/// Why a request is refused. The value is small, because it is created on the hot path. The error message is built only
+/// when the response is written.
 enum Refusal: Error {
     /// An error in the request itself, regardless of the cluster's state.
     enum Mistake: String {
@@ -64,13 +64,13 @@ enum Refusal: Error {
     case memoryFull
     /// Another replica of the shard has no memory left.
     case replicaFull(shard: Int)
-    /// A write needs disks, and a replica has none, or one that fails.
+    /// The write must be logged to disk, but some replica has no disk or a failing one.
     case noDisk(shard: Int)
     /// The write must be durable, but this node's disk is not accepting writes.
     case diskFails
     /// Too much memory is taken by writes and answers that wait for other replicas, or by forwarded requests.
     case overloaded
-    /// Watchers and lock waiters have taken their share of the memory.
+    /// Watchers and lock waiters have reached their memory limit.
     case tooManyWaiters
 
     func error(method: Method, node: Node) -> RPCError {

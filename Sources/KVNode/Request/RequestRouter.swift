@@ -9,7 +9,7 @@ final class RequestRouter {
     private let loop: LoopContext
     private let node: Node
     private let waiting: LazyWaitingRoom
-    /// The connections that have had a request forwarded.
+    /// The liveness flags of the connections that have had a request forwarded.
     private var waitingConnections: [UInt64: ConnectionLiveness] = [:]
 
     init(_ loop: LoopContext, waiting: LazyWaitingRoom) { (self.loop, node, self.waiting) = (loop, loop.node, waiting) }
@@ -107,7 +107,7 @@ final class RequestRouter {
         throws(RPCError) -> Bool
     {
         if name.isEmpty || name == node.name { return false }
-        // The largest of these answers is a status, which has a line for each shard.
+        // Reserve memory for the largest relayed response: a status, which has an item for each shard.
         let bytes = 4096 + 128 * loop.table.shardCount
         guard node.forwarder.hasRoom(for: bytes) else { throw Overload.error }
         loop.responder.expectLate(bytes: bytes)

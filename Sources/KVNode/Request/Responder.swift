@@ -7,7 +7,7 @@ import KVWire
 /// A response is either encoded at once and held until its version is committed, meaning on all replicas (rule S4 of
 /// docs/replication.md), or produced later and sent to a `ReplyAddress`.
 final class Responder {
-    /// The timeout of a request that names none, in milliseconds.
+    /// The timeout of a request that specifies none, in milliseconds.
     private static var defaultTimeout: UInt64 { 5000 }
 
     /// How often held answers are checked for expired deadlines, in milliseconds.
@@ -78,9 +78,9 @@ final class Responder {
         held.pointee.nameCall(of: shard, need, began: began)
     }
 
-    /// Removes the response that begins at `start` from `output`, and holds it until `version` meets `need`. For the
-    /// loop to notice that moment, the caller must have set this loop's bit in the stream's `LoopSignals.waiting`, or
-    /// must schedule a visit to the shard.
+    /// Removes the response that begins at `start` from `output`, and holds it until `version` is committed and meets
+    /// any further condition of `need`. For the loop to notice that, the caller must have set this loop's bit in the
+    /// stream's `LoopSignals.waiting`, or must schedule a visit to the shard.
     @inline(__always)
     func hold(
         _ request: RequestFrame,
@@ -112,7 +112,8 @@ final class Responder {
         output.truncate(to: start)
     }
 
-    /// Sends the shard's held answers that `progress` allows, and fails those that can no longer succeed.
+    /// Sends the shard's held answers whose versions `progress` has reached, and fails those that can no longer
+    /// succeed.
     /// - Parameter observe: called for each of these answers.
     @inline(__always)
     func release(_ shard: Int, by progress: StreamProgress, now: MonotonicTime, observe: (HeldAnswers.Released) -> Void)

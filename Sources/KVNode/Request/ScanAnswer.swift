@@ -49,7 +49,7 @@ final class ScanAnswer: LongAnswer {
 
     /// An upper bound on an item's encoding overhead, in addition to its key and value.
     private static let itemBytes = 48
-    /// A page ends after so many steps or milliseconds, even if it is empty.
+    /// A page ends after this many steps or milliseconds, even if it is empty.
     private static let (maxSteps, maxMilliseconds) = (256, UInt64(50))
 
     private let loop: LoopContext
@@ -62,7 +62,7 @@ final class ScanAnswer: LongAnswer {
     private let numeric: NumericCursor?
     private let endAt: MonotonicTime
     private var place: Place
-    /// The newest version of the shard on which the page depends.
+    /// The newest version of the current shard that the page depends on.
     private var newest = Version.none
     private var bytes = 0
     private var stepsLeft = ScanAnswer.maxSteps
@@ -115,7 +115,8 @@ final class ScanAnswer: LongAnswer {
         return true
     }
 
-    /// Appends the records of one step. Returns false if the page has to end before them.
+    /// Appends the records of one step. Returns false, and appends nothing, if they do not fit into the page or the
+    /// replica is gone.
     private func read(now: MonotonicTime, _ output: OutputBuffer) -> Bool {
         guard let from = place.cursor, loop.table.store(place.shard)?.takeUnretainedValue() === place.store else {
             return false

@@ -13,7 +13,7 @@ package final class NodeSettings: Sendable {
         var fault: String?
     }
 
-    /// The largest request of a client. It leaves room for a stored key that exceeds a lowered limit.
+    /// The size limit of a client's request. It leaves room for a stored key that exceeds a lowered limit.
     package let requestLimit = RequestLimit(bytes: 0)
 
     private let known: Mutex<Known>
@@ -54,7 +54,7 @@ package final class NodeSettings: Sendable {
         )
     }
 
-    /// The largest response or message. Any stored record fits into it.
+    /// The size limit of a response or of a message between nodes. Any stored record fits within it.
     var maxResponseBytes: Int { min(storedLimits.maxPayloadBytes, Limits.largestPayloadBytes) }
 
     package var value: ClusterSettings { known.withLock { $0.value } }
@@ -74,7 +74,7 @@ package final class NodeSettings: Sendable {
         }
     }
 
-    /// Takes the settings if they are among `entries`, and newer than the known ones.
+    /// Applies the cluster's settings if `entries` contains a newer revision of them.
     func take(_ entries: [RegistryEntry]) {
         for entry in entries where entry.key == ClusterSettings.key {
             known.withLock { known in

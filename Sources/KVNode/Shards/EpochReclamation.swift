@@ -3,9 +3,9 @@ import Synchronization
 
 /// Epoch-based reclamation: finds out when no thread uses a removed store any more, without reference counts.
 ///
-/// Each thread has a counter that is odd inside a read section. There it may use any store in the table. A removed
-/// store is unused once every section that was open at its removal has ended. An idle thread is outside, and delays
-/// nothing.
+/// Each thread has a counter that is odd while the thread is in a read section, where it may use any store in the shard
+/// table. A removed store is unused once every section that was open at its removal has ended. An idle thread is in no
+/// section, so it never delays reclamation.
 final class EpochReclamation: Sendable {
     /// One thread's counter, in a cache line of its own.
     struct ReadSection: @unchecked Sendable {
@@ -14,7 +14,7 @@ final class EpochReclamation: Sendable {
         /// Enters the read section. The ordering ensures that other threads see the counter before this one reads the
         /// table.
         func begin() { count.pointee.add(1, ordering: .sequentiallyConsistent) }
-        /// Whether the thread is between `begin` and `end`. Only the owning thread may ask.
+        /// Whether the thread is between `begin` and `end`. Only the owning thread may read this.
         var isInside: Bool { count.pointee.load(ordering: .relaxed) & 1 == 1 }
         /// Leaves the read section. A plain store suffices, because no other thread writes the counter.
         func end() {

@@ -65,7 +65,8 @@ final class LocalReplicas: Sendable {
         }
     }
 
-    /// A number that changes whenever the shard's replica is created or dropped. Long work compares it to notice that.
+    /// A number that changes whenever the shard's replica is created or dropped. Long-running work compares it to
+    /// detect such a change.
     func generation(of shard: Int) -> UInt64 { withStream(shard) { $0.generation } }
 
     // MARK: The life of a replica
@@ -90,7 +91,7 @@ final class LocalReplicas: Sendable {
         store?.fence()
     }
 
-    /// Ends the shard's replica, and keeps its records as a copy (R15).
+    /// Drops the shard's replica, and keeps its records as a copy (R15).
     func drop(_ shard: Int) {
         table.gate(shard).pointee.readsUntil.store(.zero, ordering: .relaxed)
         guard let copy = replace(shard, with: nil) else { return }

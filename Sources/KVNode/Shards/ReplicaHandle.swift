@@ -23,7 +23,7 @@ struct ReplicaHandle: Sendable {
     var exists: Bool { replicas.generation(of: shard) == generation }
 
     /// Runs `body` to put records copied from another node into the store and the write-ahead log. It holds the shard's
-    /// lock, so both see changes in the same order.
+    /// lock, so the store and the log get the changes in the same order.
     /// - Returns: nil if the replica was dropped, or another copy has completed it.
     func change<Result>(_ body: (inout ShardStream, ShardStore) -> Result) -> Result? {
         replicas.withStream(shard) { stream in
@@ -53,7 +53,8 @@ struct ReplicaHandle: Sendable {
         }
     }
 
-    /// Polls the replica's stream until `isReached` holds. It fails after `ReplicationTimes.silence`.
+    /// Polls the replica's stream until `isReached` holds. It fails if the replica is dropped, or after the timeout
+    /// `ReplicationTimes.silence`.
     func wait(
         until isReached: @escaping @Sendable (borrowing ShardStream) -> Bool,
         since start: MonotonicTime? = nil,

@@ -19,7 +19,8 @@ struct ReadGate: ~Copyable {
 
 /// The replication state of all shards, each under its own lock. Owned by a `Node`.
 ///
-/// Locks are taken in this order: the coordinator's, a shard's, a stripe's.
+/// Lock order: first the replication coordinator's lock, then a shard's, then that of a stripe (a part of the shard's
+/// hash table).
 struct ShardTable: @unchecked Sendable {
     private struct Slot: ~Copyable {
         let lock = Mutex(())

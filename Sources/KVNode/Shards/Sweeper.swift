@@ -1,13 +1,13 @@
 import KVCore
 import KVStorage
 
-/// One thread's position and pace in the repeated passes over the stores that remove expired records.
+/// Paces one thread's sweep, which repeatedly passes over the stores to remove expired records and old tombstones.
 ///
-/// A pass runs in slices, and takes about two seconds at any size. Slices run back to back until they are ahead of that
-/// pace, and then pause, because waking a thread costs as much as a small slice. With a backlog, slices run as often as
-/// requests allow.
+/// A pass is split into short slices, and is paced to take about two seconds regardless of the data size. Slices run
+/// back to back until they are well ahead of schedule, and only then pause, because waking a thread costs as much as a
+/// small slice. With a backlog, there are no pauses within a pass.
 struct Sweeper {
-    /// The shard to go on with.
+    /// The shard at which the next slice starts.
     private var shard = 1
     private var slices = 0
     private var slicesOfLastPass = 1
@@ -15,7 +15,7 @@ struct Sweeper {
     /// Whether the last slice found many records to expire, remove or move.
     private var hasBacklog = false
 
-    /// How long a tombstone is kept, in milliseconds: longer than a write can be under way.
+    /// How long a tombstone is kept, in milliseconds: longer than any write can be in flight.
     static let tombstoneRetentionMilliseconds: UInt64 = 60_000
     /// The estimated work of a slice, in nanoseconds. The estimate is low if the records are not in a cache.
     private static let budget = 50_000
@@ -71,7 +71,7 @@ struct Sweeper {
         return pause < Self.pauseMilliseconds ? 0 : pause
     }
 
-    /// The pause until the next pass.
+    /// Resets the state for the next pass, and returns the pause before it, in milliseconds.
     private mutating func finishPass(elapsed: Int) -> Int {
         let pause = max(1, Self.passMilliseconds - elapsed)
         slicesOfLastPass = slices

@@ -3,14 +3,15 @@ import KVMembership
 import KVSharding
 import KVStatus
 
-/// Turns the coordinator's knowledge of this node's shards into problems for `shardkv status`. Problems that only show
-/// when the reports of several nodes are compared, such as network faults, are found by the cluster's status.
+/// Turns the replication coordinator's state of this node's shards into problems for `shardkv status`. Problems that
+/// only show when the reports of several nodes are compared, such as network faults, are found by the cluster's status.
 struct MembershipProblems {
     /// For how long a loss of data makes the cluster unready. Afterwards it is only a notice.
     private static let freshLossMilliseconds: UInt64 = 600_000
 
     let node: NodeContext
 
+    /// Returns the problems of this node's shards and peers.
     /// - Parameter plannerProblems: included only if this node is the one that plans.
     func find(in membership: MembershipDriver, plannerProblems: [Problem]) -> [Problem] {
         let wall = node.environment.wall

@@ -3,7 +3,7 @@ import KVSharding
 import KVWire
 import Synchronization
 
-/// What a node reports to clients and operators. No rule of replication depends on it.
+/// The metadata and request metrics that a node reports to clients and operators. Replication does not depend on them.
 final class NodeInfo: Sendable {
     let serverVersion: String
     /// The location of the registry, the cluster's metadata store.
@@ -50,7 +50,7 @@ final class NodeInfo: Sendable {
         top.slowRequests = slowLog.requests(now: now)
     }
 
-    /// Encodes each map only once, because a large one takes long.
+    /// Returns the map as JSON. The result is cached, because encoding a large map is slow.
     func json(of map: ShardMap, epoch: UInt64) -> [UInt8] {
         mapJSON.withLock { known in
             if known.epoch != epoch || known.text.isEmpty { known = (epoch, Array(map.json().utf8)) }

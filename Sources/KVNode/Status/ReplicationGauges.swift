@@ -2,7 +2,7 @@
 package struct ReplicationGauges: Sendable, Hashable {
     package struct Peer: Sendable, Hashable {
         package var isUp: Bool
-        /// How far its wall clock is ahead of this node's.
+        /// How far the peer's wall clock is ahead of this node's.
         package var clockAheadMilliseconds: Int64
     }
 

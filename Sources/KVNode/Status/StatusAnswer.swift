@@ -6,7 +6,8 @@ import Synchronization
 /// Builds a GetStatus response in small steps. Each step covers a few shards, or a part of one shard's digest (a hash
 /// for comparing replicas).
 final class StatusAnswer: LongAnswer {
-    /// The work of looking at a shard, and of reporting one without its digest, in nanoseconds by estimate.
+    /// The estimated costs, in nanoseconds, of checking whether this node has a shard, and of reporting a shard
+    /// (excluding its digest).
     private static let (lookCost, reportCost) = (100, 2000)
 
     private let loop: LoopContext

@@ -1,7 +1,7 @@
 import Glibc
 
-/// Bytes that are added at the end and removed at the start, in one piece of memory. A position counts all bytes that
-/// were ever added, so it stays valid while the memory moves.
+/// A FIFO queue of bytes in one contiguous buffer. A position is an offset into the sequence of all bytes ever added,
+/// so it stays valid when the buffer is compacted or reallocated.
 struct ByteFIFO: ~Copyable {
     private var memory: UnsafeMutableRawPointer?
     private(set) var capacity = 0
@@ -38,13 +38,13 @@ struct ByteFIFO: ~Copyable {
         if capacity > MemoryBudget.leastShardBytes { trim() }
     }
 
-    /// Takes back the end of what was just added.
+    /// Removes bytes from the end, to undo all or part of the last `append`.
     mutating func removeLast(_ removed: Int) {
         precondition(removed <= count, "no more than the queue has")
         count -= removed
     }
 
-    /// Gives the memory of an empty queue back.
+    /// Frees the buffer if the queue is empty.
     mutating func trim() {
         guard isEmpty else { return }
         free(memory)
@@ -64,7 +64,7 @@ struct ByteFIFO: ~Copyable {
 }
 
 extension [UInt8] {
-    /// Appends a value as it lies in memory.
+    /// Appends a value's in-memory representation.
     mutating func append(bytesOf value: some BitwiseCopyable) {
         Swift.withUnsafeBytes(of: value) { append(contentsOf: $0) }
     }

@@ -87,7 +87,7 @@ struct KeptResponse: BitwiseCopyable {
 
     var isForgotten: Bool { size < Self.large }
 
-    /// The lane of the call (see `Lanes`) if the response is on the heap, and nil otherwise.
+    /// The call's lane (see `Lanes` below) if the response is on the heap, and nil otherwise.
     var laneIfLarge: UInt64? { block?.pointee.lane }
 
     private var block: UnsafeMutablePointer<Block>? {
@@ -166,7 +166,7 @@ struct KeptResponse: BitwiseCopyable {
 
 /// Tracks when the newest call of each lane began. A lane is a client's sequence of calls that never overlap, so a
 /// newer call proves that earlier results can be freed (rule S5 of docs/replication.md). A hash collision evicts a
-/// lane, which only delays that.
+/// lane, which only delays freeing its results.
 final class Lanes: @unchecked Sendable {
     private static let count = 8192
     /// The bits of a `words` element that hold the newest call's start time. The bits above them hold the high bits of

@@ -6,17 +6,18 @@ import KVStorage
 /// Deduplicates a shard's writes by keeping the results of calls that clients may still retry (rule S5 of
 /// docs/replication.md; RIFL, SOSP 2015).
 ///
-/// A call is one write together with its retries, which share an id. A call that the table lacks is new, unless its
-/// client has closed it (promised not to retry it) or it began at or before the floor, a cutoff time. The table forgets
-/// only such calls and rejects them as too old, so no call takes effect twice. It may drop a large response earlier; a
-/// retry of that call is then too old as well.
+/// A call is one write together with its retries, which share an id. A client *closes* a call by promising not to retry
+/// it. The *floor* is a cutoff time. The table forgets a call only if it is closed or began at or before the floor, and
+/// rejects such calls as too old, so no call takes effect twice. Any other call that is not in the table is new.
+///
+/// The table may drop a large response earlier. A retry of that call is then rejected as too old as well.
 struct CallTable: ~Copyable {
     enum Finding {
         case new
         /// The call has already run, with this version and response. The response is valid until the table changes.
         case known(Version, KeptResponse)
         case tooOld
-        /// The table has the id, from a different request.
+        /// A different request has already used this id.
         case reused
 
         var isNew: Bool { if case .new = self { true } else { false } }
@@ -30,7 +31,8 @@ struct CallTable: ~Copyable {
         var response: KeptResponse
     }
 
-    /// A slot of the hash table. It owns the memory of its outcomes, which are in the order of their numbers.
+    /// A slot of the hash table, for one client. It owns the memory of that client's outcomes, which are sorted by call
+    /// number.
     private struct Client {
         /// The client's id, or 0 if the slot is empty.
         var id: UInt64 = 0
@@ -56,8 +58,8 @@ struct CallTable: ~Copyable {
         }
     }
 
-    /// One item of a serialised table. It is an outcome, followed by its references and its response, or the state of a
-    /// client if `version` is `.none`.
+    /// One item of a serialised table. If `version` is `.none`, it holds a client's state. Otherwise it is an outcome,
+    /// and its references and its response follow it.
     private struct Line: BitwiseCopyable {
         var call: CallID
         var digest = RequestDigest.unknown
@@ -115,7 +117,7 @@ struct CallTable: ~Copyable {
         return call.began <= floor ? .tooOld : .new
     }
 
-    /// What `prefetch` loads. The outcomes are found through the slot, so they come second.
+    /// The memory that `prefetch` loads. Prefetch the slot first, because it holds the address of the outcomes.
     enum Prefetch { case slot, outcomes }
 
     /// Prefetches into the CPU cache the memory that the client's next call will need.
@@ -139,7 +141,7 @@ struct CallTable: ~Copyable {
         return open < max(1, client.pointee.capacity / 2) ? 0 : (open + 1) * MemoryLayout<Outcome>.stride
     }
 
-    /// Notes a call's result, and forgets the calls that its client has closed.
+    /// Records a call's result, and forgets the calls that its client has closed.
     /// - Parameters:
     ///   - result: the call's result, or nil if only its version is known.
     ///   - store: the store with the values to which the result refers.
@@ -227,7 +229,7 @@ struct CallTable: ~Copyable {
                 slots[index].end += 1
             }
             guard slots[index].newestBegan <= time else {
-                // After a burst the client needs less room.
+                // The client is still active. Shrink its buffer if a past burst has left it mostly empty.
                 if slots[index].capacity > 8 * (slots[index].open.count + 1) { resize(slots.baseAddress! + index) }
                 continue
             }

@@ -6,7 +6,7 @@ struct ClockOffset: ~Copyable, Sendable {
     /// How far the wall clock is ahead, in milliseconds, modulo 2^64.
     private let ahead = Atomic<UInt64>(0)
 
-    /// Takes readings of both clocks at the same moment.
+    /// Updates the offset from simultaneous readings of both clocks.
     func set(wall: WallTime, at now: MonotonicTime) {
         ahead.store(wall.milliseconds &- now.milliseconds, ordering: .relaxed)
     }

@@ -5,8 +5,8 @@ import KVWire
 /// Asks primaries whether the versions that one event loop's reads and watchers wait for are committed, which means
 /// that all replicas have them (rule S3 of docs/replication.md).
 ///
-/// One question is under way to each node at a time, so a busy replica asks for many shards at once. The completions
-/// run on the loop.
+/// At most one request is in flight to each node, so a busy replica batches many shards into the next one. The
+/// completions run on the event loop.
 final class CommitQuestions: @unchecked Sendable {
     private let loop: LoopContext
     /// The requests that have yet to be sent, one for each primary's node.
@@ -17,8 +17,8 @@ final class CommitQuestions: @unchecked Sendable {
 
     init(_ loop: LoopContext) { self.loop = loop }
 
-    /// Queues a request that the primary report when the replica's newest entry (write) is committed. The caller holds
-    /// the shard's lock.
+    /// Queues a request for the primary to report once this replica's newest entry (write) is committed. The caller
+    /// holds the shard's lock.
     func ask(for stream: inout ShardStream) {
         guard stream.last > max(stream.commit, stream.awaited) else { return }
         if stream.role.isPrimary { return stream.awaitCommit(of: stream.last) }
@@ -36,7 +36,8 @@ final class CommitQuestions: @unchecked Sendable {
     @inline(__always)
     func send() { if !waiting.isEmpty { sendWaiting() } }
 
-    /// Sends the queued requests. A failed one is not retried, because primaries also send their commits unasked.
+    /// Sends the queued requests. A failed one is not retried, because primaries also send their commits without being
+    /// asked.
     private func sendWaiting() {
         let due = waiting.filter { !asked.contains($0.node) }
         waiting.removeAll { !asked.contains($0.node) }

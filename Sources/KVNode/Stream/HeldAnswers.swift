@@ -27,7 +27,8 @@ struct HeldAnswers: ~Copyable {
         var deadline: MonotonicTime
         /// The start time of the request's batch if it is sampled for latency, and `.zero` otherwise.
         var start: StopwatchTime
-        /// The id that this node gave to a write without one. The request is kept then, so that it can be retried.
+        /// The id that this node assigned if the write had none. In that case the request is stored too, so that it can
+        /// be retried.
         var namedCall = CallID.none
         var requestID: UInt32
         var method: UInt16
@@ -38,7 +39,7 @@ struct HeldAnswers: ~Copyable {
         var bytes: Int { MemoryLayout<Held>.size &+ frameBytes &+ requestBytes &+ Int(keyBytes) }
     }
 
-    /// An answer whose wait is over. It points into its queue.
+    /// A response that is being released. It points into its queue's memory, so it is valid only during the callback.
     struct Released {
         fileprivate let start: UnsafeRawPointer
         /// How long the response waited for disks after its commit, or nil if the write is not durable.
@@ -59,7 +60,8 @@ struct HeldAnswers: ~Copyable {
         case ready
         /// A durable write is in the memory of all replicas, but one of them has failed to flush it.
         case notDurable
-        /// This node will not learn whether the version is committed, or not in time.
+        /// The deadline has passed, or this replica can no longer confirm the version because it was dropped or is no
+        /// longer the primary.
         case abandoned
     }
 
@@ -106,8 +108,8 @@ struct HeldAnswers: ~Copyable {
         bytes(of: shard, .commit) + bytes(of: shard, .members) + bytes(of: shard, .disks) > 0
     }
 
-    /// Returns an id for a write that came without one, so that the node can retry it safely (S5). An id includes a
-    /// client and its oldest unfinished write. Each queue acts as one client, because its writes finish in order.
+    /// Returns an id for a write that came without one, so that the node can retry it safely (S5). An id names a client
+    /// and that client's oldest unfinished write. Each queue acts as one client, because its writes finish in order.
     func nameCall(of shard: Int, _ need: Need, began: UInt64) -> CallID {
         let queue = queue(shard, need)
         queue.pointee.namedCount += 1
@@ -151,7 +153,8 @@ struct HeldAnswers: ~Copyable {
         count += 1
     }
 
-    /// Takes the answers whose wait is over from the front of a shard's queues.
+    /// Removes the responses that need not wait any longer from the front of a shard's queues, and passes each to
+    /// `body`.
     @inline(__always)
     mutating func release(
         _ shard: Int,
@@ -202,7 +205,7 @@ struct HeldAnswers: ~Copyable {
         }
     }
 
-    /// Gives the memory of empty queues back.
+    /// Frees the buffers of empty queues.
     func trim() {
         for index in 0..<shardCount * Self.needCount {
             let capacity = queues[index].bytes.capacity
@@ -211,7 +214,7 @@ struct HeldAnswers: ~Copyable {
         }
     }
 
-    /// Tells the budget by how much a queue's memory has changed.
+    /// Charges the memory budget for the change in a queue's capacity.
     @inline(__always)
     private func book(_ queue: UnsafeMutablePointer<Queue>, since capacity: Int) {
         let change = queue.pointee.bytes.capacity - capacity

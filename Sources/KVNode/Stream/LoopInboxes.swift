@@ -1,8 +1,8 @@
 import KVWire
 import Synchronization
 
-/// Which event loops have to look at a shard: a bit for each, by its index modulo 64. The first loop replicates the
-/// shard's writes.
+/// Tracks which event loops must be notified about a shard. In each mask, a loop's bit is its index modulo 64. The
+/// first loop is the sender, which replicates the shard's writes.
 struct LoopSignals {
     static var sender: UInt64 { 1 }
 
@@ -33,7 +33,7 @@ final class LoopInboxes: Sendable {
         fileprivate let state = Mutex<(shards: [Int], loop: (any LateAnswers)?)>(([], nil))
         fileprivate let hasShards = Atomic(false)
 
-        /// Appends the shards that have come since the last call.
+        /// Moves the shards that were posted since the last call to the end of `shards`.
         @inline(__always)
         func take(into shards: inout [Int]) {
             guard hasShards.load(ordering: .acquiring) else { return }

@@ -8,7 +8,7 @@ import Synchronization
 ///
 /// It is copy-on-write. A scan takes the records that are unchanged since that entry. Before a write replaces a record
 /// that the scan has not reached, the snapshot saves the old one for the next page. So the reader gets each key once,
-/// and never more than the shard held, however fast the writes come.
+/// and the snapshot never grows beyond the shard's size at that entry, however fast the writes come.
 final class ShardSnapshot {
     private struct Saved {
         var value: ShardValue
@@ -18,7 +18,7 @@ final class ShardSnapshot {
         var bytes: Int { 128 + value.key.count + value.value.count }
     }
 
-    /// How many snapshots a replica keeps, and how long one waits for its reader, in milliseconds.
+    /// The maximum number of snapshots per replica, and the time after which an unread snapshot is discarded.
     static let maxCount = 4
     static let idleMilliseconds: UInt64 = 60_000
     private static let maxPageBytes = 1 << 20
@@ -33,7 +33,7 @@ final class ShardSnapshot {
     private let settings: StreamSettings
     /// The position of the scan, or nil once it has finished.
     private var cursor: ScanCursor? = .start
-    /// Records that the reader has not got yet, in no order.
+    /// The saved records that have not been returned to the reader yet, in no particular order.
     private var saved: [Saved] = []
     private var savedBytes = 0
     private(set) var pageCount: UInt64 = 0
@@ -74,7 +74,7 @@ final class ShardSnapshot {
         }
     }
 
-    /// Returns the next page, which may be empty. It takes at most `maxBytes`, unless it has only one value.
+    /// Returns the next page, which may be empty. Its size is at most `maxBytes`, unless it has only one value.
     func nextPage(maxBytes: Int, now: MonotonicTime) -> [ShardValue] {
         (pageCount, readAt) = (pageCount + 1, now)
         let maxBytes = min(maxBytes, Self.maxPageBytes)

@@ -110,8 +110,8 @@ extension ShardStream {
         let (totals, isSingle) = (draft.totals(response, renews: renews), draft.count == 1)
         if !write.isWitnessed, let refusal = refusal(of: totals, isSingle: isSingle) {
             // A change of deadline is normally replicated without the value (`renews`), but a joining replica may lack
-            // the value and must be sent it. If only that makes the entry too large, a retry after the join will
-            // succeed.
+            // the value and must be sent it. If the entry is too large only for that reason, report "not ready",
+            // because a retry after the join will succeed.
             if case .longEntry = refusal, draft.totals(response, renews: true).entryBytes <= settings.maxEntryBytes {
                 throw .notReady(shard: shard)
             }
@@ -206,7 +206,8 @@ extension ShardStream {
         settings.budget.admits(shardBytes: tail.count) && (last.count < .max - 1 << 24 || last.view < view)
     }
 
-    /// The version of a key's value; none if it has no value, or one whose deadline has passed.
+    /// Returns the version of the key's value, which is `.none` if the value is absent or has expired, and whether it
+    /// has expired.
     func value(of key: UnsafeRawBufferPointer, _ place: KeyPlace, now: MonotonicTime) -> (
         version: Version, isExpired: Bool
     ) {
@@ -222,7 +223,7 @@ extension ShardStream {
 
     /// The outcome of a read-only call.
     enum Reading {
-        /// The reply may leave once this version is committed.
+        /// The reply may be sent once this version is committed.
         case answered(dependsOn: Version)
         /// Only the primary can answer.
         case needsPrimary
@@ -298,8 +299,8 @@ extension ShardStream {
         let counted = keeps(.joiningCounts) ? replicaState.others : replicaState.redirect.members.map(\.node)
         followers = replicaState.others.map { Follower(node: $0, counts: counted.contains($0)) }
         housekeeping.calls = nil
-        // Without its call table the shard cannot tell which calls have taken effect: it refuses all that may be under
-        // way.
+        // A recovered shard has lost its call table, and cannot tell which calls have taken effect. In that case, raise
+        // the floor to reject every call that may still be in flight.
         let hasLostCalls = replicaState.hasEarlierStream && last.count == 0 && keeps(.lossFloor)
         showCopy(stream: replicaState.streamStart, now: context.now)
         replayWitnessed(context)
@@ -330,7 +331,7 @@ extension ShardStream {
         if !records.isEmpty { append(records: records, context) }
     }
 
-    /// Appends an entry that no call has made.
+    /// Appends an entry that belongs to no client's call, such as tombstones, a new floor, or an empty entry.
     mutating func append(
         flags: StreamEntry.Flags = [],
         floor: UInt64 = 0,

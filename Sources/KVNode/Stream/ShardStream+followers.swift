@@ -8,7 +8,7 @@ import KVMembership
 /// view is one numbered list of the shard's replicas. Rules such as S4 are those of docs/replication.md.
 struct Follower {
     enum State {
-        /// The primary does not know which entries the follower has: in a new view, and after a Store has failed.
+        /// The follower's position is unknown. This is the state in a new view, and after a Store has failed.
         case unknown
         /// An empty run has been sent to ask for the follower's position.
         case asked
@@ -100,8 +100,8 @@ extension ShardStream {
         loops.notifySender()
     }
 
-    /// Has the commit of this version sent to the other replicas as soon as it happens, instead of with a later entry
-    /// (S3).
+    /// Asks for this version's commit to be sent to the other replicas as soon as it happens, instead of with a later
+    /// entry (S3).
     mutating func announceCommit(of version: Version) {
         (awaited, commitWanted) = (max(awaited, version), max(commitWanted, version))
         loops.notifySender()
@@ -133,7 +133,7 @@ extension ShardStream {
         return run
     }
 
-    /// Takes in a follower's answer to a run. `position.view` is 0 if the Store has failed.
+    /// Processes a follower's response to a run. `position.view` is 0 if the Store has failed.
     /// - Returns: whether the run was for a follower of the view in force.
     mutating func take(_ position: StreamPosition, for run: EntryRun, from link: Int) -> Bool {
         guard run.view == view, let index = followers.firstIndex(where: { $0.link == link }) else { return false }

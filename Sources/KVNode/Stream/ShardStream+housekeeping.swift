@@ -4,8 +4,8 @@ import Synchronization
 
 /// The history from which a replica decides when old tombstones and the results kept for retries can be removed.
 struct Housekeeping {
-    /// A sample of the primary's table of results for retries. After the retention time, the calls (writes) that it
-    /// covers can be forgotten.
+    /// The newest call (client's write) and the newest version at one moment. Once the retention time has passed, the
+    /// primary can forget the results of the calls up to that one.
     struct CallSample {
         let at: MonotonicTime
         let newestBegan: UInt64
@@ -23,8 +23,8 @@ struct Housekeeping {
     /// The latest time until which a Lock with a call id may be queued. Its id must not expire before it has run (rule
     /// L1 of docs/replication.md).
     var lockWaitsUntil = MonotonicTime.zero
-    /// The table scans (passes) that watchers have in progress. Each needs all tombstones after the version in its key;
-    /// the range says when it was first and last seen (W1).
+    /// The table scans (passes) that watchers have in progress (W1). The key is the version after which a pass needs
+    /// all tombstones. The value spans the times at which the pass was first and last seen.
     private(set) var passes: [Version: ClosedRange<MonotonicTime>] = [:]
 
     private static let maxPasses = 64

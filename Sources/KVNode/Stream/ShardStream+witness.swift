@@ -20,7 +20,7 @@ struct WitnessedSets {
 
     /// The maximum number of Sets. It is small because reads search them linearly.
     static let maxCount = 128
-    /// How long the stream may take to bring a Set, in milliseconds.
+    /// How long to wait for the stream to deliver a Set before forwarding it to the primary.
     static let waitMilliseconds: UInt64 = 20
 
     var sets: [Witnessed] = []
@@ -49,8 +49,8 @@ extension ShardStream {
         _ context: StreamContext
     ) -> Bool {
         let (key, value) = (set.pointee.key.view, set.pointee.value.view)
-        // Require that the replica has applied an entry of its current view (replica list). Until then it may accept a
-        // call id that the primary, after a recovery, rejects as too old.
+        // Accept the Set only if the replica has applied an entry of its current view (replica list). Before that, it
+        // could accept a call id that the primary, after a recovery, rejects as too old.
         guard named == view && last.view == view || !keeps(.witnessView), replicaState?.isFirstMember == false,
             !opening.isNone,
             refusal(of: write, context) == nil,

@@ -52,10 +52,11 @@ final class StreamSettings: Sendable {
         self.cluster = cluster
     }
 
-    /// The largest entry that fits into a message. A Touch of any stored value fits.
+    /// The size of the largest entry that fits into a message. It is large enough to resend any stored value, as a
+    /// Touch may have to.
     var maxEntryBytes: Int { cluster.maxResponseBytes - 512 }
 
-    /// The size at which a message between nodes ends, unless its only entry is larger.
+    /// The size limit of a message between nodes. A message with a single entry may exceed it.
     var messageBytes: Int { min(256 << 10, maxEntryBytes) }
 
     func shard(of key: UnsafeRawBufferPointer) -> Int { routing.shard(of: key) }
@@ -81,12 +82,12 @@ final class StreamSettings: Sendable {
 struct ShardStream: ~Copyable {
     /// Whether the store's records match a version of the stream. Changes are recorded in the write-ahead log.
     private enum Phase {
-        /// The store is as the replica found it.
+        /// The store has not changed since the replica was created.
         case unchanged
         /// The store matches no single version, because a joining replica applies copied pages and new entries in any
         /// order.
         case mixed
-        /// The store is exactly the shard after `last`, but the disk may not know that yet.
+        /// The store matches the version `last` exactly, but the log record that says so may not be flushed yet.
         case flushing
         case exact
     }
@@ -111,11 +112,12 @@ struct ShardStream: ~Copyable {
     private(set) var hasJoiningReplica = false
     private var durableWrites = ShardView.DurableWrites.onRequest
 
-    /// The newest entry's version, or `.none` if the stream has not begun here.
+    /// The newest entry's version, or `.none` if this replica has no position in the stream yet.
     var last = Version.none
     /// All replicas have the entries up to this one.
     private(set) var commit = Version.none
-    /// The commit when the shard last had its minimum of members: the writes up to it may be answered.
+    /// The value of `commit` when the shard last had its minimum of members. Writes up to it may be acknowledged to
+    /// their clients.
     private(set) var acknowledged = Version.none
     /// The version of the first opening entry of a view that includes this replica, or `.none` until it is applied.
     private(set) var opening = Version.none
@@ -142,10 +144,10 @@ struct ShardStream: ~Copyable {
     var disk = DiskPosition()
     /// The newest version for which this replica has begun a flush.
     var flushAsked = Version.none
-    /// The primary needs all disks to have the entries up to this one.
+    /// On the primary, the version up to which all replicas must flush, because a durable write is waiting.
     var flushWanted = Version.none
-    /// The newest version whose commit a response needs without a flush. On a replica other than the primary, it is the
-    /// newest version whose commit has been requested.
+    /// On the primary, the newest version for which a response awaits the commit but no flush. On other replicas, the
+    /// newest version whose commit they have asked the primary to report.
     var awaited = Version.none
     /// The version up to which the primary announces commits to the other replicas at once, instead of with a later
     /// entry.
@@ -220,7 +222,8 @@ struct ShardStream: ~Copyable {
         return true
     }
 
-    /// Logs that a joining replica has copied everything. `position` reflects that after `completionIsFlushed`.
+    /// Logs that a joining replica has finished copying the shard. `position` reflects that after
+    /// `completionIsFlushed`.
     mutating func complete() {
         guard !isExact else { return }
         phase = .flushing
@@ -338,7 +341,7 @@ struct ShardStream: ~Copyable {
     {
         guard let store else { return false }
         let header = entry.header
-        // The result comes first, because it may refer to values that the records replace.
+        // Record the result before applying the records, because it may refer to values that they replace.
         if !header.call.isNone {
             settings.lanes.note(header.call)
             calls.note(header.call, digest: header.digest, version: header.version, entry.result, in: store) {
@@ -347,7 +350,8 @@ struct ShardStream: ~Copyable {
             }
         }
         let hasSeveralKeys = header.flags.contains(.severalKeys)
-        // A joining replica logs only the records that it stores, because a page may have brought newer ones.
+        // Log a multi-record entry atomically, except on a joining replica. That replica logs only the records that it
+        // stores, because it may already have copied newer ones.
         let isLoggedTogether = (hasSeveralKeys || header.call.isNone) && isExact
         var (isStored, hasRecords) = (true, false)
         entry.forEachRecord { record, _ in
@@ -410,8 +414,8 @@ struct ShardStream: ~Copyable {
         return position
     }
 
-    /// The entries from a position on that fit into `maxBytes`, but at least one, and the version of the last of them.
-    /// The bytes are valid until the tail changes.
+    /// Returns as many entries from `position` on as fit into `maxBytes` (at least one), and the version of the last of
+    /// them. Returns nil at the end of the tail. The bytes are valid until the tail changes.
     func entries(from position: Int, maxBytes: Int) -> (bytes: UnsafeRawBufferPointer, last: Version)? {
         guard position < tail.end else { return nil }
         var (count, newest) = (tail.end - position, last)
@@ -438,7 +442,7 @@ struct ShardStream: ~Copyable {
         return durableWrites == .all && keeps(.loweredLevel)
     }
 
-    /// Notes the start of a flush of all entries so far. Pass the result to `end` when the flush has finished.
+    /// Records the start of a flush of all entries so far. Pass the result to `end` when the flush has finished.
     mutating func beginFlush() -> ShardFlush {
         flushAsked = last
         return ShardFlush(shard: shard, generation: generation, last: last)
@@ -460,7 +464,8 @@ struct ShardFlush: Sendable {
 }
 
 extension ShardStream {
-    /// Merges a record into its table, and logs it if it is new there. Returns false if there is no memory for it.
+    /// Merges a record into the store, and logs it if `logs` is set and the store has changed. Returns false if there
+    /// is no memory for it.
     @inline(__always)
     mutating func put(
         _ record: StreamEntry.Record,

@@ -5,8 +5,8 @@ import KVStorage
 /// Tracks the stored values that appear in write results which a shard keeps to answer retries (rule S5 of
 /// docs/replication.md).
 ///
-/// Such a result refers to the value instead of keeping a copy. Only when a write replaces the value, it is copied:
-/// once for all results that refer to it.
+/// Such a result refers to the value instead of keeping a copy. The value is copied only when a write replaces it, and
+/// all results that refer to it share that copy.
 struct SharedValues: ~Copyable {
     /// The header of a shared value. The key's bytes follow it in memory.
     struct Value {
@@ -71,7 +71,7 @@ struct SharedValues: ~Copyable {
         value.pointee.place = .copy(copy)
     }
 
-    /// Gives the memory of an empty index back.
+    /// Frees the index if it is empty.
     mutating func trim() { if count == 0 { resize(to: 0) } }
 
     /// Returns the link in the bucket's chain that points to the key's value, or the chain's final nil link.
@@ -127,7 +127,8 @@ extension SharedValues.Pointer {
 }
 
 extension ShardStore {
-    /// A key's value, whatever its deadline. The caller holds the shard's lock, without which no record changes.
+    /// Returns the key's record unless it is a tombstone, even if it has expired. The caller must hold the shard's
+    /// lock, which keeps records from changing.
     @inline(__always)
     func liveRecord(_ key: UnsafeRawBufferPointer, hash: UInt64) -> RecordView? {
         stripe(hash).find(key, hash: hash).flatMap { $0.kind == .live ? $0 : nil }
@@ -144,7 +145,7 @@ extension UnsafeRawBufferPointer {
 /// The estimated overhead of `malloc` for each block, in bytes.
 private let blockOverhead = 16
 
-/// Takes memory from the heap, and adds it to a count.
+/// Allocates heap memory, and adds its size, including the overhead, to `bytes`.
 @inline(__always)
 func allocate(_ byteCount: Int, counting bytes: inout Int) -> UnsafeMutableRawPointer {
     guard let memory = malloc(byteCount) else { fatalError("out of memory for \(byteCount) bytes") }

@@ -27,14 +27,14 @@ struct StreamEntry {
         static var opening: Flags { Flags(rawValue: 1) }
         /// The entry's call has read or written several keys.
         static var severalKeys: Flags { Flags(rawValue: 2) }
-        /// An answer waits until the entry is on all disks.
+        /// The write is acknowledged only once all replicas have flushed the entry.
         static var durable: Flags { Flags(rawValue: 4) }
     }
 
     /// The header of a record. The key and the value follow it.
     struct RecordHeader: BitwiseCopyable {
         var keyBytes: UInt32
-        /// The size of the value, `tombstone` or `renewal`.
+        /// The size of the value, or one of the special values `tombstone` and `renewal`.
         var valueBytes: UInt32
         /// The expiry time on the monotonic clock of the node that holds or sends the entry, or 0 for no expiry.
         var deadline: UInt64
@@ -49,8 +49,8 @@ struct StreamEntry {
         var value = UnsafeRawBufferPointer(start: nil, count: 0)
         var deadline: UInt64 = 0
         var kind = RecordKind.deleted
-        /// Unless this is `.none`, the record only gives the value of this version a new deadline, and `value` is
-        /// empty.
+        /// If this is not `.none`, the record is a renewal: it gives a new deadline to the stored value with this
+        /// version, and `value` is empty.
         var renewed = Version.none
 
         var bytes: Int { MemoryLayout<RecordHeader>.size + key.count + (renewed.isNone ? value.count : 8) }
@@ -183,7 +183,7 @@ struct StreamEntry {
     }
 }
 
-/// The header of one shard's part in a replication request (Store). The shard's entries follow it.
+/// The header of a run, which is one shard's part of a replication request (Store). The shard's entries follow it.
 struct EntryRun: BitwiseCopyable {
     var shard: UInt32
     var entryBytes: UInt32
@@ -220,16 +220,16 @@ struct StreamPosition: BitwiseCopyable {
 
 /// The progress of a replica's disk in flushing entries.
 struct DiskPosition: BitwiseCopyable {
-    /// The flushes of all entries up to this one have ended.
+    /// The flushes of all entries up to this version have finished, successfully or not.
     var flushed = Version.none
     /// Durable entries up to this one may be missing, because a flush failed.
     var lost = Version.none
 }
 
-/// Turns deadlines by another node's monotonic clock into deadlines by this node's. They become later by the time in
-/// transit, and never earlier.
+/// Converts deadlines from another node's monotonic clock to this node's. A converted deadline is late by the message's
+/// transit time, and never early.
 struct ClockShift {
-    /// The other node's clock, as it came on the wire.
+    /// The other node's monotonic time when it sent the message, in milliseconds.
     let theirs: UInt64
     let ours: MonotonicTime
 

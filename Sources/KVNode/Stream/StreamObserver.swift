@@ -2,8 +2,8 @@ package import KVCore
 import KVStorage
 import KVWire
 
-/// Sees every entry (write) that a node appends to a shard's stream (replication log) as its primary. The simulation
-/// rebuilds the shards' streams from that, and checks recoveries against them. Servers have no observer.
+/// Observes every entry (write) that a primary appends to its shard's stream (replication log). The simulation rebuilds
+/// the streams from these calls, and checks recoveries against them. Real servers have no observer.
 ///
 /// It is called under the shard's lock, and must not call the node.
 package protocol StreamObserver: Sendable {

@@ -9,7 +9,8 @@ import Synchronization
 ///
 /// It belongs to the first loop, and the completions of its Stores run there.
 final class StreamSender: @unchecked Sendable {
-    /// The Stores to one node that ask for a disk flush, or those that do not.
+    /// One sequence of Stores to a node. Each link has two: one for Stores that ask for a disk flush, and one for the
+    /// rest.
     private struct Channel {
         /// The next Store: its bytes, the runs among them, and its number.
         var bytes: [UInt8] = []
@@ -29,8 +30,8 @@ final class StreamSender: @unchecked Sendable {
     private struct Link {
         let node: String
         var entries = Channel()
-        /// The Stores that ask for a flush. Their responses wait for a disk, so they carry only entries that nothing
-        /// else waits for.
+        /// The Stores that ask for a flush. Their responses wait for a disk, so they carry entries only if no response
+        /// needs those entries committed ahead of the flush.
         var flushes = Channel()
         var views: [HeartbeatResponse.ViewEntry] = []
         var viewBytes = 0
@@ -40,7 +41,7 @@ final class StreamSender: @unchecked Sendable {
         /// run.
         var runCount: UInt64 = 0
         var lastRuns: [Int: UInt64] = [:]
-        /// The shards that owe the peer a non-urgent run without entries, and when the first of them was queued.
+        /// The shards that have an empty, non-urgent run to send to the peer, and when the first of them was queued.
         var queued: [Int] = []
         var queuedAt = MonotonicTime.max
         /// The exponential backoff after a failure, and the time of the next retry.
@@ -50,7 +51,7 @@ final class StreamSender: @unchecked Sendable {
         /// period.
         var failureCount = 0
         var failedAt = MonotonicTime.zero
-        /// Whether a Store with entries has timed out, and none has succeeded since.
+        /// Whether a Store without a flush has timed out, and no Store with entries has succeeded since.
         var isOverdue = false
     }
 
@@ -65,8 +66,9 @@ final class StreamSender: @unchecked Sendable {
 
     private static let maxInFlight = 16
     private static let maxBytesInFlight = 4 << 20
-    /// How long the news of a commit may be delayed if no replica has asked for it, in milliseconds (rule S3 of
-    /// docs/replication.md). After the lower bound it rides on any Store, and after the upper bound it gets its own.
+    /// How long the announcement of a commit is delayed if no replica has asked for it, in milliseconds (rule S3 of
+    /// docs/replication.md). After the lower bound it is piggybacked on the next Store, and after the upper bound it is
+    /// sent in a Store of its own.
     static let commitDelay: ClosedRange<UInt64> = 20...100
     private static let maxPause: UInt64 = 100
     /// The number of consecutive failures after which a link is reported as down. Their backoffs add up to about a
@@ -160,8 +162,8 @@ final class StreamSender: @unchecked Sendable {
         return links.count - 1
     }
 
-    /// Sends what was collected.
-    /// - Returns: when it has to be called again at the latest.
+    /// Sends the Stores that `collect` has filled.
+    /// - Returns: the latest time at which this method must be called again.
     @inline(__always)
     func send(now: MonotonicTime) -> MonotonicTime {
         if now >= dueAt { sendDue(now: now) }

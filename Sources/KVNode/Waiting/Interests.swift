@@ -6,7 +6,7 @@ import Synchronization
 final class Interest: @unchecked Sendable {
     let key: [UInt8]
     let isPrefix: Bool
-    /// The shards that can have its keys.
+    /// The shards that can contain matching keys.
     let shards: ClosedRange<Int>
 
     // When the interest was last used. The lock of `Interests` guards this field and the following ones.
@@ -35,8 +35,8 @@ final class Interest: @unchecked Sendable {
 
 /// The keys and prefixes that a node's watchers and lock waiters wait for.
 ///
-/// A write pays one branch while there are no interests, and a look into a Bloom filter while there are some. Only a
-/// write that passes the filter takes the lock, which comes after the shard's in the order of locks.
+/// Without interests, a write costs one extra branch. With interests, it also costs a Bloom filter lookup, and takes
+/// this object's lock only if the filter matches. That lock is always taken after the shard's.
 final class Interests: @unchecked Sendable {
     /// How long an interest outlives its last use, in milliseconds: longer than any wait.
     static let retention: UInt64 = 30_000
@@ -77,7 +77,7 @@ final class Interests: @unchecked Sendable {
 
     // MARK: Writes
 
-    /// Notifies the waiters of a record that was just stored. On an in-sync replica, the caller holds the shard's lock.
+    /// Notifies the waiters of a record that was just stored. The caller holds the shard's lock.
     @inline(__always)
     func note(_ record: StreamEntry.Record, _ version: Version, hash: UInt64, shard: @autoclosure () -> Int) {
         let lengths = lengths.load(ordering: .relaxed)
@@ -210,7 +210,8 @@ final class Interests: @unchecked Sendable {
 
     // MARK: The filter
 
-    /// Rebuilds the Bloom filter. Writes read it concurrently, so it is built aside, and no needed bit is ever cleared.
+    /// Rebuilds the Bloom filter. Writes read it concurrently, so the new filter is computed separately and then stored
+    /// word by word, which never clears a bit that is still needed.
     private func rebuildFilter(_ state: inout State) {
         var (words, allLengths) = ([UInt64](repeating: 0, count: Self.filterWords), UInt64(0))
         var prefixLengths: Set<Int> = []

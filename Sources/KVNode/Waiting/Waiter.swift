@@ -4,10 +4,10 @@ import KVWire
 /// The base class for a waiting Watch or Lock request, and for a watch's state between requests. One event loop owns
 /// it.
 class Waiter {
-    /// Why a request stops waiting before its time.
+    /// Why a request stops waiting early.
     enum Interruption {
-        /// The server is shutting down, or its access tokens have changed. The caller gets an early answer, and asks
-        /// again.
+        /// The server is shutting down, or its access tokens have changed. The caller gets an early response, and sends
+        /// a new request.
         case askAgain
         /// The caller has cancelled the request, or closed its connection.
         case callerLeft

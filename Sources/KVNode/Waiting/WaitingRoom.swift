@@ -5,9 +5,9 @@ import KVWire
 import Synchronization
 
 /// The watchers and lock waiters of one event loop. They run at the end of each pass (iteration), for a bounded time,
-/// so that they hold up no other request.
+/// so that they do not delay other requests for long.
 final class WaitingRoom {
-    /// Takes events to the loop, from any thread.
+    /// Delivers events from any thread to the event loop.
     final class Mailbox: Sendable {
         enum Event: Sendable {
             case written(Interest)
@@ -39,7 +39,7 @@ final class WaitingRoom {
         }
     }
 
-    /// What a waiter needs to know to choose between this node's replica of a shard and another node's.
+    /// The state from which a waiter chooses between this node's replica of a shard and another node's.
     struct Route: Equatable {
         /// The generation of this node's replica if it is in sync and holds a read lease, and nil otherwise.
         var leased: UInt64?
@@ -77,7 +77,7 @@ final class WaitingRoom {
     private var holders: [Int: [(waiter: Int, version: Version, generation: UInt64)]] = [:]
     private var routes: [Route]
     private var routesDueAt = MonotonicTime.zero
-    /// The least `dueAt` of a waiter, and when all waiters were last looked through.
+    /// The earliest `dueAt` of any waiter, and the time of the last search for due waiters.
     private var nextDueAt = MonotonicTime.max
     private var searchedAt = MonotonicTime.zero
 
@@ -176,7 +176,8 @@ final class WaitingRoom {
         if listeners[interest]?.isEmpty == true { listeners[interest] = nil }
     }
 
-    /// When a request's wait ends at the latest: early enough for the answer to reach a caller with a timeout.
+    /// The latest time at which a request must stop waiting for its response to arrive before the caller's timeout. It
+    /// is `.max` if there is no timeout.
     static func latestEnd(of frame: RequestFrame, now: MonotonicTime) -> MonotonicTime {
         let timeout = UInt64(frame.timeoutMilliseconds)
         return timeout == 0 ? .max : now + (timeout - min(500, timeout / 4))

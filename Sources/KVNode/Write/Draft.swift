@@ -98,7 +98,7 @@ struct Draft {
     // MARK: Reading
 
     /// Returns a key's item, looking it up on first use. An expired value is marked for deletion, because the call's
-    /// result depends on its being gone.
+    /// result relies on the key being absent.
     mutating func find(_ key: UnsafeRawBufferPointer) -> UnsafeMutablePointer<Item> {
         let place = count == 0 ? firstPlace : KeyPlace(key, store.pool)
         for index in 0..<count where items[index].place.hash == place.hash && items[index].key.hasSameBytes(as: key) {
@@ -135,7 +135,8 @@ struct Draft {
         items = memory
     }
 
-    /// Puts bytes that the call has computed into its result. Only the size of an entry limits them.
+    /// Puts bytes that the call has computed into its result. They are not checked against `maxReturnedBytes`, only
+    /// against the size limit of an entry.
     mutating func returnBytes(_ bytes: UnsafeRawBufferPointer, in response: Response) {
         returnedBytes += bytes.count
         response.pointee.value = .init(viewing: bytes)
@@ -173,7 +174,7 @@ struct Draft {
         (item.pointee.version, item.pointee.isWritten) = (version, true)
     }
 
-    /// Gives a key's value another time to live.
+    /// Sets a new time to live on the key's value.
     func renew(_ item: UnsafeMutablePointer<Item>, ttlMilliseconds: Int64) {
         item.pointee.deadline = StreamEntry.Record.deadline(ttlMilliseconds: ttlMilliseconds, now: now)
         (item.pointee.version, item.pointee.isWritten) = (version, true)
@@ -227,8 +228,8 @@ struct Draft {
     /// Whether the response has stored values that the entry refers to instead of carrying them.
     var hasReferences: Bool { returnedCount > 0 }
 
-    /// Writes the header, a record for each key that was written, the references and the result. It takes the values
-    /// of the references out of the response.
+    /// Encodes the entry: the header, a record for each written key, the references, and the result. As a side effect,
+    /// it clears the referenced values in `response`.
     @inline(__always)
     func write(_ header: StreamEntry.Header, _ response: Response, renews: Bool, to start: UnsafeMutableRawPointer) {
         var (header, end) = (header, StreamEntry.headerBytes)
@@ -282,7 +283,7 @@ extension Kv__WriteResponse {
 }
 
 extension Draft.Response {
-    /// - Returns: how many bytes protobuf-c has written.
+    /// Encodes the response into `bytes`, and returns the encoded size.
     func pack(to bytes: UnsafeMutableRawPointer) -> Int {
         let bytes = bytes.assumingMemoryBound(to: UInt8.self)
         guard pointee.fitsSetResponse else { return kv__write_response__pack(self, bytes) }

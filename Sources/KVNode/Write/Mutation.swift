@@ -121,7 +121,7 @@ enum Mutation {
         }
     }
 
-    /// Reads and writes keys of one shard, and fills in the response. If it throws, nothing happens.
+    /// Executes the request against `draft`, and fills in the response. If it throws, the draft must be discarded.
     func run(in draft: inout Draft, _ response: Draft.Response) throws(Refusal) {
         kv__write_response__init(response)
         switch self {
@@ -297,7 +297,8 @@ extension Int64 {
         }
     }
 
-    /// Writes the number at the end of `Draft.maxDigits` bytes.
+    /// Writes the number in decimal, right-aligned in the `Draft.maxDigits` bytes at `memory`, and returns the bytes
+    /// written.
     fileprivate func digits(in memory: UnsafeMutablePointer<UInt8>) -> UnsafeRawBufferPointer {
         var (rest, first) = (magnitude, Draft.maxDigits)
         repeat {

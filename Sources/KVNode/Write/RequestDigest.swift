@@ -3,12 +3,12 @@ import CLinux
 import CProtobufC
 import KVCore
 
-/// A hash of what a write asks for. With it a shard tells a retry from another request with the same id (rule S5 of
-/// docs/replication.md).
+/// A hash of a write request's contents, by which a shard distinguishes a retry from a different request with the same
+/// id (rule S5 of docs/replication.md).
 ///
-/// It leaves out what may differ between two attempts: the number of the replica list (view) that the caller knows, the
-/// durability, and a Lock's wait and ticket. All nodes compute the same hash. It finds mistakes, and is no defence
-/// against somebody who knows another caller's id.
+/// It omits the fields that may differ between attempts: the number of the replica list (view) that the caller knows,
+/// the durability, and a Lock's wait and ticket. All nodes compute the same hash. It detects accidental reuse of an id,
+/// and is no defence against an attacker who knows another caller's id.
 struct RequestDigest: BitwiseCopyable {
     private var state: UInt64 = 0
 

@@ -86,7 +86,7 @@ extension Kv__TransactRequest {
 }
 
 extension Kv__TransactRequest__Operation {
-    /// The operation's request, or nil if this release does not know its kind.
+    /// The operation's request, or nil if it is unset or of a kind unknown to this release.
     fileprivate var mutation: Mutation? {
         switch request_case {
         case KV__TRANSACT_REQUEST__OPERATION__REQUEST_GET: .get(get)
@@ -100,7 +100,8 @@ extension Kv__TransactRequest__Operation {
 }
 
 extension TransactRequest {
-    /// Names two of its keys that are of different shards, and says how to bring them together.
+    /// Returns an error message that names two keys in different shards, and explains how to put them in the same
+    /// shard.
     func explainShards(_ routing: KeyRouting) -> String {
         func shard(of key: [UInt8]) -> Int { key.withUnsafeBytes(routing.shard(of:)) }
         func describe(_ key: [UInt8]) -> String {

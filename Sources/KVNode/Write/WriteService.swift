@@ -48,8 +48,8 @@ final class WriteService {
                 write.call = responder.nameCall(of: shard, need, began: began)
             }
             write.diskRefusal = diskRefusal(options.durability, isDurable: write.isDurable, in: stream)
-            // The write is durable only because the shard's view (its configuration) demands that. A new view will soon
-            // allow the requested level, so ask the caller to retry (R18).
+            // If the disks refuse a write that is durable only because the shard's view (its configuration) demands it,
+            // ask the caller to retry: a new view will soon allow the requested level (R18).
             if isRaised, write.diskRefusal != nil { write.diskRefusal = .notReady(shard: shard) }
             let reply = Reply(frames: frames, output: exchange.output, requestID: exchange.id)
             let execution = stream.execute(mutation, at: place, as: write, context, reply: reply)

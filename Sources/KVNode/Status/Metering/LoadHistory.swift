@@ -6,11 +6,11 @@ import Synchronization
 /// A node's load in the last few minutes, so that the dashboard can show a history as soon as it opens.
 struct LoadHistory {
     private static let samplesMax = 60
-    /// The methods that clients call for their keys, and that do not wait on purpose.
+    /// The methods that count towards both the request rate and the latencies.
     private static let methods: Set = [
         "Get", "Set", "Delete", "ReplicateSet", "Increment", "Touch", "Transact", "Scan",
     ]
-    /// These methods count as requests, but are left out of the latencies because they wait on purpose.
+    /// These methods count as requests, but are left out of the latencies because they block by design.
     private static let waitingMethods: Set = ["Lock", "Watch"]
 
     private var last: (at: MonotonicTime, total: RequestMeter.Total)

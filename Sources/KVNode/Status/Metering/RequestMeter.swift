@@ -45,7 +45,7 @@ package final class RequestMeter: Sendable {
     @inline(__always)
     func count(_ method: Method) { _ = requests.addAlone(Self.index(method)) }
 
-    /// The requests of all callers with one name in the access list.
+    /// Counts the requests of all callers that have the same name in the access list.
     final class TokenCounter: Sendable {
         let requests = Atomic(0)
     }

@@ -84,8 +84,8 @@ struct LoadObserver {
     @inline(never)
     private func noteSlow(_ answer: HeldAnswers.Released, of shard: Int, _ milliseconds: UInt64, now: MonotonicTime) {
         guard slowLog.wants(milliseconds: milliseconds, now: now) else { return }
-        // A replica confirms a durable write only after its flush, so use the flush times in its heartbeats to
-        // attribute the wait.
+        // Another replica acknowledges a durable write only after its flush, so a slow disk looks like a slow replica.
+        // Use the flush times from the replicas' heartbeats to tell the two apart.
         let diskWait = answer.diskWaitMilliseconds.map { max($0, slowestFlushMilliseconds(of: shard)) } ?? 0
         slowLog.add(
             Method(rawValue: answer.held.method),

@@ -1,10 +1,10 @@
 import KVWire
 
-/// Estimates the memory by key prefix, from records of one shard after the other.
+/// Estimates memory use by key prefix, from a sample of the records. Shards are sampled one at a time.
 ///
-/// It keeps a key each time the records add up to another `stride` of bytes, so a record's chance follows its size.
-/// When it has too many keys, it doubles the stride and drops the keys that the longer stride would have skipped, which
-/// bounds its memory.
+/// It samples one key for every *stride* bytes of records, so a record's chance of being sampled is proportional to its
+/// size. To bound its own memory, it doubles the stride when it has too many samples, and drops those that the longer
+/// stride would have skipped.
 struct PrefixSizes {
     /// The approximate number of keys sampled across all shards.
     private static let sampleCount = 4096
@@ -53,8 +53,8 @@ struct PrefixSizes {
         range.upperBound >> bits - range.lowerBound >> bits
     }
 
-    /// A prefix ends after punctuation, as `user:` does, or where a word meets a number, as in `user17`. The whole key
-    /// counts too, because one value may be large.
+    /// Returns the lengths of the key's prefixes. A prefix ends after punctuation, as `user:` does, or where a word
+    /// meets a number, as in `user17`. The whole key counts too, because one value may be large.
     static func prefixLengths(of key: [UInt8]) -> [Int] {
         var (lengths, letterCount) = ([Int](), 0)
         for (index, byte) in key.enumerated() {

@@ -3,12 +3,12 @@ import KVSharding
 import KVWire
 import Synchronization
 
-/// Chooses which of a loop's requests are sampled: at random distances, and about 400 a second at most. A request that
-/// is not chosen costs a subtraction.
+/// Chooses which of an event loop's requests to sample: at random intervals, and at most about 400 a second. A request
+/// that is not sampled costs only a decrement.
 struct SamplingSchedule {
     private static let (leastInterval, samplesPerSecond) = (32, 400)
 
-    /// The mean distance between two samples, and so the number of requests for which each one stands.
+    /// The mean number of requests from one sample to the next, which is also the weight of each sample.
     private(set) var interval = SamplingSchedule.leastInterval
     private var countdown = SamplingSchedule.leastInterval
     private var random: SeededRandom
@@ -39,7 +39,8 @@ struct SamplingSchedule {
     }
 }
 
-/// The latest sampled requests of one loop, in a ring of about a megabyte. They are added up only when somebody asks.
+/// The latest sampled requests of one loop, in a ring of about a megabyte. They are aggregated only when a report is
+/// requested.
 final class RequestSamples: Sendable {
     /// Longer keys are cut off.
     static let keyBytes = 128
@@ -108,7 +109,7 @@ final class RequestSamples: Sendable {
     }
 }
 
-/// Who has sent a request.
+/// Identifies the sender of a request.
 struct ClientName: Hashable {
     /// The name of the caller's token in the access list (`Caller.name`), never the secret.
     var token = ""

@@ -18,11 +18,11 @@ final class SlowLog: Sendable {
     private static let capacity = 32
 
     private let entries = Mutex<[(at: MonotonicTime, request: GetTopResponse.SlowRequest)]>([])
-    /// The newest entry's second and duration, to turn faster requests away without the lock.
+    /// The newest entry's second and duration, so that `wants` can reject faster requests without taking the lock.
     private let newestSecond = Atomic<UInt64>(0)
     private let newestMilliseconds = Atomic<UInt64>(0)
 
-    /// Whether a request of this duration belongs into the log.
+    /// Whether a request of this duration belongs in the log.
     @inline(__always)
     func wants(milliseconds: UInt64, now: MonotonicTime) -> Bool {
         milliseconds >= Self.thresholdMilliseconds

@@ -4,10 +4,11 @@ import KVSharding
 import KVStorage
 import KVWire
 
-/// The answer to GetTop. In short steps, it reads the records of the shards of which this node is the primary.
+/// Builds the GetTop response. In short steps, it samples the records of the shards of which this node is the primary.
 ///
-/// Records lie in the order of their hashes, so the beginning of a shard is a random sample of it. Each shard gets its
-/// share of the records and of the time, and what is read stands for the whole shard.
+/// Records are scanned in hash order, so the beginning of a shard is a random sample of it. The limits on records and
+/// time are divided among the shards in proportion to their record counts, and each sample is extrapolated to its whole
+/// shard.
 final class TopAnswer: LongAnswer {
     private static let maxRecords = 500_000
     private static let maxMilliseconds: UInt64 = 1000

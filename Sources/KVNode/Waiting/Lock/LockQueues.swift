@@ -10,7 +10,7 @@ final class LockQueues: Sendable {
         let call: CallID
         let waitEnd: MonotonicTime
         let mailbox: WaitingRoom.Mailbox
-        /// The waiter's number in its loop.
+        /// The number that identifies the waiter within its event loop.
         var waiter: Int
         /// A sequence number that orders places with equal tickets. A retry inherits it from the earlier attempt.
         fileprivate(set) var arrival: UInt64 = 0

@@ -118,7 +118,8 @@ final class LockWaiter: Waiter {
     }
 }
 
-/// Tells the forwarder when the caller of a Lock stops waiting.
+/// Represents a Lock that this node has forwarded to the primary. It tells the forwarder to stop retrying when the wait
+/// is interrupted.
 final class ForwardedLock: Waiter {
     private(set) var liveness = ConnectionLiveness()
 

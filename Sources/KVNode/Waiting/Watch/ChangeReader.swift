@@ -45,7 +45,7 @@ struct ChangeReader {
     /// A read stops once it has collected this many bytes of changes.
     static let changeBytes = 256 << 10
 
-    /// How many keys of a journal are looked up while the shard's lock is held once.
+    /// The number of journal keys after which a read stops, to limit how long it holds the shard's lock.
     private static let maxLookups = 512
 
     /// The estimated work of one slice of a pass, in nanoseconds.
@@ -74,8 +74,8 @@ struct ChangeReader {
                 guard let journal else { return read(interest.key, &found, in: &stream, store, now: now) }
                 let known = position.since.isNone ? position.pass?.through ?? stream.last : position.since
                 if known < stream.start, stream.keeps(.watchHorizon) { return .lost }
-                // A real cursor names only committed versions, which every in-sync replica has. This one is forged, and
-                // waiting for its version might never end.
+                // Reject a pass that ends beyond this replica's newest version. A genuine cursor names only committed
+                // versions, which every in-sync replica has, so this one is forged and its version might never arrive.
                 if position.pass?.through ?? .none > stream.last { return .lost }
                 if position.pass != nil, stream.keeps(.passTombstones) {
                     stream.housekeeping.notePass(after: known, now: now)
@@ -125,7 +125,7 @@ struct ChangeReader {
         found.needed = record?.version ?? .none
         found.next = WatchPosition(since: max(since, stream.commit, found.needed))
         guard let deadline = record?.deadline, deadline != 0 else { return .read(found) }
-        // Handle the expiry here, so that the watcher hears of it on time. The background sweep may take seconds.
+        // Handle the expiry here, so that the watcher is notified promptly. The background sweep may take seconds.
         if deadline > now.milliseconds {
             found.expiresAt = MonotonicTime(milliseconds: deadline)
         } else if stream.role.isPrimary {
@@ -179,9 +179,9 @@ struct ChangeReader {
     private struct PassPlan {
         let store: ShardStore
         let through: Version
-        /// Whether the pass also reports records newer than `through`, at the risk of duplicates. That is needed when
-        /// another pass will follow instead of the journal, because a constantly rewritten key would be too new for
-        /// every pass. It is also needed in a watch's first pass, which must report every key that has a value.
+        /// Whether the pass also reports records newer than `through`, at the risk of duplicates. A watch's first pass
+        /// does, because it must report every key that has a value. So does a pass that will be followed by another
+        /// pass instead of the journal; otherwise a constantly rewritten key would be too new for every pass.
         let isBehind: Bool
         /// The `through` of a second pass that must follow on this node, or nil. It is set when this pass has taken so
         /// long that other replicas may have removed the tombstones written meanwhile.

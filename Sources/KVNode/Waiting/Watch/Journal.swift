@@ -1,7 +1,7 @@
 import KVCore
 
-/// The keys with one prefix that a replica has written lately, in the order of their versions. It saves a watcher the
-/// scan of the shard. The values stay in the table.
+/// The recently written keys of one shard that match a watched prefix, in version order. It lets a watcher find changes
+/// without scanning the shard. The values stay in the shard's table.
 struct Journal {
     struct Entry {
         let key: [UInt8]

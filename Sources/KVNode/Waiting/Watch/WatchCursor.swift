@@ -1,7 +1,7 @@
 import KVCore
 import KVStorage
 
-/// How far a watcher has come in one shard.
+/// A watcher's position in one shard.
 struct WatchPosition: Equatable, Sendable {
     /// A scan of the shard's hash table that is in progress. It reports the records with versions above `since` and up
     /// to `through`.
@@ -14,7 +14,8 @@ struct WatchPosition: Equatable, Sendable {
         var cursor: ScanCursor
     }
 
-    /// The watcher knows all changes up to this committed version. With `.none`, it wants the existing values first.
+    /// The committed version up to which all changes have been reported. If it is `.none` and `isFromNow` is not set,
+    /// the existing values are reported first.
     var since = Version.none
     /// Whether the watch begins at the shard's newest version, which is not known yet.
     var isFromNow = false
@@ -24,16 +25,17 @@ struct WatchPosition: Equatable, Sendable {
     var isCopying: Bool { since.isNone && !isFromNow }
 }
 
-/// All that a node needs to continue a watch. Clients send it back as they got it.
+/// The complete state from which any node can continue a watch. Clients send it back unchanged.
 struct WatchCursor: Equatable {
     struct Shard: Equatable, Sendable {
         let number: Int
         var position: WatchPosition
     }
 
-    /// Names the watcher, so that a node can find what it has read ahead.
+    /// Identifies the watch, so that a node can find its cached watcher and the changes that it has read ahead.
     var id: UInt64
-    /// Whether the request comes from another node, for some of its watcher's shards. It is not relayed any further.
+    /// Whether another node sent the request, to watch some of the shards on a client's behalf. Such a request is never
+    /// relayed again.
     var isRelayed = false
     /// The position in each shard, in ascending order of shards.
     var shards: [Shard]

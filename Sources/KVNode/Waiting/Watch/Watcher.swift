@@ -5,14 +5,14 @@ import KVWire
 /// Collects the changes of a watch from all its shards, and answers its requests (rules W1 to W4 of
 /// docs/replication.md).
 ///
-/// It reads the shards for which this node has an in-sync replica with a read lease, and asks the primaries of the
-/// others, with one request for each node. Between two requests it is cached for a moment, with the changes that it has
-/// read ahead. That only saves work: a cursor has all that another watcher needs to take over.
+/// It reads a shard locally if this node has an in-sync replica with a read lease. For the other shards it asks their
+/// primaries, with one request per node. Between two requests, the watcher is cached briefly with the changes that it
+/// has read ahead. That is only an optimisation: another watcher can take over from the cursor alone.
 final class Watcher: Waiter {
     private struct Part {
         enum State: Equatable {
             case idle
-            /// A request to another node is under way.
+            /// A request to another node is in flight.
             case asked(request: Int, node: String)
             /// The shard's changes have been read into one of `batches`.
             case read
@@ -24,7 +24,7 @@ final class Watcher: Waiter {
         var state = State.idle
         /// Whether an attempt to read the shard has completed, successfully or not.
         var isHeard = false
-        /// Since when no node has been able to answer for the shard.
+        /// When attempts to read the shard began to fail, or nil if they are not failing.
         var failingSince: MonotonicTime?
     }
 
@@ -43,7 +43,8 @@ final class Watcher: Waiter {
         let address: ReplyAddress
         /// The time at which the request is answered even if nothing has changed.
         let waitEnd: MonotonicTime
-        /// Until when a new watcher waits for the first response from each shard, so that busy shards starve no others.
+        /// Until when a new watcher waits for the first response from each shard, so that busy shards cannot starve the
+        /// others.
         let graceEnd: MonotonicTime
         let latestEnd: MonotonicTime
         /// Whether the initial listing of existing values was unfinished when the request arrived.
@@ -376,9 +377,9 @@ final class Watcher: Waiter {
         for (name, indices) in groups.sorted(by: { $0.key < $1.key }) {
             lastRequest += 1
             for index in indices { parts[index].state = .asked(request: lastRequest, node: name) }
-            // The first request returns at once, to show that the node answers. Later ones wait long only once this
-            // watcher has existed for a heartbeat. Otherwise a caller that keeps switching nodes would leave many
-            // abandoned requests waiting.
+            // The first request, and a retry after a failure, return at once, to check that the node responds. Other
+            // requests wait for only one heartbeat interval until this watcher is that old. Otherwise a caller that
+            // keeps switching nodes would leave many abandoned requests waiting.
             let isProbe = indices.contains { !parts[$0].isHeard || parts[$0].failingSince != nil }
             let wait =
                 isProbe ? 1 : now < beganAt + node.times.heartbeat ? node.times.heartbeat : Self.longestRelayedWait
@@ -395,7 +396,7 @@ final class Watcher: Waiter {
         }
     }
 
-    /// Takes another node's answer.
+    /// Processes another node's response to a relayed request.
     func take(_ result: Result<WatchResponse, RPCError>, of request: Int, now: MonotonicTime) {
         let indices = parts(askedBy: request)
         if indices.isEmpty { return }
