@@ -6,9 +6,9 @@ import KVSharding
 /// grant forwards its reads.
 struct Grants: Sendable {
     private let times: ReplicationTimes
-    /// For each process of another node, the end of the last grant that this node gave it.
+    /// For each peer process, the expiry time of the last grant that this node gave it.
     private var given: [UInt64: MonotonicTime] = [:]
-    /// For each other node, the end of its last grant to this one, and which of its processes gave it.
+    /// For each peer, the expiry time of its last grant to this node, and the process that gave the grant.
     private var received: [String: (until: MonotonicTime, process: UInt64)] = [:]
 
     init(times: ReplicationTimes) { self.times = times }
@@ -28,13 +28,15 @@ struct Grants: Sendable {
 
     // MARK: Receiving
 
-    /// - Parameter requestedAt: a grant counts from the moment of its request, because its answer may have been slow.
+    /// Records a grant from a peer.
+    /// - Parameter requestedAt: when the grant was requested. Its period starts then, because the response may have
+    ///   been delayed.
     mutating func receive(from node: String, process: UInt64, requestedAt: MonotonicTime, now: MonotonicTime) {
         precondition(requestedAt <= now, "R7: no grant counts from a time that is still to come")
         received[node] = (requestedAt + times.held, process)
     }
 
-    /// Whether any process of that node lets this one read.
+    /// Whether this node holds an unexpired grant from any process of `node`.
     func isGranted(by node: String, at now: MonotonicTime) -> Bool { now < received[node]?.until ?? .zero }
 
     /// Returns when the first of these replicas' grants expires, or `max` if there are no other replicas.

@@ -43,8 +43,8 @@ struct Knowledge: Sendable {
     /// Whether the named node is a peer that has answered recently and is not shutting down.
     func isStaying(_ name: String) -> Bool { links.isInContact(name) && !links.condition(of: name).isLeaving }
 
-    /// Whether this process is shutting down, and some peer has neither answered since then nor timed out, so that it
-    /// is not yet known to be alive.
+    /// Whether this process is shutting down and is still unsure that some peer is alive: the peer has neither timed
+    /// out nor answered a heartbeat sent since the shutdown began.
     var awaitsAnswers: Bool {
         guard let drain else { return false }
         return links.calledNodes.contains { links.isInContact($0) && !links.hasAnswered($0, since: drain.lowerBound) }

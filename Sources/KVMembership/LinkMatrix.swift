@@ -1,5 +1,5 @@
 /// The states of the links between a cluster's nodes, as one node knows them. A link has the worse state of its two
-/// directions. One that is neither down nor late is good, also if nothing is known of it.
+/// directions. A link that is not known to be down or late counts as good.
 ///
 /// A link is down if requests over it go unanswered, and late if it was recently down or slow to answer.
 struct LinkMatrix: Sendable, Equatable {
@@ -24,10 +24,11 @@ struct LinkMatrix: Sendable, Equatable {
 
     private(set) var down: Set<Link> = []
     private(set) var late: Set<Link> = []
-    /// The nodes that have exited, or were never heard of. Their links say nothing of the nodes at the other ends.
+    /// The nodes that have exited, or have never been heard from. Unless they are members of the shard, their links are
+    /// ignored in ranking groups, because they reveal nothing about the nodes at the other ends.
     var absent: Set<String> = []
 
-    /// Adds what one node has measured of its requests to the others.
+    /// Adds one node's report of which of its outgoing links are down or late.
     mutating func add(rowOf node: String, down unreached: some Sequence<String>, late delayed: some Sequence<String>) {
         for other in unreached where other != node { down.insert(Link(node, other)) }
         for other in delayed where other != node { late.insert(Link(node, other)) }
@@ -41,9 +42,9 @@ struct LinkMatrix: Sendable, Equatable {
 
     /// Chooses the members that stay in a shard during a partition (rule R8 of docs/replication.md).
     ///
-    /// A group is a set of members with no down link inside. Groups rank by size, then by their nodes' down links in
-    /// the whole cluster, then by their late links. Of equal groups every node prefers the same one.
-    /// - Returns: the best group that has `node`, which must be one of `members`.
+    /// A group is a set of members with no down link between them. Larger groups rank first, then those whose nodes
+    /// have fewer down links in the whole cluster, then fewer late links. All nodes break ties in the same way.
+    /// - Returns: the best group that contains `node`, which must be one of `members`.
     func choose(for node: String, among members: [String]) -> Choice {
         let ranked = groups(among: members.sorted()).map { (group: $0, rank: rank($0, among: members)) }
         guard let best = ranked.min(by: { $0.rank < $1.rank }),

@@ -3,8 +3,8 @@ import KVSharding
 import KVWire
 
 /// Measures a node's links to the other nodes with heartbeats. Each node's measurements form a row, which it includes
-/// in its heartbeat responses. The rows make up the `LinkMatrix`, by which the best-connected replicas stay in a shard
-/// (rule R8 of docs/replication.md).
+/// in its heartbeat responses. The rows make up the `LinkMatrix`, which decides which replicas stay in a shard during a
+/// partition (rule R8 of docs/replication.md).
 ///
 /// A Store is the request that replicates writes. Times are given in lease periods, one second by default.
 struct LinkMonitor: Sendable {
@@ -71,7 +71,8 @@ struct LinkMonitor: Sendable {
 
         /// When the peer's last heartbeat arrived.
         var requestReceivedAt = MonotonicTime.zero
-        /// When the peer's current process was first heard of. The silence of an earlier one does not count.
+        /// When this node first heard from the peer's current process. Silence before that time does not make the link
+        /// down.
         var processSince = MonotonicTime.zero
         /// Until when the link counts as down because a Store timed out. A successful Store clears it.
         var storesFailUntil = MonotonicTime.zero
@@ -82,7 +83,7 @@ struct LinkMonitor: Sendable {
         var isLost = false
         var quality = LinkQuality()
 
-        /// When the peer last answered, or when it became known.
+        /// The send time of the last answered heartbeat, or `knownSince` if that is later.
         var heardAt: MonotonicTime { max(contactAt, knownSince) }
     }
 
@@ -90,7 +91,8 @@ struct LinkMonitor: Sendable {
     static let clockTolerance: UInt64 = 2000
     /// Padding that makes a heartbeat exceed even a jumbo frame, to detect links that lose only large packets.
     private static let padding = [UInt8](repeating: 0, count: 9000)
-    /// The least response delay at which a peer counts as slow. It must also be four times the median of all peers.
+    /// The minimum response delay at which a peer counts as slow. Its delay must also be at least four times the median
+    /// of all peers.
     private static let slowMilliseconds: UInt64 = 20
 
     private let times: ReplicationTimes
@@ -107,7 +109,7 @@ struct LinkMonitor: Sendable {
     /// This node's row and the combined matrix, as of the last `refresh`.
     private(set) var row = Row()
     private(set) var matrix = LinkMatrix()
-    /// The nodes that most rows call slow. This node may be one of them.
+    /// The nodes that at least half of the rows, and at least two, report as slow. This node may be one of them.
     private(set) var slowNodes: Set<String> = []
 
     init(times: ReplicationTimes, disabled: Set<MembershipRule> = [], now: MonotonicTime) {
@@ -118,7 +120,7 @@ struct LinkMonitor: Sendable {
 
     private subscript(node: String) -> Link? { indices[node].map { links[$0] } }
 
-    /// Begins to send heartbeats to a node, unless it is known already.
+    /// Starts monitoring a node, unless it is already monitored, and returns the index of its link.
     @discardableResult
     mutating func add(_ node: String) -> Int {
         if let index = indices[node] { return index }
@@ -137,9 +139,11 @@ struct LinkMonitor: Sendable {
         if now > tickedAt + times.pause { awakeAt = now }
     }
 
-    /// - Parameter isInView: whether a node is a current or former replica of any shard. The registry keeps every node
-    ///   that ever was, and their addresses may belong to other programs by now. So a node gets heartbeats only while
-    ///   the map or a view names it, or while it sends some itself.
+    /// Runs the periodic checks: which peers get heartbeats, which are slow, and which are lost or back.
+    ///
+    /// A peer gets heartbeats only while the shard map or a shard's replica list names it, or while it sends heartbeats
+    /// itself. The registry never forgets a node, and an old node's address may belong to another program by now.
+    /// - Parameter isInView: whether a node is a current or former replica of any shard.
     /// - Returns: the events to log for the operator.
     mutating func tick(_ roster: Roster, isInView: (String) -> Bool) -> [ReplicationEvent] {
         tickedAt = now
@@ -154,7 +158,8 @@ struct LinkMonitor: Sendable {
             link.isCalled = isCalled
             guard isCalled else { continue }
 
-            // Report later than the failover happens, so that a short stall is not logged.
+            // Report a peer as lost only after two lease periods, later than the failover, so that a short stall is not
+            // logged.
             let hasEnded = roster.hasExited(link.process)
             let wasExpected = link.contactAt > .zero || now > link.knownSince + 5 * times.lease
             let isLost = wasExpected && (hasEnded || now > max(link.heardAt, awakeAt) + 2 * times.lease)
@@ -231,7 +236,7 @@ struct LinkMonitor: Sendable {
                 knownChange: link.knownChange,
                 wallMilliseconds: wall.milliseconds
             )
-            // A link that loses only large packets must not look good again because heartbeats are small.
+            // Pad the heartbeat, or a link that loses only large packets would appear to have recovered.
             if now < padsUntil || link.downSince != nil, !disabled.contains(.padding) { request.padding = Self.padding }
             due.append((link.node, request))
         }
@@ -303,7 +308,7 @@ struct LinkMonitor: Sendable {
         return note(request.process, at: index)
     }
 
-    /// - Returns: whether the process is new.
+    /// Records the peer's process, and returns whether it is new. A new process resets the link's fault history.
     private mutating func note(_ process: UInt64, at index: Int) -> Bool {
         guard process != links[index].process else { return false }
         var link = links[index]
@@ -328,7 +333,8 @@ struct LinkMonitor: Sendable {
 
     // MARK: This node's row
 
-    /// Whether the node has answered recently. A node that has only just become known is neither in contact nor down.
+    /// Whether the node has answered recently and its link is not down. A node that was only just added is neither in
+    /// contact nor down.
     func isInContact(_ node: String) -> Bool { self[node].map { isAnswering($0) && !isDown($0) } ?? false }
 
     /// Whether this node's requests to the given node fail.
@@ -364,7 +370,7 @@ struct LinkMonitor: Sendable {
     /// Whether the node has been silent for two lease periods, or has exited.
     func isLost(_ node: String) -> Bool { self[node]?.isLost ?? true }
 
-    /// Whether the peer has just started: its heartbeats arrive, and this node's next attempt to connect will reach it.
+    /// Whether the peer has just started: its heartbeats arrive, but it has not yet answered one from this node.
     func isStarting(_ node: String) -> Bool {
         self[node].map { $0.contactAt == .zero && $0.requestReceivedAt > .zero && !$0.isLost } ?? false
     }

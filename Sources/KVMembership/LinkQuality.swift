@@ -24,7 +24,7 @@ struct LinkQuality: Sendable {
     /// Whether the last heartbeat's connection was refused, which means that no process listens at the peer's port.
     private(set) var isRefused = false
     private var failedAt = MonotonicTime.zero
-    /// When the last two outages began, and when the last late answers came.
+    /// The start times of the last two outages, and the arrival times of the most recent late responses.
     private var outages: [MonotonicTime] = []
     private var lateAnswers: [MonotonicTime] = []
 
@@ -43,7 +43,9 @@ struct LinkQuality: Sendable {
         delays.removeFirst(Self.delaySamples / 5)
     }
 
-    /// - Parameter isOutage: false if the link is not to blame, because this process was paused or has just started.
+    /// Records a failed heartbeat.
+    /// - Parameter isOutage: false if the link is not to blame, because this process was paused or has never reached
+    ///   the peer.
     mutating func noteFailedHeartbeat(isRefused: Bool, isOutage: Bool, now: MonotonicTime) {
         if isOutage { noteOutage(now: now) }
         (isFailing, self.isRefused) = (true, isRefused)

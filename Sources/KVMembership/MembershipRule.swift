@@ -1,5 +1,5 @@
-/// A rule of docs/replication.md that a test may switch off, to prove that the checkers notice. The node's `Ablation`
-/// of the same name says what each switch does.
+/// A rule of docs/replication.md that a mutation test may disable, to prove that the checkers detect the violation.
+/// Sources/KVNode/Ablation.swift describes each switch under the same name.
 package enum MembershipRule: String, Sendable, CaseIterable {
     case lease
     case sentAt = "sent-at"

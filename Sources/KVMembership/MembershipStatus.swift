@@ -7,11 +7,11 @@ package import KVWire
 /// The shard map says which nodes should hold a shard, and the shard's view lists those that do. A view's members are
 /// its in-sync replicas.
 package struct MembershipStatus: Sendable {
-    /// Why a shard that the map wants at this node is not served here.
+    /// Why this node does not serve a shard that the map assigns to it.
     package enum Wait: Sendable, Hashable {
         /// The shard cannot continue until these nodes answer.
         case nodes([String])
-        /// The shard goes on without these nodes if they do not answer within `ReplicationTimes.absence`.
+        /// The shard continues without these nodes if they do not answer within `ReplicationTimes.absence`.
         case dispensableNodes([String])
         /// These members have started without their data directories.
         case disks([String])
@@ -48,7 +48,7 @@ package struct MembershipStatus: Sendable {
 
     package func hasDisk(_ node: String) -> Bool { roster.hasDisk(node) }
 
-    /// Where the nodes are, also those that the map does not name any more.
+    /// The addresses of all known nodes, including registered nodes that are no longer in the shard map.
     package var addresses: [String: NodeAddress] {
         Set(roster.registrations.keys).union(map?.nodeNames ?? []).reduce(into: [:]) { $0[$1] = roster.address(of: $1) }
     }
@@ -62,7 +62,7 @@ package struct MembershipStatus: Sendable {
 
     // MARK: Other nodes
 
-    /// One observation for each other node of the map, and for each that a shard waits for.
+    /// The link status of each peer that is in the shard map, or that a shard is waiting for.
     package var peers: [PeerStatus] {
         let awaited = Set(replicas.flatMap(awaited))
         return links.statuses(roster) { roster.isInMap($0) || awaited.contains($0) }
@@ -71,7 +71,7 @@ package struct MembershipStatus: Sendable {
     /// Whether the node has been silent for two lease periods, or has exited.
     package func isLost(_ node: String) -> Bool { links.isLost(node) }
 
-    /// The nodes that answer most others much more slowly than the rest do.
+    /// The nodes that at least half of the cluster reports as much slower than its other peers.
     package var slowNodes: [String] { links.slowNodes.sorted() }
 
     /// Whether some peer is short of memory for its call tables, which keep the results of writes to deduplicate
@@ -145,8 +145,8 @@ package struct MembershipStatus: Sendable {
         }
     }
 
-    /// The shards that refuse writes, why, and the nodes that they lack. Only the primary reports this, because another
-    /// node may have a stale view.
+    /// The shards that refuse writes for lack of members, each with the reason and the missing nodes. Only the primary
+    /// reports a shard, because another node may have a stale view.
     package var belowMinimum: [(shard: Int, reason: String, missing: [String])] {
         replicas.compactMap { replica in
             guard replica.isFirstMember, let view = replica.view, let reason = view.tooFewMembersText else {
@@ -156,7 +156,8 @@ package struct MembershipStatus: Sendable {
         }
     }
 
-    /// The other nodes for whose records, or answers, a shard waits here.
+    /// The peers that this node is waiting for before it can serve the shard: those that a recovery awaits, or else the
+    /// unreachable members.
     private func awaited(_ replica: Replica) -> [String] {
         guard [.waiting, .joining].contains(state(of: replica.shard)), let view = replica.view else { return [] }
         let nodes = replica.recovery?.plan.awaited ?? view.members.map(\.node).filter { !known.reaches($0) }
@@ -187,7 +188,7 @@ package struct MembershipStatus: Sendable {
         return 2 * all.usable >= all.count || own.count > 0 && 2 * own.usable >= own.count
     }
 
-    /// The shards that this node lacks, and can get from a node that runs.
+    /// The assigned shards that this node does not serve yet, and can copy from a running member.
     package var shardsToCopy: [Int] {
         replicas.filter { replica in
             guard [.waiting, .joining].contains(state(of: replica.shard)), let view = replica.view else { return false }

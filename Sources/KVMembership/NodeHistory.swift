@@ -53,9 +53,9 @@ struct NodeHistory: Sendable {
     private var absences: [String: Absence] = [:]
     /// For each node that answers but makes no progress with its shards, the time at which that began.
     private var stallingSince: [String: MonotonicTime] = [:]
-    /// For each node that had no shards, until when it counts as new.
+    /// For each node that recently had no shards, the time until which the planner treats it as new.
     private var newUntil: [String: MonotonicTime] = [:]
-    /// Until when this node expects its first shards, or nil if it has seen no map yet.
+    /// The time until which this node still expects to receive its share of the shards, or nil before the first map.
     private var expectsShardsUntil: MonotonicTime?
 
     init(restMilliseconds: UInt64) { self.restMilliseconds = restMilliseconds }
@@ -111,8 +111,8 @@ struct NodeHistory: Sendable {
         return absence != nil ? .returned : newUntil[name] != nil ? .new : .steady
     }
 
-    /// Whether the node answers, but for two lease periods its disk has failed, or it has lacked a shard without
-    /// copying any.
+    /// Whether the node is reachable but has made no progress for two lease periods: either its disk is failing, or it
+    /// lacks an assigned shard and is not copying any.
     private func isStalled(_ name: String, _ known: Knowledge) -> Bool {
         stallingSince[name].map { known.now >= $0 + 2 * known.times.lease } ?? false
     }

@@ -1,7 +1,7 @@
 import KVCore
 package import KVSharding
 
-/// One run of the planner, on what the node knew at its start.
+/// One run of the planner, with a snapshot of its inputs.
 package struct PlanningRound: Sendable {
     package var planner: Planner
     /// The revision of the map that the round starts from.
@@ -16,8 +16,8 @@ package struct PlanningRound: Sendable {
 
 /// Decides when this node runs the planner, which assigns shards to nodes, and collects the planner's inputs.
 ///
-/// The primary of shard 1 plans. The next two primaries step in when a plan is not carried out. Competing planners do
-/// no harm, because the map changes by compare-and-set.
+/// The leading planner is normally the primary of shard 1. Two more nodes stand by, and write the map themselves if the
+/// leader fails to. Competing planners do no harm, because the map changes by compare-and-set.
 struct PlanningSchedule: Sendable {
     /// The inputs that determine a plan, apart from the sizes of the shards.
     fileprivate struct Situation: Equatable {
@@ -44,7 +44,8 @@ struct PlanningSchedule: Sendable {
     private var settled: (situation: Situation, until: MonotonicTime)?
     /// The nodes whose last heartbeat response announced a shutdown.
     private var draining: [String] = []
-    /// The epoch of the map that this node's plans would change, and since when. It tells a standby when to step in.
+    /// The epoch of the map that this node's plans keep wanting to change, and when they first did. A standby planner
+    /// writes the map itself once that has lasted long enough.
     private var undone: (epoch: UInt64, since: MonotonicTime)?
     /// Whether this node is the leading planner, which reports the obstacles to the plan.
     private(set) var isFirstPlanner = false
@@ -70,7 +71,8 @@ struct PlanningSchedule: Sendable {
     mutating func observe(_ known: Knowledge, _ replicas: [Replica], revision: UInt64, change: UInt64) {
         history.observe(known, replicas, revision: revision, change: change)
         guard known.roster.policy != nil else { return isFirstPlanner = false }
-        // Plan at once, because a node that is shutting down cannot wait for the next round.
+        // Plan at once when the set of nodes that are shutting down changes, because they cannot wait for the next
+        // round.
         let names = known.links.calledNodes.filter { known.links.condition(of: $0).isLeaving }
         if exchange(&draining, with: names) != names, roundAt != .max { roundAt = known.now }
     }
@@ -84,8 +86,8 @@ struct PlanningSchedule: Sendable {
         guard let policy = roster.policy, roster.incarnation > 0, known.now >= roundAt else { return nil }
         roundAt = known.now + pause
         wasMapped = wasMapped || roster.isInMap(known.node)
-        // A node that was dropped from the map is partitioned from the others, and must not plan. They add it again
-        // when they hear from it.
+        // A node that was dropped from the map is partitioned from the others, and must not plan. The other nodes add
+        // it to the map again when they hear from it.
         guard roster.isInMap(known.node) || !wasMapped, let turn = Self.turn(known, replicas) else {
             (isFirstPlanner, settled, undone) = (false, nil, nil)
             return nil
@@ -120,10 +122,11 @@ struct PlanningSchedule: Sendable {
         return PlanningRound(planner: planner, epoch: roster.epoch, mayWrite: mayWrite, situation: situation)
     }
 
+    /// Records the outcome of a round, and schedules the next one.
     /// - Parameter wantsChange: whether the plan produced a new map, even if it was not written.
     mutating func end(_ round: PlanningRound, wantsChange: Bool, _ known: Knowledge) {
         roundAt = known.now + (wantsChange ? period / 4 : pause)
-        // Sizes change without notice, so a plan that depends on them is made again after a while.
+        // Shard sizes are not part of `Situation`, so a plan that depends on them is recomputed after ten periods.
         settled = wantsChange ? nil : (round.situation, round.planner.memory == nil ? .max : known.now + 10 * period)
         isFirstPlanner = round.situation.turn == 0 && known.roster.policy != nil
         if !wantsChange {
@@ -144,8 +147,8 @@ struct PlanningSchedule: Sendable {
         return primaries.first { $0 == known.node ? !known.isLeaving : known.isStaying($0) } ?? known.node
     }
 
-    /// This node's place among the planners, or nil if it is not one of them. The primaries come first, by their
-    /// shards, and then the other nodes. Those that are silent or shutting down do not count.
+    /// Returns this node's rank among the planners (0 for the leader), or nil if it is not one of them. Primaries rank
+    /// first, in shard order, and then the other nodes by name. Nodes that are silent or shutting down are skipped.
     private static func turn(_ known: Knowledge, _ replicas: [Replica]) -> Int? {
         guard !known.isLeaving, !known.roster.isReplaced else { return nil }
         let primaries = replicas.lazy.compactMap { $0.view?.primary?.node }

@@ -12,7 +12,7 @@ struct Proposals: Sendable {
     /// What has become of a proposal.
     enum Outcome {
         case written(ShardView, RegistryEntry)
-        /// The registry has another value, which is given if there is one.
+        /// The compare-and-set failed. The payload is the key's current entry, or nil if the key does not exist.
         case conflict(RegistryEntry?)
         case failed
     }
@@ -65,7 +65,7 @@ struct Proposals: Sendable {
         return change
     }
 
-    /// Takes the registry's answer to the batch.
+    /// Records the registry's response to the batch in flight, and returns the outcome for each shard.
     mutating func end(_ result: Result<[RegistryOutcome], RegistryError>, now: MonotonicTime) -> [(Int, Outcome)] {
         let sent = exchange(&batch, with: [])
         inFlight = []
@@ -91,7 +91,8 @@ struct Proposals: Sendable {
             (hasFailed, retryAt) = (true, now + Self.retryMilliseconds)
             return sent.map { proposal in
                 if error.isInDoubt { inDoubt.insert(proposal.shard) }
-                // An earlier proposal may have been written, though this one was not.
+                // This proposal failed, but keep withholding leases if it or an earlier one is in doubt, and so may
+                // have been written.
                 if !isInDoubt(proposal.shard) { stopDropping(proposal.shard) }
                 return (proposal.shard, .failed)
             }

@@ -2,14 +2,15 @@ import KVCore
 import KVSharding
 import KVWire
 
-/// Answers an operator's `shardkv recover` for one shard: whether it applies at this node, and what will follow.
+/// Evaluates an operator's `shardkv recover` for one shard: whether the request applies at this node, and what its
+/// outcome would be.
 struct RecoverEvaluator {
     let replica: Replica
     let known: Knowledge
 
     private var shard: String { "shard \(replica.shard)" }
 
-    /// - Returns: the response and, if the request applies, the replica's state after carrying it out.
+    /// Returns the response and, if the request applies, the replica's state after carrying it out.
     func evaluate(_ request: RecoverRequest) -> (answer: RecoverResponse, changed: Replica?) {
         let isAcknowledgement = request.acknowledgedView > 0
         if let text = isAcknowledgement
@@ -33,8 +34,8 @@ struct RecoverEvaluator {
         return replica.primary == nil ? "\(known.node) is not the primary of \(shard): try again" : nil
     }
 
-    /// Returns why the shard cannot be recovered without the named node, or nil if it can. An empty name stands for the
-    /// missing disks.
+    /// Returns why the shard cannot be recovered without the named node, or nil if it can. An empty name asks to
+    /// recover without the missing data directories.
     private func objection(without name: String) -> String? {
         let plan = replica.recovery?.plan
         if name.isEmpty {

@@ -30,16 +30,17 @@ struct RecoveryPlan: Sendable {
         let loss: ShardView.Loss.Kind?
     }
 
-    /// A replica that had every acknowledged write, and whose copy therefore shows where those writes end.
+    /// A replica that had every acknowledged write. Its reported position shows how far the winner must reach.
     private struct Voucher {
         let node: String
         let copy: CopyState
-        /// Whether the replica has lost nothing. Otherwise it has only the contents of its disk, which include the
-        /// durable writes.
+        /// Whether the node has lost no data since it hosted this replica. If false, it has only the contents of its
+        /// disk, which include the durable writes.
         let isIntact: Bool
     }
 
-    /// Whether every member has restarted, lost its copy or been declared lost. A merely silent one may still run.
+    /// Whether every member has restarted, lost its copy or been declared lost. A member that is merely silent does not
+    /// count, because it may still be running.
     let hasLostAllMembers: Bool
     /// The nodes that may have a better copy than the winner, and have not answered.
     let awaited: [String]
@@ -49,8 +50,8 @@ struct RecoveryPlan: Sendable {
     let missingDisks: [String]
     /// The best copy reported so far, or nil if no node has answered yet.
     let winner: Winner?
-    /// Whether an unseen copy may have records beyond the winner's position. Such a copy is backed up before it rejoins
-    /// (R16).
+    /// Whether a copy that was not reported may have records beyond the winner's position. Such a copy is backed up
+    /// before it rejoins (R16).
     let leavesGap: Bool
     /// The newest view number found in any copy. It exceeds the registry's only if the registry has lost writes, as
     /// after a restore from a backup (R12).
@@ -81,9 +82,10 @@ struct RecoveryPlan: Sendable {
         self.awaited = awaited.sorted()
         hasLostAllMembers = notYetRestarted.isEmpty
 
-        // Continuing without absent members is safe. To serve, they would need read leases from processes that have
-        // restarted, or a new view, which conflicts with this recovery's. The restarted members' disks have all durable
-        // writes.
+        // The shard may continue without unreachable nodes if its writes are durable by default and enough members have
+        // reported their copies, which then have all durable writes. An absent member cannot serve meanwhile: it would
+        // need a read lease from processes that have restarted, or a new view, which would conflict with this
+        // recovery's.
         let restarted = vouchers.count { view.member($0.node) != nil }
         mayLeaveOutAwaited =
             !awaited.isEmpty && !awaited.contains(where: known.reaches)
@@ -112,18 +114,18 @@ struct RecoveryPlan: Sendable {
         guard let report, roster.hasCopy(replica), !view.hasAbandoned(report.copy.newest) else { return nil }
         let position = report.copy.position
         let isDamaged = position.isMixed && position.version.isNone
-        // Reject a copy that is older than the replica must have been. A replica flushes before it becomes a member, so
-        // its position must reach the view in which it joined. One that the shard was created with or recovered from
-        // need only reach the starting position, `view.base`.
+        // Reject a copy that is older than this replica is known to have been. A replica flushes before it becomes a
+        // member, so its position must reach the view in which it joined. A member with which the shard was created or
+        // recovered need only reach the position at that time, `view.base`.
         let beganStream = replica.joined == view.streamStart && view.members.contains(replica)
         guard !isDamaged, position.version >= (beganStream ? view.base : Version(view: replica.joined, count: 0))
         else { return nil }
         return Voucher(node: replica.node, copy: report.copy, isIntact: report.intactSince <= replica.incarnation)
     }
 
-    /// A copy that is known to have every acknowledged write wins. Otherwise, and among those, the greatest position
-    /// does. In a tie a consistent copy beats one that was catching up; next comes one with pending Sets from
-    /// replicating clients, and then the node that the map lists first.
+    /// Picks the best copy by these criteria, in order: it is known to have every acknowledged write; it has the
+    /// greatest position; it is consistent (neither catching up nor damaged); it has the newest record; it has pending
+    /// Sets that clients sent directly to all replicas; the shard map lists its node first.
     private static func choose(
         _ reports: [String: CopyReport],
         vouchers: [Voucher],
@@ -157,8 +159,9 @@ struct RecoveryPlan: Sendable {
         let covered = vouchers.filter { $0.copy.position.version <= version }
         if covered.isEmpty || view.hasAbandoned(copy.newest) { return version.isNone ? .everything : .olderCopy }
         if view.durableWrites == .all { return nil }
-        // A Set that a client sent to all replicas may be acknowledged before the primary has replicated it. Only
-        // intact members then have it, and copies from later views, whose primaries execute such Sets first (S12).
+        // A Set that a client sent directly to all replicas may be acknowledged before the primary has replicated it,
+        // so the position does not cover it. If an intact voucher has such Sets, the copy must itself be an intact
+        // voucher's, or come from a later view, whose primary executed them first (S12).
         let isIntact = vouchers.contains { $0.node == node && $0.isIntact }
         let hasAll = covered.contains { voucher in
             voucher.isIntact

@@ -11,7 +11,7 @@ struct RegistryContact: Sendable {
 
     init(times: ReplicationTimes) { self.times = times }
 
-    /// - Returns: whether the caller should read the registry now.
+    /// Returns whether the caller should read the registry now. It limits the reads to one per `times.silence`.
     mutating func ask(now: MonotonicTime) -> Bool {
         guard lastRequestAt.map({ now >= $0 + times.silence }) ?? true else { return false }
         lastRequestAt = now

@@ -26,11 +26,10 @@ struct Replica: Sendable {
             case kept
             /// The node ran out of memory while updating the copy, so it erases the copy and starts afresh (R13).
             case inTheWay
-            /// The copy has records that the shard lacks, and is being saved as a backup (R16). It is erased afterwards
-            /// if it stems from views that the registry does not know.
+            /// The copy has records that the shard lacks, and is being saved as a backup (R16). If `erases` is set, the
+            /// copy stems from views that the registry does not know, and is erased after the backup.
             case beingSetAside(erases: Bool)
-            /// The backup is written. The copy stays until it has caught up, because it may still be the shard's last
-            /// one (R16).
+            /// The backup is written. The copy is not erased, because it may be the shard's only remaining one (R16).
             case wasSetAside
         }
 
@@ -62,7 +61,8 @@ struct Replica: Sendable {
     struct Member: Sendable {
         let since: MonotonicTime
         var duty = Duty.follower
-        /// Since when a link between the current view's replicas has been down, or nil if all links are up.
+        /// Since when a down link has separated this member's best-connected group from other replicas of the current
+        /// view, or nil if there is no such partition.
         var splitSince: MonotonicTime?
     }
 
@@ -90,7 +90,7 @@ struct Replica: Sendable {
         /// writes are durable (R18).
         enum Raise: Equatable {
             case none
-            /// New writes are durable, and all replicas are to flush the earlier ones.
+            /// New writes are durable. The replicas will be asked to flush the earlier ones at the given time.
             case due(MonotonicTime)
             case flushing
             case flushed
@@ -98,7 +98,8 @@ struct Replica: Sendable {
 
         /// The view in which this node became the first member.
         let since: UInt64
-        /// Whether it is this shard's turn to hand over to the primary that the shard map prefers.
+        /// Whether this shard may now hand over to the primary that the shard map prefers. The coordinator allows only
+        /// a few handovers at a time.
         var mayHandOver = false
         /// A number that the next view's number must exceed, or 0 if no such request was made.
         var raiseAbove: UInt64 = 0
@@ -179,7 +180,7 @@ struct Replica: Sendable {
 
     // MARK: Changes of the role
 
-    /// Takes on a newer view, and the role that it gives to this process.
+    /// Adopts a newer view, and the role that it gives to this process.
     /// - Parameter change: the node's count of view changes.
     mutating func adopt(_ next: ShardView, _ entry: HeartbeatResponse.ViewEntry, change: UInt64, _ known: Knowledge) {
         precondition(next.number > view?.number ?? 0, "R2: views follow each other")
@@ -194,8 +195,8 @@ struct Replica: Sendable {
             if let source, next.member(source) == nil { joiner?.progress = .waiting(until: .zero) }
             return
         }
-        // The node whose copy won a recovery may learn of a later view first. It still needs no takeover, because no
-        // other replica can have entries from after the recovery.
+        // The winner of a recovery needs no takeover, even if the first view that it learns of is a later one: no other
+        // replica can have entries from after the recovery.
         let beginsStream = member == nil && next.hasEarlierStream && mine.joined == next.streamStart
         if member == nil { role = .member(Member(since: known.now)) }
         let duty = duty(isFirst: next.primary == mine, beginsStream: beginsStream, in: next, known)
@@ -230,7 +231,7 @@ struct Replica: Sendable {
     private mutating func end(_ known: Knowledge, rejoins: Bool) {
         let isOutOfMemory = joiner?.progress == .outOfMemory
         var next = Outsider(copy: isOutOfMemory ? .inTheWay : .kept)
-        // A replica that failed pauses before it joins again. One that the map has moved does not.
+        // Back off before rejoining if the replica left because of a failure, but not if the shard map moved it.
         if rejoins, known.roster.owners(of: shard).contains(known.node) {
             let rejoin = known.times.rejoin
             let wasSteady = member.map { known.now > $0.since + rejoin.upperBound } ?? false
@@ -247,8 +248,8 @@ struct Replica: Sendable {
         member?.duty = .primary(Primary(since: takeover.since))
     }
 
-    /// Records that the primary of `view` has fetched all of this replica's uncommitted entries. This node may know
-    /// only a later view.
+    /// Records that the primary of `view` has fetched all of this replica's uncommitted entries. `view` may be older
+    /// than the current view.
     mutating func completeHandover(in view: UInt64) {
         if case .handingOver(let since)? = member?.duty, view > since { member?.duty = .follower }
     }

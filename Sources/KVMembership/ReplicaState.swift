@@ -26,7 +26,7 @@ package struct ReplicaState: Sendable, Hashable {
     package var role = ReplicaRole()
     /// The number of the shard's view (its current replica list), or 0 if this node has no replica.
     package var view: UInt64 = 0
-    /// The view as the registry has it.
+    /// The view's encoded registry entry.
     package var viewEntry: HeartbeatResponse.ViewEntry?
     /// The number of the view in which this node's replica joined.
     package var joined: UInt64 = 0
@@ -59,6 +59,7 @@ package struct ReplicaState: Sendable, Hashable {
 
     package init(redirect: View) { self.redirect = redirect }
 
+    /// Derives the state to publish from the node's role in the shard.
     /// - Parameter isBeingDropped: whether this node has proposed a view without its own replica, and awaits the
     ///   outcome.
     init(_ replica: Replica, _ known: Knowledge, isBeingDropped: Bool) {

@@ -26,14 +26,13 @@ package struct ReplicationCoordinator: Sendable {
         var staleLeases: Set<Int> = []
         /// Whether a new grant has arrived, so that the leases of all shards must be renewed.
         var hasNewGrants = false
-        /// The shards that dropped this node, and those that it recovered, collected so that one event covers many
-        /// shards.
+        /// The shards that dropped this node, and the shards that were recovered from its copies. They are collected so
+        /// that one event covers many shards.
         var dropped: [Int] = []
         var recovered: [RecordLoss?: [Int]] = [:]
     }
 
-    /// The maximum number of shards copied concurrently. KVNode's `Copies` further limits the large ones: only two at a
-    /// time fetch more than one page of records.
+    /// The maximum number of shards that this node copies concurrently. KVNode applies a lower limit to large shards.
     private static let maxCopies = 16
     /// The maximum number of primaries handed over per heartbeat interval. Each handover briefly delays the shard's
     /// writes.
@@ -59,7 +58,8 @@ package struct ReplicationCoordinator: Sendable {
     /// The registry keys whose newest values cannot be decoded, and why. If such a value is a shard's view, this node
     /// proposes no change to it and holds no read lease for the shard.
     package private(set) var unreadableValues: [String: (revision: UInt64, reason: String)] = [:]
-    /// The number of views that this process has adopted, over all shards. Peers use it to fetch only newer views.
+    /// The number of views that this process has adopted, over all shards. A peer sends back the last count that it
+    /// saw, and receives only the views adopted since.
     private var changeCount: UInt64 = 0
     /// A cache of the nodes that appear in any view, with the `changeCount` at which it was computed.
     private var nodesInViews: (change: UInt64, names: Set<String>) = (0, [])
@@ -74,9 +74,9 @@ package struct ReplicationCoordinator: Sendable {
 
     /// - Parameters:
     ///   - process: a random id for this process, greater than 0.
-    ///   - intactSince: the earliest incarnation since which each process of the node has closed a complete log, or nil
-    ///     if the last one has not.
-    ///   - copies: called during steps, so it must not call the coordinator.
+    ///   - intactSince: the incarnation (restart number) since which every process of this node has closed its
+    ///     write-ahead log cleanly, or nil if the previous process did not.
+    ///   - copies: looks up the node's data for a shard. It runs during steps, so it must not call the coordinator.
     package init(
         node: String,
         process: UInt64,
@@ -97,8 +97,8 @@ package struct ReplicationCoordinator: Sendable {
 
     package var status: MembershipStatus { MembershipStatus(known, replicas, planning) }
 
-    /// The incarnation (restart number) since which the node has lost no data, or nil until it is known from the
-    /// registration.
+    /// The incarnation (restart number) since which the node has lost no data. Unless it was passed to `init`, it is
+    /// this process's own incarnation, or nil until the process has registered.
     package var intactSince: UInt64? {
         inheritedSince ?? (known.roster.incarnation > 0 ? known.roster.incarnation : nil)
     }
@@ -125,6 +125,7 @@ package struct ReplicationCoordinator: Sendable {
         planning.begin(known, replicas, revision: registryRevision, change: changeCount)
     }
 
+    /// Records the outcome of a planning round.
     /// - Parameter wantsChange: whether the plan produced a new map, even if it was not written.
     package mutating func endRound(_ round: PlanningRound, wantsChange: Bool) {
         planning.end(round, wantsChange: wantsChange, known)
@@ -177,8 +178,8 @@ package struct ReplicationCoordinator: Sendable {
         case .heartbeatEnded(let name, let sentAt, .success(let answer)): take(answer, from: name, sentAt: sentAt)
         case .heartbeatEnded(let name, let sentAt, .failure(let error)):
             let process = known.links.heartbeatFailed(name, sentAt: sentAt, isRefused: error.reason == .refused)
-            // The connection broke. If the whole cluster is on one machine, the operating system can tell whether the
-            // process has exited, which saves the failover a timeout. With etcd, the lease must expire.
+            // The connection broke, so check whether the peer's process has exited. If it has, the failover need not
+            // wait for its lease to expire. Only a cluster on one machine can check this.
             if error.code == .unavailable, process > 0, !known.roster.hasExited(process) { emit(.findEnded([process])) }
         case .ended(let processes):
             known.roster.noteEnded(processes)
@@ -256,7 +257,7 @@ package struct ReplicationCoordinator: Sendable {
     }
 
     /// Asks the operating system whether the processes of these shards' replicas have exited. The lease of an exited
-    /// process need not be waited out. Only a registry directory gives an answer, because etcd spans several machines.
+    /// process need not be waited out. This works only with a directory registry, whose nodes share one machine.
     private mutating func findEnded(in shards: [Int]) {
         guard now >= findEndedAt else { return }
         let named = shards.compactMap { self[$0].view }.flatMap { $0.replicas + $0.former.map(\.replica) }
@@ -501,8 +502,8 @@ package struct ReplicationCoordinator: Sendable {
                 continue
             }
             rules.checkInvariants(of: next)
-            // Stop granting to the replicas that the proposal drops. It may take effect even if the registry's response
-            // is lost, and they must not hold a lease then (R8).
+            // Stop granting to the replicas that the proposal drops. The proposal may take effect even if the
+            // registry's response is lost, and those replicas must not hold a lease then (R8).
             let dropped =
                 self[shard].view?.replicas.filter { !next.replicas.contains($0) && known.keeps(.regrant) } ?? []
             let revision = self[shard].revision
@@ -543,9 +544,10 @@ package struct ReplicationCoordinator: Sendable {
         if copy != .wasSetAside, view.hasAbandoned(newest), known.keeps(.setAside) {
             return setAside(shard, view: view.number, erases: !view.hasEarlierStream)
         }
-        // A recovery may need the copy.
+        // Keep the copy for now, because a recovery may need it.
         if ShardRecovery.isNeeded(in: view, known) { return queue.wait(shard, until: now + known.times.heartbeat) }
-        // The copy is newer than the registry's view, so the registry has lost views, as after a restore (R12).
+        // A copy that is newer than the registry's view means that the registry has lost views, as after a restore.
+        // Back the copy up, and then erase it (R12).
         if newest.view > view.number, known.keeps(.setAside) { return setAside(shard, view: view.number, erases: true) }
         if replica.isCandidate || view.member(known.node) != nil { return }
         let isListed = view.former.contains { $0.replica.node == known.node }
@@ -697,8 +699,8 @@ package struct ReplicationCoordinator: Sendable {
         self[shard].takeover = takeover
     }
 
-    /// Has all replicas flush the earlier writes before a view promises that all writes are durable (R18). No write is
-    /// missed: the state that this step publishes makes new writes durable before the flush starts.
+    /// Asks all replicas to flush the earlier writes, before a view promises that all writes are durable (R18). No
+    /// write is missed: the state that this step publishes makes new writes durable before the flush starts.
     private mutating func flushIfNeeded(_ shard: Int) {
         if ViewRules(self[shard], known).shouldRaise {
             let raise: Replica.Primary.Raise = known.keeps(.raisedLevel) ? .due(.zero) : .flushed

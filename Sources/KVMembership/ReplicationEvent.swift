@@ -13,8 +13,8 @@ package enum ReplicationEvent: Sendable, Hashable {
     /// The shards were recovered from this node's copies, which have every acknowledged write.
     case recovered(shards: [Int])
     case lost(shards: [Int], RecordLoss)
-    /// A copy that may have records that its shard lacks was saved at `path`. The path is nil if the node has no disk
-    /// to save it on.
+    /// This node's copy of the shard may have records that the other replicas lack, and was backed up at `path`. The
+    /// path is nil if the node has no disk for the backup.
     case setAside(shard: Int, records: Int, path: String?)
     case copyFailed(shard: Int, source: String, RPCError)
     case registryFailed(String)

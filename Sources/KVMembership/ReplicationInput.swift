@@ -16,7 +16,7 @@ package enum ReplicationInput: Sendable {
     case level(isDurable: Bool)
     /// The registry's response to the view changes that the action `replace` proposed.
     case replaced(Result<[RegistryOutcome], RegistryError>)
-    /// Time has passed: expected about every 50 ms. It tells how full the node's memory for records is.
+    /// A timer tick, expected about every 50 ms. `memoryPercent` is how full the node's memory for records is.
     case tick(memoryPercent: Int)
     /// Another node asks to extend its read lease. The same step returns `answerHeartbeat`.
     case heartbeat(HeartbeatRequest)
@@ -26,13 +26,13 @@ package enum ReplicationInput: Sendable {
     case ended(Set<UInt64>)
     /// The attempt with this id to copy a shard has succeeded or failed.
     case copied(shard: Int, id: UInt64, Result<Void, RPCError>)
-    /// A new primary has tried to fetch a replica's uncommitted entries. Unless `isDone`, it retries in the newest
-    /// view.
+    /// This node, as a new primary, has tried to fetch the uncommitted entries of the replica on `node`. If `isDone` is
+    /// false, the attempt failed, and is retried in the newest view.
     case gathered(shard: Int, view: UInt64, node: String, isDone: Bool)
     /// The primary of this view has fetched this node's uncommitted entries.
     case handedOver(shard: Int, view: UInt64)
-    /// A recovering node asks how up to date this node's copies are. The same step returns `answerPositions`. The views
-    /// in the request must be processed first, so that the answers are final.
+    /// A recovering node asks how up to date this node's copies are. The same step returns `answerPositions`. Pass the
+    /// request's views to the coordinator first, so that the reported copies get no more writes from older views.
     case positionsWanted(GetPositionsRequest)
     /// The response to this node's GetPositions request, or nil if the request failed.
     case positions(node: String, GetPositionsRequest, GetPositionsResponse?)
@@ -62,11 +62,11 @@ package enum ReplicationInput: Sendable {
 package enum ReplicationAction: Sendable {
     // Local actions, which run before the next input.
 
-    /// Begin a replica of the shard, with the kept copy if there is one.
+    /// Start hosting a replica of the shard, using the kept copy if there is one.
     case host(Int)
-    /// End the shard's replica, and keep its records.
+    /// Stop hosting the shard's replica, but keep its records.
     case drop(Int)
-    /// The kept copy of a shard is not needed any more.
+    /// Erase the shard's kept copy.
     case eraseCopy(Int)
     /// Publish a shard's new state. After this action, no request uses the old state.
     case publish(Int, ReplicaState)
@@ -99,11 +99,11 @@ package enum ReplicationAction: Sendable {
 /// How up to date a node's data for a shard is, whether it is a replica or a kept copy.
 package struct CopyState: Sendable, Hashable {
     package var position: CopyPosition
-    /// The version of the newest record or entry. It exceeds the position only in a copy that was catching up or is
+    /// The version of the newest record or log entry. It exceeds `position` only in a copy that was catching up or is
     /// damaged.
     package var newest: Version
-    /// Whether the copy includes Sets that came directly from replicating clients, and are not yet among its entries
-    /// (S13).
+    /// Whether the copy holds Sets that clients sent directly to all replicas, and that have not yet arrived through
+    /// the primary's replication log (S13).
     package var hasWitnessedSets: Bool
 
     package init(position: CopyPosition = CopyPosition(), newest: Version = .none, hasWitnessedSets: Bool = false) {

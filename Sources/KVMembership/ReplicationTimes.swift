@@ -1,7 +1,7 @@
 /// The timeouts of the replication protocol, in milliseconds of the monotonic clock. They derive from the lease period;
 /// see "Times" in docs/replication.md.
 package struct ReplicationTimes: Sendable {
-    /// How long a replica may serve reads after the other replicas have granted its heartbeat.
+    /// How long a replica may serve reads after the other replicas have granted it a lease.
     package let lease: UInt64
     /// The part of a lease that its holder uses. The rest allows for clock drift.
     package var held: UInt64 { lease * 94 / 100 }
@@ -14,7 +14,7 @@ package struct ReplicationTimes: Sendable {
     /// The time within which a partitioned node is dropped from its shards. It is also how long a link counts as
     /// unreliable ("late") after a failed or delayed heartbeat.
     package var isolation: UInt64 { 3 * lease }
-    /// How long a node counts as slow after it was last found so.
+    /// How long a node still counts as slow after its last slow measurement.
     package var slowness: UInt64 { 10 * lease }
     /// How long a shard's replica list must be unchanged before its primary hands over to one that the map prefers.
     package var settling: UInt64 { 3 * lease }
@@ -24,9 +24,11 @@ package struct ReplicationTimes: Sendable {
     package var diskHang: UInt64 { 2 * lease }
     /// A disk counts as behind once it has lagged behind memory for this long.
     package var diskLag: UInt64 { 5 * lease }
-    /// How long a durable shard waits after a power cut for the nodes that it can do without.
+    /// After a power cut, how long the recovery of a shard with durable writes waits for absent nodes before it
+    /// continues without them.
     package var absence: UInt64 { 30 * lease }
-    /// How long after a write with a lower durability level a shard waits before it makes all writes durable again.
+    /// How long a shard waits after the last write with a lower durability level before it makes all writes durable
+    /// again.
     package var loweredLevel: UInt64 { 60 * lease }
     /// About how often the timers run.
     package static let tick: UInt64 = 50
@@ -35,14 +37,14 @@ package struct ReplicationTimes: Sendable {
     /// The timeout for transferring a large value. Such messages use a separate connection, so they do not delay
     /// heartbeats.
     package var bulk: UInt64 { 5 * lease }
-    /// The longest that a node forwards or retries a request for a client, whatever its timeout.
+    /// The longest time for which a node forwards or retries a client's request, regardless of the request's timeout.
     package var longestCall: UInt64 { 20 * lease }
-    /// How long a node that was dropped waits before it joins again, at first and at most.
+    /// The initial and the maximum backoff before a dropped node rejoins a shard.
     package var rejoin: ClosedRange<UInt64> { lease...8 * lease }
     /// The longest wait before rejoining for a node that ran out of memory while copying the shard.
     package var longestRejoin: UInt64 { 60 * lease }
 
-    /// - Parameter lease: at least 100.
+    /// - Parameter lease: the lease period, at least 100 ms.
     package init(lease: UInt64 = 1000) {
         self.lease = lease
         precondition(lease >= 100, "a lease is longer than what a busy machine takes to run a thread")

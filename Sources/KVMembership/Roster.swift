@@ -2,10 +2,10 @@ import KVCore
 import KVRegistry
 import KVSharding
 
-/// What a node has read in the registry about the cluster's nodes: the map, the policy and the registrations. It also
-/// has the processes that the operating system knows to have exited.
+/// A node's copy of the registry's data about the cluster's nodes: the shard map, the planner's policy and the
+/// registrations. It also records which processes the operating system has confirmed to have exited.
 struct Roster: Sendable {
-    /// A node as it registered.
+    /// A node's latest registration.
     struct Registration: Sendable {
         let node: NodeRegistration
         /// The revision of the registry entry, which grows with each restart of the node.
@@ -73,7 +73,7 @@ struct Roster: Sendable {
 
     func isInMap(_ name: String) -> Bool { map?.nodes[name] != nil }
 
-    /// The nodes that the map wants for a shard, the preferred primary first.
+    /// The nodes that the map assigns to a shard, the preferred primary first.
     func owners(of shard: Int) -> [String] { map?.members(of: shard) ?? [] }
 
     /// Returns a node's address. In a planned cluster the registration takes precedence over the map, so a node can
@@ -85,7 +85,7 @@ struct Roster: Sendable {
 
     // MARK: Replicas
 
-    /// Describes a replica at the node's newest process. Returns nil if the node has never registered.
+    /// Returns a replica that names the node's most recently registered process, or nil if it has never registered.
     func replica(at name: String, joined: UInt64) -> ShardView.Replica? {
         registrations[name].map {
             .init(node: name, incarnation: $0.incarnation, process: $0.node.process, joined: joined, disk: $0.node.disk)

@@ -7,8 +7,8 @@ import KVSharding
 /// It asks the nodes how up to date their copies are, and a `RecoveryPlan` picks one from the answers. Nothing is
 /// merged: the winner becomes the only member, and the others catch up as after any restart.
 ///
-/// Writes resume once the shard has its minimum of members. The table that deduplicates retried writes is lost, though,
-/// so the shard also refuses writes that could be retries from before the recovery (rule S5).
+/// Writes resume once the shard has its minimum of members. A recovery loses the table that deduplicates retried
+/// writes, so the shard then refuses any write that could be a retry from before the recovery (rule S5).
 struct ShardRecovery: Sendable {
     private let view: ShardView
     private let shard: Int
@@ -18,7 +18,7 @@ struct ShardRecovery: Sendable {
     private var asked: Set<String> = []
     private var retryAt = MonotonicTime.zero
     private var writeOffs = RecoveryPlan.WriteOffs()
-    /// Since when the plan has waited only for nodes that it can do without.
+    /// Since when the plan has waited only for nodes that the shard may safely continue without.
     private var mayGoOnSince: MonotonicTime?
     /// Since when the plan has had no node or disk left to wait for.
     private var decidedSince: MonotonicTime?
@@ -31,7 +31,7 @@ struct ShardRecovery: Sendable {
         plan = RecoveryPlan(view, of: shard, reports: [:], writeOffs: writeOffs, known)
     }
 
-    /// Whether no member of the view runs and is in reach of this node.
+    /// Whether the view has members, but each of them has exited, has restarted or is unreachable from this node.
     static func isNeeded(in view: ShardView, _ known: Knowledge) -> Bool {
         !view.members.isEmpty
             && !view.members.contains { !known.roster.hasExitedOrRestarted($0) && known.reaches($0.node) }
@@ -39,8 +39,8 @@ struct ShardRecovery: Sendable {
 
     // MARK: Asking
 
-    /// Forgets the answers that no longer hold, and runs the timers.
-    /// - Returns: the nodes to ask for their positions now.
+    /// Discards the reports of nodes that have restarted or become unreachable, and updates the plan and its timers.
+    /// - Returns: the nodes to ask for a report now.
     mutating func advance(_ known: Knowledge) -> [String] {
         reports = reports.filter {
             known.reaches($0.key) && known.roster.incarnation(of: $0.key) == $0.value.incarnation

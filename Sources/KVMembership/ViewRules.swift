@@ -86,8 +86,8 @@ struct ViewRules {
             guard let mine = roster.replica(at: node, joined: view.number + 1) else { return .stay }
             return .change(view.restarted(by: mine, at: .none, leavesGap: true))
         }
-        // Nodes that started empty bootstrap the shard together. Any other node must first deal with its old data, and
-        // joins later.
+        // Nodes that started empty bootstrap the shard together. A node with old data joins later, because it must
+        // first back up or erase that data.
         let number = ShardView.firstNumber(wallMilliseconds: known.wall.milliseconds)
         let founders = owners.filter {
             $0 == node || links.isInContact($0) && roster.registrations[$0]?.node.hasStartedEmpty == true
@@ -107,7 +107,8 @@ struct ViewRules {
         guard let kind = winner.loss else { return .change(next) }
         let nodes = view.members.map(\.node).sorted()
         var loss = ShardView.Loss(kind: kind, view: number, nodes: nodes, source: winner.node, wallMilliseconds: 0)
-        // A report of lost data stays in the view until an operator acknowledges it. A milder one must not replace it.
+        // A report of lost data stays in the view until an operator acknowledges it, so a milder loss must not replace
+        // it.
         if let earlier = view.loss, earlier.kind.isWorse(than: kind) { loss = earlier }
         (loss.view, loss.wallMilliseconds) = (number, known.wall.milliseconds)
         next.loss = loss
@@ -143,9 +144,9 @@ struct ViewRules {
         return .change(next)
     }
 
-    /// Whether this node should delay joining, to preserve its copy. A copy is inconsistent while it catches up. So in
-    /// a shard below its minimum of members, only as many complete copies catch up as are needed; the others stay
-    /// intact in case the remaining member is lost (R9).
+    /// Whether this node should delay joining, to preserve its complete copy. A copy is inconsistent while it catches
+    /// up. So in a shard below its minimum of members, only as many complete copies catch up as are needed to reach
+    /// that minimum; the others stay intact in case the remaining members are lost (R9).
     private func keepsSpareCopy(in view: ShardView) -> Bool {
         guard view.hasTooFewMembers, known.now < replica.learnedAt + known.times.absence else { return false }
         let complete = view.former.filter { $0.leftIn > view.lastWritable && roster.hasCopy($0.replica) }.map(
@@ -197,7 +198,8 @@ struct ViewRules {
             if primary.raiseAbove >= view.number { (next.number, isDue) = (primary.raiseAbove + 1, true) }
             if let loss = view.loss, loss.view <= primary.acknowledgedThrough { next.loss = nil }
             next.durableWrites = durableWrites(after: view, in: next, primary)
-            // Raising the durability level ends only with a new view, even if the raise is no longer wanted.
+            // Propose a view once the replicas have flushed, and also if the raise is no longer wanted, because only a
+            // new view resets `primary.raise`.
             if primary.raise == .flushed || primary.raise != .none && !known.isDurable { isDue = true }
             if minMembers(of: next) != view.minMembers || !view.former.isEmpty && isComplete(next) { isDue = true }
         }
@@ -220,7 +222,7 @@ struct ViewRules {
     }
 
     /// Drops the replicas whose processes have exited, and those that this member's group leaves out.
-    /// - Returns: whether one of them has to stay for now.
+    /// - Returns: whether some of these replicas cannot be dropped yet, so that the caller must decide again later.
     private func dropFaultyReplicas(from next: inout ShardView) -> Bool {
         let isOver = { (other: ShardView.Replica) in other.node != node && roster.hasExitedOrRestarted(other) }
         next.members.removeAll { isOver($0) && !mayRead($0) }
@@ -250,7 +252,7 @@ struct ViewRules {
     }
 
     /// Whether a member may still hold a read lease. Checking this node's own grant suffices: all replicas knew of this
-    /// node before it became a member (S9), so none has a lease without its grant.
+    /// node before it became a member (S9), so no lease is valid without a grant from this node.
     private func mayRead(_ member: ShardView.Replica) -> Bool {
         !roster.hasExited(member.process) && known.grants.isValid(for: member, at: known.now) && known.keeps(.wait)
     }
@@ -276,8 +278,8 @@ struct ViewRules {
 
     private func leavesForDisk(_ view: ShardView) -> Bool { replica.hasFailedDisk && known.mayLeaveForDisk(node, view) }
 
-    /// The members in the map's order with the slow ones last, if this node is the primary and should hand over to the
-    /// first of them now (S7).
+    /// The members in the shard map's order, with slow nodes last. It is nil unless this node is the primary and should
+    /// now hand over to the first member in that order (S7).
     var preferredOrder: [ShardView.Replica]? {
         guard replica.primary != nil, known.now >= replica.learnedAt + known.times.settling, let view = replica.view,
             owners.first != node || links.slowNodes.contains(node), !known.isLeaving
@@ -317,7 +319,7 @@ struct ViewRules {
         return hasFlushed || view.durableWrites == .all ? wanted : view.durableWrites
     }
 
-    // MARK: What follows from the replicas
+    // MARK: Fields derived from the replica list
 
     /// Returns the number of members that the next view needs to accept writes. A raised minimum applies only once the
     /// shard has reached it, so that no planned change stops writes. After a recovery it applies at once.

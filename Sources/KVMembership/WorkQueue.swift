@@ -1,6 +1,6 @@
 import KVCore
 
-/// The shards that a coordinator has to look at: now, at a later tick, or for its next batch of proposals.
+/// The shards that a coordinator must examine: now, at a later timer tick, or for its next batch of proposals.
 struct WorkQueue: Sendable {
     /// The maximum number of shards examined in one timer tick. Heartbeats wait for the tick, so it must stay short.
     static let maxShardsInTick = 400
@@ -35,7 +35,7 @@ struct WorkQueue: Sendable {
 
     mutating func takeChanging() -> [Int] { exchange(&changing, with: []).sorted() }
 
-    /// Queues the waiting shards that are due for the current step, round-robin up to the limit, and returns them.
+    /// Marks the waiting shards whose time has come, and returns them. It takes at most `maxShardsInTick`, round-robin.
     mutating func tick(now: MonotonicTime) -> [Int] {
         let shards = waiting.filter { $0.value <= now }.keys.sorted()
         let first = shards.firstIndex { $0 > lastWaiting } ?? 0

@@ -53,13 +53,13 @@ package protocol Registry: Sendable {
     /// Reads all entries. The read is linearizable.
     func read() async throws(RegistryError) -> RegistrySnapshot
 
-    /// Finds out whether the registry takes writes, and changes nothing. The result may be up to 3 seconds old.
+    /// Checks that the registry accepts writes, without changing anything. The result may be up to 3 seconds old.
     ///
-    /// - Throws: what a write would throw.
+    /// - Throws: the error that a write would throw.
     func check() async throws(RegistryError)
 
-    /// Applies a compare-and-set for each change. Each succeeds or conflicts independently of the others. They share
-    /// one write, or with etcd one for every hundred.
+    /// Applies a compare-and-set for each change. Each succeeds or conflicts independently of the others. They are
+    /// committed in one write, except that etcd needs one transaction for every hundred changes.
     ///
     /// - Returns: the outcome of each change, in the same order.
     func replace(_ changes: [RegistryChange]) async throws(RegistryError) -> [RegistryOutcome]

@@ -15,7 +15,8 @@ package struct RegistryError: Error, Sendable, Hashable, CustomStringConvertible
     package var reason: Reason
     /// What happened, and what to do.
     package var message: String
-    /// The answer to a `replace` was lost: each of its changes may have been written, or may still be.
+    /// Whether the outcome of a `replace` is unknown: each of its changes may have been written, or may be written
+    /// later.
     package var isInDoubt: Bool
 
     package init(_ reason: Reason, _ message: String, isInDoubt: Bool = false) {

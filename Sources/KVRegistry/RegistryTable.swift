@@ -36,7 +36,8 @@ package struct RegistryTable: Sendable {
         return (outcomes, write)
     }
 
-    /// Applies writes from elsewhere, by ascending revision. It ignores those that the table has already.
+    /// Applies entries that already have revisions, which must be ascending. It skips those that are not newer than the
+    /// table.
     package mutating func apply(_ snapshot: RegistrySnapshot) {
         let known = revision
         for entry in snapshot.entries where entry.revision > known { store(entry) }

@@ -1,9 +1,9 @@
 package import KVCore
 
-/// The cluster-wide durability level and size limits. The registry has it under `key`.
+/// The cluster-wide durability level and size limits, stored in the registry under `key`.
 ///
-/// The value also records what each node can do. A node's start and a change of the settings both replace this one
-/// value by compare-and-set, so a node cannot start unnoticed while the settings change to ones that it cannot support.
+/// The value also records each node's capacity. Starting a node and changing the settings both update this one value by
+/// compare-and-set. So the two cannot race, and leave a running node with settings that it cannot support.
 package struct ClusterSettings: Sendable, Hashable {
     /// Where all replicas have a write when it is acknowledged, from the weakest level to the strongest.
     package enum Durability: String, Sendable, CaseIterable, Comparable, Codable {
@@ -134,7 +134,7 @@ package struct SettingsChange: Sendable, Hashable {
         return options.compactMap(\.self).joined(separator: " ")
     }
 
-    /// An exact size, as an option takes it: `4MiB`, `1000`.
+    /// Formats a size without rounding, in the syntax of command-line options, such as `4MiB` or `1000`.
     package static func text(bytes: Int) -> String {
         if bytes % (1 << 20) == 0 { return "\(bytes >> 20)MiB" }
         return bytes % (1 << 10) == 0 ? "\(bytes >> 10)KiB" : "\(bytes)"

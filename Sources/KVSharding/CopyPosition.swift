@@ -1,6 +1,6 @@
 package import KVCore
 
-/// How far a copy of a shard has come in the shard's ordered stream of entries (writes).
+/// The position of a shard's copy in the shard's ordered log of entries (writes), like a log sequence number.
 package struct CopyPosition: Sendable, Hashable {
     /// The version of the copy's last entry, or `.none` if the copy has no entry or its disk is damaged.
     package var version: Version

@@ -7,7 +7,7 @@ package import KVCore
 #endif
 
 extension ShardMap {
-    /// Reads a map once, from a file or, for `-`, from standard input. Every fault names the file.
+    /// Reads a map once, from a file or, for `-`, from standard input. Every error message names the file.
     package init(path: String) throws(ShardMapError) {
         let content = path == "-" ? try FileSnapshot.readStandardInput() : try FileSnapshot(path: path).content
         do throws(ShardMapError) {
@@ -53,12 +53,12 @@ package struct FileSnapshot: Sendable {
         return Identity(status)
     }
 
-    /// Waits for the end of the input.
+    /// Reads standard input to its end, blocking until then.
     package static func readStandardInput() throws(ShardMapError) -> [UInt8] {
         try readAll(descriptor: STDIN_FILENO, name: "-")
     }
 
-    /// The bytes up to the end of the file, at most `maxBytes`.
+    /// Reads to the end of the file. Throws if there are more than `maxBytes`.
     private static func readAll(descriptor: Int32, name: String) throws(ShardMapError) -> [UInt8] {
         var content: [UInt8] = []
         var chunk = [UInt8](repeating: 0, count: 64 << 10)

@@ -3,7 +3,7 @@ package struct NodeAddress: Sendable, Hashable, CustomStringConvertible {
     package let host: String
     package let port: Int
 
-    /// Brackets around an IPv6 address are taken off: `[::1]` and `::1` are one host.
+    /// Strips the brackets around an IPv6 address, so that `[::1]` and `::1` are the same host.
     package init(host: String, port: Int) {
         self.host =
             host.count > 2 && host.hasPrefix("[") && host.hasSuffix("]") && host.contains(":")

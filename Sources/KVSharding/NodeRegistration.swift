@@ -5,8 +5,8 @@ package struct NodeRegistration: Sendable, Hashable {
     package var process: UInt64
     /// The node's failure zone, or nil if it has not declared one.
     package var zone: String?
-    /// The id of the node's data directory, which is the number of the first process that used it. It is nil if the
-    /// node keeps its records in memory only.
+    /// The id of the node's data directory, which equals the `process` of the first process that used it. It is nil if
+    /// the node keeps its records in memory only.
     package var disk: UInt64?
     /// Where Redis clients reach the node; nil if it has no Redis port.
     package var redisAddress: NodeAddress?

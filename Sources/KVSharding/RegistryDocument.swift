@@ -12,7 +12,7 @@ package protocol RegistryValue: RegistryObject {}
 
 /// A `Codable` object that keeps the fields that it does not know. It is a registry value, or a part of one.
 package protocol RegistryObject: Codable {
-    /// The fields that `init(fields:)` did not take.
+    /// The fields that `init(fields:)` did not read.
     var unknownFields: UnknownFields { get set }
 
     init(fields: inout RegistryReader) throws(RegistryValueError)

@@ -1,9 +1,9 @@
 import KVCore
 
-/// Which nodes host which shard. A value of this type is valid: every way to make one checks the rules of
-/// docs/shard-map.md and throws all faults it found.
+/// The assignment of shards to nodes. Every value is valid, because maps are built through `ShardMapReader`, which
+/// checks the rules of docs/shard-map.md and reports all violations.
 ///
-/// Shards are numbered 1…`numShards`. A shard may have no node, a node no shard.
+/// Shards are numbered 1…`numShards`. A shard may have no nodes, and a node may have no shards.
 package struct ShardMap: Sendable, Equatable {
     package static let maxShards = 1 << 20
 
@@ -15,7 +15,7 @@ package struct ShardMap: Sendable, Equatable {
     /// The number of in-sync replicas that a shard needs to accept writes, or nil for the default of `minMembers(of:)`.
     package let minMembers: Int?
     package let nodes: [String: NodeAddress]
-    /// The zones of the nodes that name one, by node.
+    /// The zone of each node that declares one, by node name.
     package let zones: [String: String]
     /// The shards that the file omits. Like shards with an empty list, they have no nodes.
     package let unnamedShards: [Int]
@@ -56,7 +56,7 @@ package struct ShardMap: Sendable, Equatable {
         return max(1, min(wanted, minMembers ?? (wanted >= 3 ? 2 : 1)))
     }
 
-    /// The shards that a node hosts, ascending; none for a node that the map does not know.
+    /// The shards that a node hosts, in ascending order. The list is empty for a node that is not in the map.
     package func shards(of node: String) -> [Int] {
         nodes[node] == nil ? [] : shards.filter { members(of: $0).contains(node) }
     }

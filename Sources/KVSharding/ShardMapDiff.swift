@@ -1,6 +1,6 @@
 /// What changes from one map to the next. The order of a shard's members does not count.
 package struct ShardMapDiff: Sendable, Equatable {
-    /// What a change means for one node; shard numbers ascending.
+    /// The shards that one node gains, loses and keeps, each in ascending order.
     package struct NodeShards: Sendable, Equatable {
         package var gained: [Int]
         package var lost: [Int]
@@ -17,7 +17,8 @@ package struct ShardMapDiff: Sendable, Equatable {
     package let changedShards: [Int]
     private let byNode: [String: NodeShards]
 
-    /// - Parameter old: nil at the start, when every mapped shard is gained. The maps have the same number of shards.
+    /// Compares two maps with the same number of shards.
+    /// - Parameter old: nil for the first map, in which case each node gains all its shards.
     package init(from old: ShardMap?, to new: ShardMap) {
         precondition(old == nil || old?.numShards == new.numShards, "numShards never changes")
         var changed: [Int] = []

@@ -5,8 +5,8 @@ internal import KVCore
 package struct ShardMapFile: Sendable {
     /// How often its owner should call `poll`.
     package static let pollIntervalMilliseconds: UInt64 = 200
-    /// The content is read this often even if the file looks untouched: two writes within one tick of the file system's
-    /// clock can look alike.
+    /// The content is read this often even if the file's metadata is unchanged, because two writes within one tick of
+    /// the file system's clock can leave the same metadata.
     package static let rereadIntervalMilliseconds: UInt64 = 1000
 
     package let path: String
@@ -19,7 +19,7 @@ package struct ShardMapFile: Sendable {
         self.path = path
     }
 
-    /// Checks the file for changes, which usually costs one `stat` while the file is untouched. The first call answers
+    /// Checks the file for changes, which usually costs one `stat` while the file is untouched. The first call returns
     /// `changed` or `refused`.
     ///
     /// - Parameter now: milliseconds since 1970.

@@ -11,9 +11,9 @@ package struct ShardMapFollower: Sendable {
         case refused(ShardMapError)
     }
 
-    /// The map in force, nil before the first good one.
+    /// The map in force, or nil before the first valid one.
     package private(set) var map: ShardMap?
-    /// The number of the map in force; it never goes backward. 0 before the first.
+    /// The epoch (version number) of the map in force, or 0 before the first map.
     package private(set) var epoch: UInt64 = 0
 
     /// The result of the last read. Unchanged content is neither parsed nor reported again.
@@ -63,8 +63,8 @@ package struct ShardMapFollower: Sendable {
         )
         if let map {
             var faults = ShardMap.checkSuccession(of: map, by: next)
-            // The current epoch may come from the file's modification time, which `checkSuccession` does not know
-            // about.
+            // Check the epoch here too, because it may come from the file's modification time, which `checkSuccession`
+            // does not see.
             if number <= epoch && !faults.contains(where: { $0.place == "epoch" }) {
                 faults.append(ShardMap.epochFault(number, inForce: epoch))
             }

@@ -106,7 +106,8 @@ struct ShardMapReader {
         return (membersByShard, unnamed)
     }
 
-    /// The nodes of one shard. Null counts as none: some languages write an empty list so.
+    /// Reads the nodes of one shard. Null counts as an empty list, because some languages encode an empty list that
+    /// way.
     private mutating func members(_ value: JSONValue, at place: String, names: Set<String>?) -> [String] {
         if value == .null { return [] }
         guard case .array(let elements) = value else {

@@ -49,8 +49,8 @@ package struct ShardView: Sendable, Hashable {
         }
     }
 
-    /// A recovery that may have left records behind: those between `position` and the stream that began in `view`. A
-    /// copy that has such records is saved as a backup before its node rejoins (R16).
+    /// A recovery that may have left records behind, namely those with a version above `position` from a view before
+    /// `view`. A copy that has such records is saved as a backup before its node rejoins (R16).
     package struct Gap: Sendable, Hashable {
         package var view: UInt64
         package var position: Version
@@ -68,9 +68,9 @@ package struct ShardView: Sendable, Hashable {
         package enum Kind: String, Sendable, CaseIterable {
             /// All durable writes survived. The most recent writes with a lower durability level may be missing.
             case recentWrites
-            /// The shard went back to an earlier moment of its stream.
+            /// The shard was rolled back to a consistent but older copy.
             case olderCopy
-            /// The shard went on with a copy that was damaged or catching up, so transactions may be torn.
+            /// The shard continued with a copy that was damaged or catching up, so transactions may be torn.
             case mixedCopy
             /// The shard began empty.
             case everything
@@ -96,8 +96,8 @@ package struct ShardView: Sendable, Hashable {
         }
     }
 
-    /// Which of the shard's acknowledged writes are on the disks of all members (R18). A primary keeps this promise,
-    /// whatever level a write names, so a recovery can rely on it.
+    /// Which of the shard's acknowledged writes are on the disks of all members (R18). The primary keeps this promise
+    /// even if a write requests a lower durability level, so a recovery can rely on it.
     package enum DurableWrites: String, Sendable {
         /// Only the writes that asked to be durable.
         case onRequest
@@ -153,7 +153,8 @@ package struct ShardView: Sendable, Hashable {
         streamStart = number
     }
 
-    /// The view in which one replica begins a new stream with its copy. The view's number is the replica's `joined`.
+    /// Returns the view in which `member` alone begins a new stream from its copy. The view's number is
+    /// `member.joined`.
     /// - Parameters:
     ///   - position: the last version of the replica's copy.
     ///   - leavesGap: whether another copy may have later records.
@@ -162,15 +163,15 @@ package struct ShardView: Sendable, Hashable {
         (next.number, next.members, next.joining) = (member.joined, [member], [])
         (next.streamStart, next.base, next.hasEarlierStream) = (member.joined, position, true)
         if leavesGap {
-            // The new gap covers those that begin at or after it.
+            // Drop the gaps that begin at or after `position`, because the new gap covers them.
             let earlier = gaps.filter { $0.position < position }.suffix(Self.maxGaps - 1)
             next.gaps = earlier + [Gap(view: next.number, position: position)]
         }
         return next
     }
 
-    /// Whether a copy whose newest record has this version holds records that the shard continued without. Such a copy
-    /// must be backed up before it rejoins (R16).
+    /// Whether a copy whose newest record has this version may hold records that the shard has abandoned: those in a
+    /// gap, or from before the shard's first view. Such a copy must be backed up before it rejoins (R16).
     package func hasAbandoned(_ newest: Version) -> Bool {
         if !hasEarlierStream { return !newest.isNone && newest.view < streamStart }
         return gaps.contains { $0.position < newest && newest.view < $0.view }

@@ -2,8 +2,8 @@ import KVSharding
 
 /// Makes the remedies of a cluster's problems agree with each other.
 ///
-/// Each remedy is worded for one problem alone. It may advise to stop, replace or give up a node, while another problem
-/// says to keep that node, or to change nothing. The cautious advice then wins.
+/// Each remedy is written for one problem in isolation. It may advise stopping, replacing or abandoning a node, while
+/// another problem says to keep that node, or to change nothing. The more cautious advice then wins.
 struct Advice {
     private let problems: [Problem]
     private let ended: Set<String>
@@ -22,7 +22,7 @@ struct Advice {
         indispensable = Set(problems.filter { lastCopies.contains($0.kind) }.flatMap(\.nodes))
     }
 
-    /// The problems in their order, with remedies that an operator can follow all together.
+    /// The problems in their original order, with remedies that do not contradict each other.
     var reconciled: [Problem] {
         problems.map { problem in
             var problem = problem
@@ -48,7 +48,8 @@ struct Advice {
         case .disksMissing where forbidsChanges, .replicasDiffer where forbidsChanges || !indispensable.isEmpty:
             return "this needs a restart, so solve the other problems first"
         case .shardsWait:
-            // The first node is the one that waits. The network is not to blame for a process that has exited.
+            // The first node is waiting for the rest. If they have all exited, advise starting them instead of checking
+            // the network.
             let awaited = problem.nodes.dropFirst()
             return !awaited.isEmpty && ended.isSuperset(of: awaited) ? "start \(awaited.listed)" : nil
         default:

@@ -51,7 +51,8 @@ extension ClusterStatus {
         return problems
     }
 
-    /// A greedy vertex cover: repeatedly picks the node with the most links, and returns it with their other ends.
+    /// A greedy vertex cover: repeatedly picks the node with the most remaining links, and lists it with the nodes at
+    /// their other ends.
     private static func stars(of links: Set<Link>, among names: [String]) -> [(node: String, others: [String])] {
         var ends: [String: Set<String>] = [:]
         for link in links {

@@ -81,7 +81,8 @@ extension ClusterStatus {
         }
         let stopped = problem.shards.filter { objection(toRecovering: $0, without: awaited[0]) == nil }
         guard !stopped.isEmpty else { return problem }
-        // Any node that gave no status may serve the shards, in a view that the answering nodes have not learned.
+        // Require all nodes without a status to have exited too. Any of them may serve the shards, in a view that the
+        // responding nodes have not seen.
         let unknown = nodes.filter { $0.status == nil }.map(\.name)
         return .shardsAwaitAbsent(stopped, nodes: awaited, haveEnded: (awaited + unknown).allSatisfy(hasEnded))
     }
@@ -123,7 +124,8 @@ extension ClusterStatus {
             shards[status.members[0].node, default: []].append(shard)
         }
         return nodes.compactMap { node in
-            // The view also names a node that has started again without its records. That one has nothing to lose.
+            // Skip the shards that the node does not serve. The view may still name a node that restarted without its
+            // records.
             let held = Set(node.status?.shards.filter { [.serving, .leaving].contains($0.state) }.map(\.shard) ?? [])
             let last = (shards[node.name] ?? []).filter(held.contains)
             return last.isEmpty ? nil : .oneCopyLeft(last, on: node.name)

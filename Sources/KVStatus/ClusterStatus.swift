@@ -83,9 +83,9 @@ package struct ClusterStatus: Sendable {
             }
     }
 
-    /// The longest normal time for which a shard refuses writes with a `request_id`. It does so for 10 s after losing
-    /// the table that deduplicates retries (rule S5 of docs/replication.md). A longer wait comes from a wrong clock,
-    /// and is reported in `problems` instead of `obstacles`.
+    /// The longest normal time for which a shard refuses writes with a `request_id`. A shard does so for 10 s after
+    /// losing the table that deduplicates retries (rule S5 of docs/replication.md). A longer wait indicates a wrong
+    /// clock, and is reported in `problems` instead of `obstacles`.
     static let longestRequestIDWaitMilliseconds: UInt64 = 15_000
 
     /// The temporary refusal of writes with a `request_id`, if any. Unlike other obstacles, it is not in `problems`.
@@ -136,7 +136,7 @@ package struct ClusterStatus: Sendable {
         return members
     }
 
-    /// etcd's members according to the node that reaches most of them. A partitioned node has a stale list.
+    /// etcd's members, as reported by the node that reaches the most of them. A partitioned node may have a stale list.
     package var etcdMembers: [EtcdMember] {
         func rank(_ members: [EtcdMember]) -> (Int, Int) { (members.count { $0.failure.isEmpty }, members.count) }
         return statuses.map(\.etcdMembers).max { rank($0) < rank($1) } ?? []
@@ -146,10 +146,11 @@ package struct ClusterStatus: Sendable {
     package var faultTolerance: FaultTolerance? {
         let statuses = statuses
         guard isComplete, !statuses.isEmpty else { return nil }
-        // A node that only this caller cannot ask still holds its shards.
+        // Count a node as a member if the caller got no status from it but its peers still hear from it.
         let hidden = Set(nodes.filter { $0.status == nil && witness(of: $0.name) != nil }.map(\.name))
         let hiddenMembers = newestViews.mapValues { $0.members.map(\.node).filter(hidden.contains) }
-        // An etcd that is out of space answers probes, but cannot record a failover.
+        // Rely on the nodes' reports instead of etcd's health: an etcd that is out of space answers probes, but cannot
+        // record a failover.
         let takesWrites = !statuses.allSatisfy { $0.reports(.registryFails) }
         let voters = etcdMembers.map { member in
             let unlisted = statuses.filter { $0.etcdMembers.contains { $0.id == member.id && $0.isUnlisted } }
@@ -169,7 +170,8 @@ package struct ClusterStatus: Sendable {
 
     // MARK: Replicas that differ
 
-    /// Returns the shards whose replicas differ and are unchanged since `earlier`. This excludes writes in flight.
+    /// Returns the shards whose replicas differ and are unchanged since `earlier`. Requiring both rules out differences
+    /// that come from writes in flight.
     package func differing(since earlier: ClusterStatus) -> [Int] {
         let (before, now) = (earlier.digests, digests)
         return now.filter { shard, digests in Set(digests.values).count > 1 && before[shard] == digests }.keys.sorted()

@@ -17,7 +17,7 @@ package struct FaultTolerance: Sendable {
     package struct Voter: Sendable {
         let host: String
         let isHealthy: Bool
-        /// The nodes whose `--registry` does not lead to this member.
+        /// The nodes whose `--registry` option does not list this member.
         let unlistedAt: Set<String>
 
         package init(host: String, isHealthy: Bool, unlistedAt: Set<String> = []) {
@@ -27,7 +27,7 @@ package struct FaultTolerance: Sendable {
         }
     }
 
-    /// One process, host or zone, and all that fails with it.
+    /// One process, host or zone, with the nodes and etcd members that fail with it.
     private struct Domain {
         let name: String
         var nodes: Set<String> = []
@@ -78,8 +78,8 @@ package struct FaultTolerance: Sendable {
         return text
     }
 
-    /// The single points of failure, as notices. Existing failures are reported elsewhere, and a cluster on one host or
-    /// in one zone is not warned about losing that.
+    /// The single points of failure, as notices. Existing failures are reported elsewhere. A cluster with only one host
+    /// or zone gets no notice about losing that host or zone.
     package var warnings: [Problem] {
         let places = scopes.filter { $0 != .process && !isSingle($0) }
         // A warning about hosts implies the same of zones, so only the narrowest scope gets one.
@@ -112,7 +112,7 @@ package struct FaultTolerance: Sendable {
         return domains.values.sorted { NaturalOrder.precedes($0.name, $1.name) }
     }
 
-    /// The zone of the nodes on a host, which an etcd member there shares. Nil if there are none, or they disagree.
+    /// The zone of a host, taken from the nodes on it. It is nil if the host has no nodes, or their zones differ.
     private func zone(ofHost host: String) -> String? {
         let zones = Set(map.nodes.filter { $0.value.host == host }.keys.compactMap(map.zone))
         return zones.count == 1 ? zones.first : nil
@@ -132,7 +132,7 @@ package struct FaultTolerance: Sendable {
         placedShards.filter { members[$0, default: []].count >= map.minMembers(of: $0) }
     }
 
-    /// By the name of a domain, the shards that take writes now, and would not without that domain.
+    /// For each domain name, the shards that accept writes now but would stop if that domain failed.
     private func stoppedShards(by domains: [Domain], members: (Int) -> [String]) -> [String: [Int]] {
         var domainOfNode: [String: String] = [:]
         for domain in domains { for node in domain.nodes { domainOfNode[node] = domain.name } }

@@ -169,7 +169,8 @@ extension Problem {
         )
     }
 
-    /// Shards at `node` wait for other nodes. Those may be healthy, so the remedy does not advise giving them up.
+    /// Shards at `node` are waiting for other nodes. Those nodes may be healthy, so the remedy does not advise
+    /// recovering without them.
     package static func shardsWait(_ shards: [Int], at node: String, for others: [String]) -> Problem {
         Problem(
             .shardsWait,
@@ -262,7 +263,7 @@ extension Problem {
 // MARK: Clocks
 
 extension Problem {
-    /// - Parameter nodes: one whose clock is wrong, or two of which one has a wrong clock.
+    /// - Parameter nodes: the node whose clock is wrong, or two nodes that disagree if it is unclear which is wrong.
     package static func clockDiffers(_ nodes: [String], limitSeconds: Int64) -> Problem {
         let what =
             nodes.count == 1
@@ -300,7 +301,7 @@ extension Problem {
         )
     }
 
-    /// The node was not asked, and the others that were asked have evidence that its process has ended.
+    /// The node was not asked for its status, but its peers have evidence that its process has exited.
     package static func nodeEnded(_ node: String) -> Problem {
         Problem(
             .nodeDown,
@@ -333,15 +334,16 @@ extension Problem {
         )
     }
 
-    /// - Parameter message: names the node, and says what to do.
+    /// The node and the process that asked for its status do not accept each other's credentials.
+    /// - Parameter message: the whole text, which names the node and the remedy.
     package static func callerRefused(by node: String, _ message: String) -> Problem {
         Problem(.callerRefused, .warning, nodes: [node], message, remedy: "")
     }
 
     /// The links between one node and some others are down.
     /// - Parameters:
-    ///   - unreached: the nodes that it does not reach.
-    ///   - unreaching: the nodes that do not reach it.
+    ///   - unreached: the nodes that `node` cannot reach.
+    ///   - unreaching: the nodes that cannot reach `node`.
     ///   - isToBlame: whether the fault is probably at `node`, because it has several links and all are down.
     package static func linksDown(
         of node: String,
@@ -431,8 +433,9 @@ extension Problem {
         )
     }
 
-    /// - Parameter haveEnded: whether all nodes that do not answer are known to have ended. Otherwise one may serve the
-    ///   shards behind a partition, and `shardkv recover` would lose what they have.
+    /// Shards are waiting for nodes that nobody reaches.
+    /// - Parameter haveEnded: whether all silent nodes are known to have exited. If not, one of them may still serve
+    ///   the shards behind a partition, and `shardkv recover` would lose its writes.
     package static func shardsAwaitAbsent(_ shards: [Int], nodes: [String], haveEnded: Bool) -> Problem {
         Problem(
             .shardsAwaitAbsent,

@@ -1,6 +1,7 @@
 package import KVWire
 
-/// A problem in GetStatus. Kinds and severities travel as names, so a command can show those of a newer server.
+/// Converts a problem to and from its form in a GetStatus response. Kinds and severities are sent as names, so an older
+/// command can still show a newer server's problems.
 extension Problem {
     package init(_ report: ProblemReport) {
         self.init(

@@ -63,7 +63,7 @@ package struct Problem: Sendable, Hashable {
     /// The whole line: subject, summary and remedy.
     package var text: String { remedy.isEmpty ? statement : "\(statement): \(remedy)" }
 
-    /// The text as a list of problems shows it.
+    /// The text with a prefix for its severity, as it appears in a list of problems.
     package var line: String { (severity == .notice ? "note: " : "! ") + text }
 }
 

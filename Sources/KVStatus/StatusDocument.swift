@@ -200,7 +200,7 @@ private struct ConnectionsDocument: Encodable {
     }
 }
 
-/// One array for each measure, which is smaller than one object for each sample. The dashboard polls these.
+/// A node's load samples, which the dashboard polls. One array per metric is smaller than one object per sample.
 private struct LoadDocument: Encodable {
     let ageMs: [Int]
     let durationMs: [Int]

@@ -3,9 +3,10 @@ import KVWire
 
 /// Answers "may this node stop now?", for `shardkv node may-stop` and the admin path `/may-stop`.
 ///
-/// Each of the node's shards must keep enough replicas to accept writes. A shard that is configured with too few for
-/// that pauses during any stop, so it only needs all its other replicas, or a working disk if it has none. The
-/// durability level does not matter, because a graceful shutdown flushes all records.
+/// Each of the node's shards must keep enough replicas to accept writes. A shard that is configured with too few
+/// replicas for that refuses writes during any stop. For such a shard it is enough that all its other replicas are in
+/// sync or, if it has no others, that this node's disk works. The durability level does not matter, because a graceful
+/// shutdown flushes all records.
 package struct StopVerdict: Sendable {
     private let node: String
     /// Why the node should keep running, or empty if it may stop.

@@ -7,10 +7,11 @@ package final class DirectoryRegistry: Registry {
     package let location: String
     private let log: Mutex<WriteLog>
     private let nodes: NodeLocks
-    /// Holds this process' lock, for as long as the process lives.
+    /// The process id and node name for which this process holds the node lock. The lock is held until the process
+    /// exits.
     private let own = Mutex<(process: UInt64, node: String)?>(nil)
 
-    /// - Parameter path: a directory of its own, on a local disk.
+    /// - Parameter path: a directory on a local disk that is used for nothing else.
     package init(path: String) throws(RegistryError) {
         let folders = try RegistryFolders(path: path)
         location = RegistryLocation.resolved(path) ?? path
@@ -76,7 +77,7 @@ package final class DirectoryRegistry: Registry {
 
 extension DirectoryRegistry {
     package func begin(process: UInt64, node: String) async throws(RegistryError) {
-        // A process that was killed holds its lock for some milliseconds more.
+        // Retry for two seconds, because a process that was just killed may still hold its lock.
         for _ in 0..<100 {
             if try takeName(of: node, for: process) { return }
             do { try await Task.sleep(for: .milliseconds(20)) } catch { break }
@@ -88,8 +89,8 @@ extension DirectoryRegistry {
         )
     }
 
-    /// Takes the node's lock, once, and keeps it until the process ends.
-    /// - Returns: false if another process has it.
+    /// Takes the node's lock, unless this process already holds it, and keeps it until the process exits.
+    /// - Returns: false if another process holds the lock.
     func takeName(of node: String, for process: UInt64) throws(RegistryError) -> Bool {
         try own.withLock { own throws(RegistryError) in
             if let own { return own == (process, node) }

@@ -56,7 +56,8 @@ final class Folder: Sendable {
         }
     }
 
-    /// - Parameter flushed: the file is on disk when this returns.
+    /// Creates a file, which must not exist yet.
+    /// - Parameter flushed: whether to flush the file and its directory entry to disk before returning.
     func create(_ name: String, _ content: [UInt8], flushed: Bool = false) throws(RegistryError) {
         let file = descriptor(of: name, O_WRONLY | O_CREAT | O_EXCL)
         guard file >= 0 else { throw failure("create", name) }
@@ -68,8 +69,8 @@ final class Folder: Sendable {
         }
     }
 
-    /// The new name is on disk when this returns.
-    /// - Returns: whether there was a file of the old name.
+    /// Renames a file, and flushes the directory to disk.
+    /// - Returns: false if no file has the old name.
     func rename(_ old: String, to new: String) throws(RegistryError) -> Bool {
         guard renameat(descriptor, old, descriptor, new) == 0 else {
             if errno == ENOENT { return false }
@@ -103,7 +104,7 @@ final class Folder: Sendable {
     }
 }
 
-/// - Returns: whether all was written; otherwise `errno` says why.
+/// Writes all bytes to a file. Returns false on failure, with the reason in `errno`.
 func writeAll(_ content: [UInt8], to file: Int32) -> Bool {
     content.withUnsafeBytes { bytes in
         var offset = 0

@@ -17,7 +17,7 @@ final class FolderWatch: Sendable {
         let descriptor = inotify_init1(Int32(IN_CLOEXEC | IN_NONBLOCK))
         if descriptor >= 0 && inotify_add_watch(descriptor, path, UInt32(IN_MOVED_TO)) >= 0 {
             channel = NIOPipeBootstrap(group: eventLoop)
-                // A read with a buffer that is too small for an event fails.
+                // Use a fixed buffer size, because a read fails if its buffer is too small for an event.
                 .channelOption(.recvAllocator, value: FixedSizeRecvByteBufferAllocator(capacity: 4096))
                 .channelInitializer { channel in
                     channel.eventLoop.makeCompletedFuture {

@@ -6,12 +6,13 @@ internal import KVRegistry
 ///
 /// Each process appends a line such as `process 8123 pid 4711`, so the last line names the lock's holder.
 struct NodeLocks: Sendable {
-    /// Above this size the file starts again, so it lists the last few hundred processes.
+    /// Above this size the file is truncated, so it lists at most several hundred recent processes.
     private static let maxFileBytes = 32 << 10
 
     let folder: Folder
 
-    /// - Returns: the descriptor that holds the lock until it is closed; nil if another process has it.
+    /// Locks a node's file, and records the process in it.
+    /// - Returns: the descriptor, which holds the lock until it is closed, or nil if another process holds the lock.
     func lock(node: String, process: UInt64) throws(RegistryError) -> Int32? {
         let name = Self.fileName(of: node)
         let file = folder.descriptor(of: name, O_RDWR | O_CREAT | O_APPEND)
@@ -31,7 +32,7 @@ struct NodeLocks: Sendable {
         return file
     }
 
-    /// Of these processes, those that have ended for certain: their file is not locked, or a later process has it.
+    /// Returns the given processes that have certainly exited: their node's file is unlocked, or names a later process.
     func ended(_ processes: Set<UInt64>) -> Set<UInt64> {
         var ended: Set<UInt64> = []
         for name in (try? folder.names()) ?? [] {

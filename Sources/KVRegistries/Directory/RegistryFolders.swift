@@ -5,7 +5,8 @@ internal import KVRegistry
 /// The folders of a registry's directory.
 struct RegistryFolders {
     static let head = "head"
-    /// `head` is listed first, because a directory counts as a registry only while that folder exists.
+    /// The folders in the order of their removal. `head` is first, because a directory counts as a registry only while
+    /// that folder exists.
     static let all = [head, "writes", "nodes"]
 
     let head: Folder
@@ -66,7 +67,7 @@ struct RegistryFolders {
         if mkdir(path, 0o700) != 0 && errno != EEXIST { throw Folder.failure("make \(path)") }
     }
 
-    /// Detects the network file systems of the Linux kernel. A FUSE mount does not show where its files are.
+    /// Whether a `statfs` type is one of Linux's network file systems. Network mounts through FUSE are not detected.
     static func isNetworkFileSystem(_ type: UInt32) -> Bool {
         let types: [UInt32] = [
             0x6969,  // NFS

@@ -26,7 +26,7 @@ struct WriteName: Hashable, Comparable, CustomStringConvertible {
     }
 }
 
-/// A write as a file that people can read too:
+/// One write to the registry, in a human-readable file format:
 ///
 ///     after 57-1f3a9c20
 ///     58 shard/12 {"number":4}

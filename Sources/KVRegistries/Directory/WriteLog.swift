@@ -1,11 +1,11 @@
 internal import KVRegistry
 
-/// The registry's writes in a directory, without locks, because a process that is stopped while it holds one would
-/// stop all others.
+/// The registry's log of writes, stored in a directory. It uses no locks, because a process that is suspended while it
+/// holds a lock would block all others.
 ///
-/// Each write is a file in `writes/`, which names the write before it. The folder `head/` holds one empty file, whose
-/// name is that of the newest write. To write is to rename it: of several processes that try, one succeeds, and the
-/// others no longer find the old name. So a write exists as a whole or not at all, at whatever moment a process ends.
+/// Each write is a file in `writes/`, which names the write before it. The folder `head/` holds one empty file, named
+/// after the newest write. A process commits a write by renaming that file. If several processes try, one succeeds, and
+/// the others no longer find the old name. A write is therefore atomic, even if its process crashes.
 struct WriteLog: ~Copyable {
     /// The log is compacted after this many bytes of changes, or after the size of all entries if that is greater.
     /// Compaction writes all entries again and deletes the old files.
@@ -40,12 +40,12 @@ struct WriteLog: ~Copyable {
         }
     }
 
-    /// Throws if the log cannot be read, or its folder takes no file.
+    /// Throws if the log cannot be read, or no file can be created in `writes/`.
     mutating func check() throws(RegistryError) {
-        // If this process ends before it removes the file, the next compaction does.
+        // Create a trial file. If this process crashes before removing it, the next compaction removes it.
         let name = "\(WriteName(revision: try catchUp().revision + 1))"
         do throws(RegistryError) { try writes.create(name, [0]) } catch {
-            // The message must not change with each check.
+            // Strip the random file name, so that repeated checks give the same message.
             throw RegistryError(error.reason, error.message.replacing("/\(name)", with: "/…"))
         }
         writes.remove(name)
@@ -60,7 +60,8 @@ struct WriteLog: ~Copyable {
         }
     }
 
-    /// - Returns: false if another process was faster.
+    /// Writes the file of a write, and commits it by renaming the file in `head/`.
+    /// - Returns: false if another process committed a write first.
     private mutating func commit(_ write: RegistrySnapshot, after previous: WriteName) throws(RegistryError) -> Bool {
         let name = WriteName(revision: write.revision)
         var file = WriteFile(previous: previous, entries: write.entries)
@@ -85,7 +86,7 @@ struct WriteLog: ~Copyable {
         return true
     }
 
-    /// Removes the files of earlier revisions, and those of processes that lost the race and ended.
+    /// Removes the files of earlier revisions, including those left by processes that crashed before committing.
     private func removeWrites(before name: WriteName) {
         for other in (try? writes.names())?.compactMap({ WriteName($0) }) ?? []
         where other.revision <= name.revision && other != name {
@@ -96,7 +97,7 @@ struct WriteLog: ~Copyable {
 
 extension WriteLog {
     private func readHead() throws(RegistryError) -> WriteName {
-        // A listing during a rename may show neither name.
+        // Retry, because a listing during a rename may show neither the old name nor the new one.
         for _ in 0..<100 {
             if let name = try head.names().compactMap({ WriteName($0) }).max() { return name }
         }
@@ -121,8 +122,8 @@ extension WriteLog {
         return true
     }
 
-    /// After a power failure the newest files may be empty. This falls back to the newest intact write, and makes sure
-    /// that no revision is reused.
+    /// Falls back to the newest intact write when later files are missing or damaged, as after a power failure. It
+    /// keeps the revision of `name`, so that no revision is reused.
     /// - Returns: false if another process has written meanwhile.
     private mutating func recover(_ name: WriteName) throws(RegistryError) -> Bool {
         (table, newest, room) = (RegistryTable(), nil, 0)

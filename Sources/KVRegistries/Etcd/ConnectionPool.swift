@@ -2,10 +2,10 @@ internal import NIOCore
 internal import NIOPosix
 internal import Synchronization
 
-/// The connections to one server. With TLS, a new connection costs both sides far more than a request, so machines that
-/// lack CPU would do nothing but handshakes. The pool therefore keeps its connections, and opens one at a time.
+/// The connections to one server. A TLS handshake costs both sides far more than a request, and could use up all the
+/// CPU of a busy machine. The pool therefore reuses its connections, and opens only one at a time.
 final class ConnectionPool: Sendable {
-    /// How long an idle connection is reused. An older one may have died silently.
+    /// How long a connection may be idle and still be reused. An older one may have died silently.
     private static let maxAge = Duration.seconds(5)
 
     private let idle = Mutex<[(connection: HTTPConnection, since: ContinuousClock.Instant)]>([])
@@ -14,9 +14,11 @@ final class ConnectionPool: Sendable {
 
     deinit { for entry in idle.withLock({ $0 }) { entry.connection.close() } }
 
-    /// An idle connection, or else a new one. The caller must send a request on it, or close it.
-    /// - Parameter isNeeded: is asked after each wait for another caller's handshake.
-    /// - Throws: the error of `connect`, also of another caller's; `CancellationError` if none is needed any more.
+    /// Returns an idle connection, or else a new one. The caller must send a request on it, or close it.
+    /// - Parameter isNeeded: whether the caller still needs a connection. It is checked after each wait for another
+    ///   caller's handshake.
+    /// - Throws: the error of this caller's `connect` or of the handshake that it waited for, or `CancellationError` if
+    ///   `isNeeded` returns false.
     func take(
         while isNeeded: () -> Bool,
         connect: () async throws -> HTTPConnection
@@ -56,7 +58,7 @@ final class ConnectionPool: Sendable {
         return nil
     }
 
-    /// - Returns: a future for the current handshake, and its promise if the caller must perform that handshake.
+    /// Returns a future for the current handshake, and its promise if the caller must perform that handshake.
     private func joinHandshake() -> (ended: EventLoopFuture<Void>, mine: EventLoopPromise<Void>?) {
         handshake.withLock { handshake in
             if let handshake { return (handshake, nil) }

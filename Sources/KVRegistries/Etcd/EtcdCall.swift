@@ -2,12 +2,12 @@ internal import KVRegistry
 
 /// Hedges and retries one request across the members of etcd. It has no I/O and no clock.
 ///
-/// The request goes to one member, and at each tick to one more, so a dead member costs one tick. A request that a
-/// member has forwarded to a dead leader is lost without an error. The call therefore polls the members' Raft terms,
-/// and retries where the term has grown or a member has become reachable again. An etcd that is merely slow gets at
-/// most one copy for each member.
+/// The request goes to one member, and at each call of `tick` to one more, so a dead member costs one tick. A request
+/// that a member has forwarded to a dead leader is lost without an error. The call therefore probes the members for
+/// their Raft terms, and resends to a member whose term has grown or that has become reachable again. An etcd that is
+/// merely slow gets the request at most once per member.
 ///
-/// A copy is one transmission of the request, a probe asks a member for its term, and a tick is a call of `tick`.
+/// A copy is one transmission of the request.
 struct EtcdCall {
     enum Reply: Sendable {
         case answer(EtcdAnswer)
@@ -19,7 +19,7 @@ struct EtcdCall {
         case unsent(String)
         /// This member may have executed the request.
         case lost(String)
-        /// As `lost`, but the member lives, and may succeed soon: for example, its leader has changed.
+        /// Like `lost`, but the member is running and a retry may succeed soon, for example after a change of leader.
         case interrupted(String)
     }
 
@@ -27,9 +27,9 @@ struct EtcdCall {
         case send(member: Int)
         /// Ask the member for its term.
         case probe(member: Int)
-        /// - wasRepeated: another copy of the request may have been executed before.
+        /// Return the response. `wasRepeated` is true if another copy of the request may have been executed before.
         case succeed(member: Int, EtcdAnswer, wasRepeated: Bool)
-        /// - isAway: no member has answered.
+        /// Throw the error. `isAway` is true if etcd is unreachable, rather than refusing the request.
         case fail(RegistryError, isAway: Bool)
     }
 
@@ -45,7 +45,7 @@ struct EtcdCall {
     private let endpoints: [EtcdAddress.Endpoint]
     private var members: [Member]
     private var untried: ArraySlice<Int>
-    /// The copies of the request that wait for their replies.
+    /// The number of copies of the request that are in flight.
     private var openCount = 0
     /// Whether a copy of the request has failed, but may still have been executed.
     private var isInDoubt = false
@@ -59,8 +59,8 @@ struct EtcdCall {
         untried = endpoints.indices.map { (first + $0) % endpoints.count }[...]
     }
 
-    /// Call it at the start, and then regularly.
-    /// - Parameter isLate: the call's time is over, so it only waits for the copies that are under way.
+    /// Returns the next steps. Call it once at the start, and then at regular intervals.
+    /// - Parameter isLate: whether the call's deadline has passed. No more probes or retries are started then.
     mutating func tick(isLate: Bool) -> [Step] {
         self.isLate = isLate
         if let member = untried.popFirst() { return send(to: member) }
@@ -70,7 +70,8 @@ struct EtcdCall {
         return idle.map { .probe(member: $0) }
     }
 
-    /// - Parameter term: nil if the member did not answer.
+    /// Handles the result of a probe.
+    /// - Parameter term: the member's Raft term, or nil if it did not answer.
     mutating func probed(_ member: Int, term: UInt64?) -> [Step] {
         members[member].isProbed = false
         if term == nil { members[member].wasAway = true }

@@ -8,7 +8,7 @@ internal import KVRegistry
 
 /// The messages of etcd's JSON interface (version 3.4 or later) that the registry needs, for the keys below one prefix.
 ///
-/// There, bytes stand in Base64, and numbers of 64 bits in quotes.
+/// That interface encodes bytes in Base64, and 64-bit numbers as strings.
 struct EtcdMessages {
     let prefix: String
 
@@ -45,10 +45,11 @@ struct EtcdMessages {
     /// A request for the revision of one key. With nil, it reads a key that does not exist.
     func read(_ name: String?) -> String { Self.json(Keys(key: key(name ?? ""), keysOnly: true)) }
 
-    /// A read that a member answers without its leader.
+    /// A serializable read, which a member serves without contacting the leader.
     var localRead: String { Self.json(Keys(key: key(""), keysOnly: true, serializable: true)) }
 
-    /// A write whose condition never holds, and which does a `read` instead.
+    /// A transaction that tests whether etcd accepts writes. Its condition is always false, so it only reads the key's
+    /// revision, like `read`.
     func trialWrite(reading name: String?) -> String {
         Self.json(
             Transaction(
@@ -71,7 +72,9 @@ struct EtcdMessages {
         return Self.json(["create_request": keys])
     }
 
-    /// - Parameter newest: the last write that is known. If it is missing, nothing is written.
+    /// A transaction with one independent compare-and-set for each change.
+    /// - Parameter newest: the newest write that this process has seen. If etcd lacks it, etcd has been rolled back,
+    ///   and nothing is written.
     func transaction(_ changes: ArraySlice<RegistryChange>, newest: (key: String, revision: UInt64)?) -> String {
         let operations = changes.map { change in
             Transaction.Operation(

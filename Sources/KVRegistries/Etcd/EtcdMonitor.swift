@@ -2,7 +2,7 @@ import KVRegistry
 
 /// Finds the voting members of etcd, and probes each of them.
 ///
-/// The list comes from etcd, so it has members that were added later, and lacks those that were removed.
+/// The list comes from etcd rather than from `--registry`, so it reflects members that were added or removed since.
 package struct EtcdMonitor: Sendable {
     package struct Member: Sendable, Hashable {
         /// The member's id in hexadecimal, as `etcdctl` prints it.
@@ -20,8 +20,8 @@ package struct EtcdMonitor: Sendable {
     private typealias Endpoint = EtcdAddress.Endpoint
     private typealias Replies = [Endpoint: EtcdCall.Reply]
 
-    /// The time from one probe to the next. It and the timeout are shorter than the life of an idle connection, so
-    /// probes need no new TLS handshakes.
+    /// The time between probes. Both this and `timeout` are shorter than the connection pool's idle limit, so probes
+    /// need no new TLS handshakes.
     package static let interval = Duration.seconds(3)
     private static let timeout = Duration.seconds(4)
     private static let statusPath = "/v3/maintenance/status"
@@ -29,7 +29,7 @@ package struct EtcdMonitor: Sendable {
     private let listed: [Endpoint]
     private let tls: EtcdRegistry.TLS?
     private var pools: [Endpoint: ConnectionPool] = [:]
-    /// The last list that etcd gave. It stays while etcd does not answer.
+    /// The voting members that etcd last listed. They are kept while etcd does not answer.
     private var voters: [EtcdAnswer.Member] = []
 
     package init(_ registry: EtcdRegistry) {
@@ -37,11 +37,11 @@ package struct EtcdMonitor: Sendable {
         tls = registry.tls
     }
 
-    /// - Returns: the members, sorted by name, or empty if etcd has never listed them.
+    /// Probes all voting members, and returns them sorted by name. The list is empty if etcd has never listed them.
     package mutating func probe() async -> [Member] {
         var replies = await ask(listed, Self.statusPath)
         let answering = listed.filter { replies[$0]?.answer != nil }
-        // A member without a leader may have a stale list.
+        // Get the list from a member that has a leader, because any other may have a stale list.
         if let source = answering.first(where: { replies[$0]?.answer?.leader != nil }),
             let members = await ask([source], "/v3/cluster/member/list")[source]?.answer?.members
         {
@@ -59,7 +59,7 @@ package struct EtcdMonitor: Sendable {
     private func member(_ voter: EtcdAnswer.Member, _ replies: Replies, isBalanced: Bool) -> Member {
         let id = UInt64(voter.id).map { String($0, radix: 16) } ?? voter.id
         let endpoints = voter.endpoints + (voter.peerURLs ?? []).compactMap(EtcdAddress.endpoint(ofURL:))
-        // A member may advertise an address that is valid only on its own host.
+        // Prefer an address that other hosts can use, because a member may advertise one that is valid only locally.
         let address = endpoints.first { !["localhost", "127.0.0.1", "::1", "0.0.0.0"].contains($0.host) }
         return Member(
             id: id,

@@ -11,9 +11,9 @@ extension EtcdRegistry {
 
     /// Sends a request until a member answers it. The request may be executed more than once.
     ///
-    /// - Parameter timeout: for the answer of one member. It defaults to the registry's timeout.
+    /// - Parameter timeout: how long to wait for one member's response. It defaults to the registry's timeout.
     /// - Returns: the answer, and whether another copy of the request may have been executed before.
-    /// - Throws: an error that is in doubt if a member may have executed the request.
+    /// - Throws: an error with `isInDoubt` set if a member may have executed the request.
     func call(
         _ path: String,
         _ body: String,
@@ -35,15 +35,15 @@ extension EtcdRegistry {
         }
     }
 
-    /// Performs the steps of an `EtcdCall`.
+    /// Sends a request to etcd's members. `EtcdCall` decides when to hedge and retry, and this function does the I/O.
     private func callMembers(
         _ path: String,
         _ body: String,
         timeout: Duration
     ) async throws(RegistryError) -> (answer: EtcdAnswer, wasRepeated: Bool) {
         let (events, sink) = AsyncStream.makeStream(of: Event.self)
-        // The call does not wait for the slower members. Their requests end by themselves, and leave their connections
-        // for later calls. Those that still wait for a connection are not sent.
+        // The call returns with the first response. Requests to slower members finish in the background, and return
+        // their connections to the pool. A request that is still waiting for a connection is not sent.
         let (first, term, hedgeTime) = state.withLock { ($0.member, $0.term, $0.hedgeTime) }
         let ticks = Task { while (try? await Task.sleep(for: hedgeTime)) != nil { sink.yield(.tick) } }
         defer { ticks.cancel() }
@@ -65,7 +65,7 @@ extension EtcdRegistry {
                     sentAt[member] = .now
                     Task { sink.yield(.replied(member: member, await ask(member, path, body))) }
                 case .probe(let member):
-                    // A member tells its Raft term without asking its leader.
+                    // Use a serializable read, which reports the member's Raft term without involving the leader.
                     Task {
                         let reply = await ask(member, "/v3/kv/range", self.messages.localRead)
                         let term: UInt64? = if case .answer(let answer) = reply { answer.term } else { nil }
@@ -121,7 +121,7 @@ extension EtcdRegistry {
         // etcd reports errors with gRPC status codes.
         switch answer.code {
         case 8:
-            // All nodes use the same words, whichever member they ask, so that the status lists the problem once.
+            // Omit the member's address, so that all nodes report the same text and the status lists the problem once.
             let advice = " (if it is out of space, see docs/operations.md, \"When etcd is full\")"
             return .refused(RegistryError(.unavailable, "etcd takes no writes: \(message)\(advice)"))
         case 3: return .invalid(RegistryError(.unusable, "etcd at \(endpoint) refuses: \(message)"))

@@ -3,7 +3,7 @@ internal import NIOCore
 internal import Synchronization
 
 extension EtcdRegistry {
-    /// How often an open watch is compared with what other calls have read.
+    /// How often `supervise` checks that an open watch is still keeping up.
     private var superviseTime: Duration { state.withLock { $0.hedgeTime } * 2.5 }
 
     package func changes(since revision: UInt64) -> AsyncStream<RegistrySnapshot> {
@@ -35,7 +35,7 @@ extension EtcdRegistry {
 
     /// Catches up with etcd, and then watches one member until that fails.
     private func follow() async {
-        // The pause keeps a fault that lasts from causing a busy loop.
+        // Pause between attempts, so that a persistent failure does not cause a busy loop.
         var next = ContinuousClock.now + .milliseconds(200)
         do throws(RegistryError) {
             try await refresh()
@@ -78,8 +78,9 @@ extension EtcdRegistry {
         }
     }
 
-    /// A connection can die without an error. So this returns when the watch's member no longer answers first, or when
-    /// the watch has missed a write that another call has read.
+    /// Returns when the watch should be restarted, because its connection may have died silently: another member has
+    /// become the first to respond, the watch has missed a write that another request has read, or the cache needs a
+    /// full read.
     private func supervise(_ member: Int, _ progress: WatchProgress) async {
         var due: UInt64 = 0
         while (try? await Task.sleep(for: superviseTime)) != nil {

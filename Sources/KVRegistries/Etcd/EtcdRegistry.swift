@@ -26,12 +26,12 @@ package final class EtcdRegistry: Registry {
         /// Whether all entries must be read again: the cache is new, a key was deleted, or etcd was unreachable and may
         /// have been restored from a backup.
         var needsFullRead = true
-        /// The greatest revision that was seen of each key.
+        /// The greatest revision seen for each key.
         var revisions: [String: UInt64] = [:]
         /// Whether the last full read was older than `revisions`, which means that etcd was rolled back. Writes are
         /// refused until that is repaired (rule R12 in docs/replication.md).
         var isOutdated = false
-        /// The last write that is known.
+        /// The newest write that this process has seen.
         var newest: Write?
         var lastCheck: (at: ContinuousClock.Instant, failure: RegistryError?)?
         /// The watchers to signal when the cache changes.
@@ -84,7 +84,8 @@ package final class EtcdRegistry: Registry {
         return snapshot(since: 0)
     }
 
-    /// Sends a write whose condition never holds. It needs a quorum, their disks and room, but changes nothing.
+    /// Sends a write whose condition is always false. It changes nothing, but needs a quorum with working disks and
+    /// free space.
     package func check() async throws(RegistryError) {
         if let last = state.withLock({ $0.lastCheck }), ContinuousClock.now < last.at + Self.checkInterval {
             if let failure = last.failure { throw failure }
@@ -97,7 +98,7 @@ package final class EtcdRegistry: Registry {
             try await catchUp(to: answer.revision, found: found.first, expected: newest)
             state.withLock { $0.lastCheck = (began, nil) }
         } catch {
-            // A full etcd still answers reads.
+            // Refresh the cache anyway, because an etcd that is out of space still serves reads.
             if !state.withLock({ $0.needsFullRead }) { try? await refresh() }
             if !Task.isCancelled { state.withLock { $0.lastCheck = (began, error) } }
             throw error
@@ -111,6 +112,8 @@ package final class EtcdRegistry: Registry {
         try await catchUp(to: answer.revision, found: messages.entries(answer).first, expected: newest)
     }
 
+    /// Brings the cache up to date. It reads all entries if etcd lacks the write `expected`, and otherwise only the
+    /// changes.
     /// - Parameter revision: etcd's current revision.
     /// - Parameter found: etcd's entry for the key of the write `expected`.
     private func catchUp(to revision: UInt64, found: RegistryEntry?, expected: Write?) async throws(RegistryError) {
@@ -126,7 +129,7 @@ package final class EtcdRegistry: Registry {
     private func readAll() async throws(RegistryError) {
         // Read the known revisions before the request, because answers may arrive out of order.
         let known = state.withLock(\.revisions)
-        // etcd has just answered, so it lives. A busy one needs more time for thousands of entries.
+        // Use a longer timeout: etcd has just responded, and a busy one needs more time for thousands of entries.
         let answer = try await read(messages.range(since: 0), timeout: timeout * 6)
         let entries = messages.entries(answer)
         let keptCount = entries.count { entry in known[entry.key].map { entry.revision >= $0 } ?? false }
@@ -144,11 +147,12 @@ package final class EtcdRegistry: Registry {
         }
     }
 
-    /// Adds entries to the cache. They must include all that it lacks up to etcd's `revision`.
+    /// Adds entries to the cache. They must include every entry that the cache lacks up to etcd's `revision`.
     func take(_ entries: [RegistryEntry], completeAt revision: UInt64) {
         learn(entries)
         let listeners = state.withLock { state in
-            // The cache does not adopt etcd's revision: a backup with all of our writes may lack those of other users.
+            // Give the table its newest entry's revision, not etcd's. Other users of etcd advance that revision too, so
+            // it can go back after a restore that lost none of this cluster's writes.
             state.table.apply(RegistrySnapshot(entries: entries, revision: entries.last?.revision ?? 0))
             state.completeAt = revision
             return Array(state.listeners.values)
@@ -182,7 +186,7 @@ package final class EtcdRegistry: Registry {
         let (answer, wasRepeated) = try await call("/v3/kv/txn", body)
         guard var outcomes = messages.outcomes(answer), outcomes.count == changes.count else { throw wentBack }
         for (index, change) in changes.enumerated() where wasRepeated {
-            // The conflict is with an earlier copy of this request.
+            // A conflict with the same value comes from an earlier copy of this request, so count it as written.
             if case .conflict(let entry?) = outcomes[index], entry.value == change.value,
                 entry.revision > change.expected
             {
@@ -195,8 +199,8 @@ package final class EtcdRegistry: Registry {
         return outcomes
     }
 
-    /// As many changes as etcd takes in one transaction, at least one: by default 128 operations and 1.5 MiB, and
-    /// each key once.
+    /// Returns the longest prefix of the changes, at least one, that fits into one transaction. It stays below etcd's
+    /// default limits of 128 operations and 1.5 MiB, and contains no key twice.
     private static func transaction(of changes: ArraySlice<RegistryChange>) -> ArraySlice<RegistryChange> {
         var keys: Set<String> = []
         var bytes = 0

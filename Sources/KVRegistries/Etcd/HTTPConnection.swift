@@ -10,7 +10,8 @@ struct HTTPConnection: Sendable {
     static let connectTimeout = TimeAmount.seconds(2)
 
     let channel: any Channel
-    /// Succeeds when the first request has left, so after a TLS handshake. Fails if the connection ends before.
+    /// Succeeds when the first request has been written, which implies that any TLS handshake is complete. Fails if the
+    /// connection closes before that.
     let established: EventLoopPromise<Void>
     private let reader = Reader()
 
@@ -36,7 +37,7 @@ struct HTTPConnection: Sendable {
         get async { (try? await channel.eventLoop.submit { channel.isActive }.get()) == true }
     }
 
-    /// Sends a request. Its answer ends early if the connection does.
+    /// Sends a request. The response stream ends early if the connection closes.
     func send(_ head: HTTPRequestHead, body: String) -> Answer {
         let (answer, sink) = Answer.makeStream()
         channel.eventLoop.execute {

@@ -3,12 +3,12 @@ internal import NIOCore
 internal import NIOHTTP1
 internal import NIOPosix
 
-/// A POST request over HTTP/1.1. It tells a request that could not be sent from an answer that was lost.
+/// A POST request over HTTP/1.1. Its errors distinguish a request that was never sent from a response that was lost.
 struct HTTPPost {
     enum Failure: Error {
         /// Nothing was sent.
         case unreachable(String)
-        /// It was sent, but there is no answer, or not all of it.
+        /// The request may have been sent, but the response is missing or incomplete.
         case lost(String)
     }
 
@@ -18,12 +18,12 @@ struct HTTPPost {
     var body: String
     /// The pool to take a connection from. If nil, the request opens its own connection.
     var pool: ConnectionPool?
-    /// Whether it should still be sent, after it has waited for a connection of the pool.
+    /// Whether the request is still needed. It is checked after waiting for a connection from the pool.
     var isNeeded: @Sendable () -> Bool = { true }
 
     /// - Parameters:
-    ///   - timeout: for the answer, to its end; the connection closes then. Nil for no limit.
-    ///   - receive: takes the next bytes of the answer, and returns false to close the connection.
+    ///   - timeout: the time limit for the whole response, after which the connection is closed, or nil for no limit.
+    ///   - receive: is called with each chunk of the response body, and returns false to close the connection.
     /// - Returns: the status code.
     func send(timeout: TimeAmount?, receive: (ByteBuffer) -> Bool) async throws(Failure) -> UInt {
         let connection: HTTPConnection

@@ -1,11 +1,11 @@
 internal import Glibc
 
 extension RegistryLocation {
-    /// For how long a registry outlives the folder of its map file, and its last process.
+    /// How long after its last write an orphaned registry is kept.
     private static let secondsUntilRemoval = 24 * 60 * 60
 
-    /// Removes registries that nobody can find again, because the folder of their map file is gone, and links that
-    /// lead nowhere.
+    /// Removes dangling symbolic links and orphaned registries. A registry is orphaned if the folder of its map file is
+    /// gone, and no process is using it.
     package func removeUnused(now: Int = time(nil)) {
         removeUnused(in: "", now: now)
     }

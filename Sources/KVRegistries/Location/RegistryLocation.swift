@@ -4,11 +4,12 @@ package import KVRegistry
 /// Finds the registry of a cluster on one machine by the shard map file that its servers were given.
 ///
 /// The registry of /srv/kv/map.json is the directory srv/kv/map.json below `root`.
-/// 1. A path that has a registry keeps it, whatever becomes of the file. So does the path that a symbolic link led to.
-/// 2. Each node may have a map file of its own. So a new path joins a living cluster whose map file is in the same
-///    folder and names the same nodes: its directory is a link to that cluster's. Unless a living process serves
-///    there under this node's name already, for then it is another cluster.
-/// 3. Otherwise it gets a new registry.
+/// 1. A path that already has a registry keeps it, even if the file is replaced. If the path is a symbolic link, its
+///    target gets the same registry.
+/// 2. Each node may have its own map file. So a new path joins a running cluster whose map file is in the same folder
+///    and names the same nodes, unless that cluster already has a running process with this node's name. The new path's
+///    directory becomes a symbolic link to that cluster's registry.
+/// 3. Any other path gets a new registry.
 package struct RegistryLocation: Sendable {
     package let root: String
 
@@ -28,13 +29,13 @@ package struct RegistryLocation: Sendable {
         }
     }
 
-    /// Opens the registry, and begins this process there: so the next process that looks sees a living cluster.
+    /// Opens the registry, and takes this node's lock in it, so that the next server to start finds a running cluster.
     ///
     /// - Parameters:
     ///   - map: the path of the shard map file.
-    ///   - nodes: names the nodes of a map file, and what else tells its cluster from others; nil if the file cannot
-    ///     be read.
-    /// - Returns: a registry whose `begin` is to be called as always; it fails if this node is running already.
+    ///   - nodes: given the path of a map file, returns its node names and any other strings that identify its cluster,
+    ///     or nil if the file cannot be read.
+    /// - Returns: the registry. The caller must still call its `begin`, which fails if this node is already running.
     package func open(
         map: String,
         node: String,

@@ -16,11 +16,12 @@ package struct ClusterPolicy: Sendable, Hashable {
     package var replaceAfterMilliseconds: UInt64 = 300_000
     /// No replica moves before this wall-clock time, in milliseconds since 1970.
     package var pausedUntilMilliseconds: UInt64 = 0
-    /// The nodes that are to have no shards.
+    /// The nodes that an operator has removed. The planner moves all shards off them.
     package var removed: Set<String> = []
     package var unknownFields = UnknownFields()
 
-    /// How long a node that has returned must answer before it gets replicas, and before its absence is forgotten.
+    /// How long a node must stay responsive after an absence before it gets replicas again and the absence is
+    /// forgotten.
     package var steadyAfterMilliseconds: UInt64 { min(60_000, replaceAfterMilliseconds / 5) }
 
     package init(nodeCount: Int, shardCount: Int, replicas: Int) {

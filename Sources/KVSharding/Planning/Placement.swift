@@ -1,6 +1,7 @@
 /// The assignment of shards to nodes while the planner changes it. Nodes and shards are numbers from 0.
 ///
-/// Each step is deterministic. It balances counts while the nodes have room, and bytes when one is nearly full.
+/// Every operation is deterministic. Nodes are balanced by replica count while they have free memory, and by bytes once
+/// a node is nearly full.
 ///
 /// A shard's *list* is the nodes assigned to it. A *target* is a node that may receive replicas.
 struct Placement {
@@ -29,12 +30,12 @@ struct Placement {
 
     /// Groups of nodes that fail together: zones, or hosts.
     struct Groups {
-        /// Each node's group.
+        /// The group number of each node.
         let numbers: [Int]
         private var limits: [Int] = []
 
-        /// - Parameter staying: whether each node remains in the cluster. Unresponsive nodes do, so that the replicas
-        ///   of an unreachable zone are not crowded into the other zones.
+        /// - Parameter staying: whether each node remains in the cluster. Unresponsive nodes count as remaining, so
+        ///   that the replicas of an unreachable zone are not crowded into the other zones.
         init(_ names: [String], staying: [Bool], mostReplicas: Int) {
             var known: [String: Int] = [:]
             numbers = names.map { name in
@@ -80,7 +81,7 @@ struct Placement {
     var isMovable: [Bool]
     /// Whether moving a replica clears its shard's `isMovable`, so that the shard is not rebalanced twice in one plan.
     var movesEachShardOnce = false
-    /// The nodes that got no replica only because they lack the memory.
+    /// The nodes that were rejected for some replica because they lack the memory.
     private(set) var fullNodes: Set<Int> = []
 
     private let shardBytes: [Int]
@@ -88,7 +89,7 @@ struct Placement {
     private let hosts: Groups
     /// Whether every shard needs exactly one replica in each zone. Balancing can then move replicas only within a zone.
     private let isTight: Bool
-    /// Each node's shards, and how many they are.
+    /// The shards of each node, and their count.
     private var held: [[Int]]
     private var loads: [Int]
 
@@ -114,7 +115,7 @@ struct Placement {
 
     // MARK: Single replicas
 
-    /// Puts `new` in the place of `old`. Without `old` the list grows, and without `new` it shrinks.
+    /// Replaces `old` by `new` in a shard's list. If `old` is nil the list grows, and if `new` is nil it shrinks.
     mutating func move(_ shard: Int, from old: Int?, to new: Int?) {
         if let old, let place = lists[shard].firstIndex(of: old) {
             if let new { lists[shard][place] = new } else { lists[shard].remove(at: place) }
@@ -184,7 +185,8 @@ struct Placement {
         return false
     }
 
-    /// The zones that can take no replica of a shard. Most nodes of a large cluster are ruled out by that alone.
+    /// The zones that already hold their limit of this shard's replicas. This cheap test rules out most nodes of a
+    /// large cluster.
     private func closedZones(_ shard: Int, for old: Int?) -> [Int] {
         lists[shard].filter { !zones.admit($0, to: lists[shard], for: old, replicas: replicas[shard]) }
             .map { zones.numbers[$0] }
@@ -197,8 +199,8 @@ struct Placement {
         return Int(random.next() % UInt64(max(1, limit)))
     }
 
-    /// Returns the best node to take a shard's replica from: one in the shard's most crowded zone or host, preferring
-    /// the node with the most shards.
+    /// Returns the node that should give up its replica of the shard. It prefers the shard's most crowded zone, then
+    /// its most crowded host, then a replica that is only planned, and then the node with the most shards.
     func mostDispensable(_ shard: Int) -> Int {
         let list = lists[shard]
         func rank(_ node: Int) -> (Int, Int, Int, Int) {
@@ -333,7 +335,7 @@ struct Placement {
     }
 
     /// Shifts one primary role from `start` to a node that has at least two fewer, and returns whether it could. The
-    /// two may share no shard, so it searches for a chain in which each node hands one shard over to the next.
+    /// two nodes may have no shard in common, so it searches for a chain of nodes, each handing one shard to the next.
     private mutating func passPrimary(from start: Int, _ leads: inout [[Int]]) -> Bool {
         var reachedBy: [Int: Int] = [start: -1]
         var queue = [start]

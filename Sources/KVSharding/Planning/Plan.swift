@@ -1,6 +1,6 @@
 /// The planner's result: the next shard map, its replica moves, and the reasons that prevent further moves.
 package struct Plan: Sendable, Equatable {
-    /// One replica that a node gets, or loses, or both.
+    /// A change to one replica. `from` is nil if the replica is added, and `to` is nil if it is removed.
     package struct Move: Sendable, Hashable {
         package let shard: Int
         package let from: String?
@@ -10,8 +10,8 @@ package struct Plan: Sendable, Equatable {
     package enum Reason: Sendable, Hashable {
         case firstMapWaits(present: Int, wanted: Int)
         case paused
-        /// These nodes do not answer, but have not been away long enough to be replaced, or other nodes still hear
-        /// them.
+        /// These nodes do not answer, but are not replaced yet: the policy's delay has not passed, or they are still
+        /// in-sync replicas of a shard that is being served.
         case silent(nodes: [String])
         /// These nodes do not answer, and the other nodes are too few to take their replicas.
         case noSpare(nodes: [String], others: Int)

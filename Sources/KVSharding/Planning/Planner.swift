@@ -2,7 +2,7 @@
 ///
 /// The map is only a goal; each shard's view lists its actual replicas. A member (an in-sync replica) leaves only when
 /// its replacements are members, so a bad plan causes needless copying, but loses no data. docs/shard-map.md lists the
-/// steps and the guards.
+/// planner's steps and safeguards.
 package struct Planner: Sendable {
     /// Whether a node can hold its shards.
     package enum Condition: Sendable, Hashable {
@@ -29,7 +29,8 @@ package struct Planner: Sendable {
         package var canJoin: Bool { isSteady || self == .returned }
     }
 
-    /// The health of the nodes, as one node has tracked it over time. A single status response does not reveal it.
+    /// The health of the nodes, as one node has tracked it over time. It cannot be derived from a single status
+    /// response.
     package struct Observation: Sendable {
         package let conditions: [String: Condition]
         /// The nodes that have announced their shutdown.
@@ -76,16 +77,16 @@ package struct Planner: Sendable {
             shardBytes[shard] = Self.bytes(keys: Int(clamping: keys), bytes: Int(clamping: bytes))
         }
 
-        /// The memory that the node uses beyond its shards. Most of it belongs to departed shards, and will be freed
-        /// later.
+        /// The node's memory usage beyond the estimated size of its shards plus 12.5 %. Most of it belongs to shards
+        /// that have moved away, and will be freed later.
         fileprivate var excessBytes: Int { max(0, usedBytes - shardBytes.values.reduce(0, +) / 8 * 9) }
 
         /// Estimates the memory for `keys` records whose keys and values total `bytes`.
         package static func bytes(keys: Int, bytes: Int) -> Int { bytes + keys * recordBytes }
     }
 
-    /// The maximum number of replicas that a node may have left to copy. Shards at their minimum of members may exceed
-    /// it.
+    /// The maximum number of unfinished incoming copies per node. An urgent move for a shard at its minimum of members
+    /// may exceed it.
     package static let incomingMax = 16
 
     package var policy: ClusterPolicy
@@ -138,7 +139,7 @@ package struct Planner: Sendable {
 
     fileprivate func address(of name: String) -> NodeAddress { registrations[name]?.node.address ?? map!.nodes[name]! }
 
-    /// The zone that the node or the map names.
+    /// The zone from the node's registration, or else from the map.
     fileprivate func zone(of name: String) -> String? { registrations[name]?.node.zone ?? map?.zones[name] }
 }
 
@@ -147,13 +148,13 @@ private struct Round {
     private let input: Planner
     private let names: [String]
     private let conditions: [Planner.Condition]
-    /// Each shard's members by its view, and those of them that answer and have their records.
+    /// For each shard, the members in its view, and the subset of them that are reachable and have not restarted.
     private let members: [[Int]]
     private let live: [[Int]]
     /// Whether each node is to be replaced as dead. That requires both that the planner cannot reach it, and that the
     /// shards with live members have dropped it.
     private let isDead: [Bool]
-    /// For each node, the replicas that it has yet to copy.
+    /// For each node, the number of replicas that it has yet to copy.
     private var incoming: [Int]
     private var placement: Placement
     var reasons: [Plan.Reason] = []
@@ -261,7 +262,7 @@ private struct Round {
 
     private var isCopying: Bool { names.indices.contains { incoming[$0] > 0 && conditions[$0].answers } }
 
-    /// The shards, those with the fewest live replicas first.
+    /// All shards, ordered by ascending number of live members.
     private var byUrgency: [Int] { live.indices.sorted { (live[$0].count, $0) < (live[$1].count, $1) } }
 
     /// Replaces the nodes that will not become members, and gives each shard the policy's number of nodes.
@@ -311,8 +312,8 @@ private struct Round {
     private func stayingCount(_ shard: Int) -> Int { live[shard].count { conditions[$0] != .draining } }
 
     /// Replaces nodes without the policy's delay where a shard cannot afford to wait. A shard at its minimum of members
-    /// may use a node that has just joined the cluster (`.new`). One that a shutdown would take below the minimum may
-    /// use any node.
+    /// may use a node that has just joined the cluster (`.new`). A shard that a shutdown would take below its minimum
+    /// may use any node that can join.
     private mutating func keepMinimums() {
         for shard in byUrgency where !live[shard].isEmpty && stayingCount(shard) <= minimum(of: shard) {
             func absent() -> [Int] {
@@ -331,8 +332,8 @@ private struct Round {
         }
     }
 
-    /// Takes replicas from nodes that leave or whose disks have failed, from shards that have more than the policy asks
-    /// for, and from zones that hold too many of one shard.
+    /// Moves replicas off nodes that were removed or whose disks have failed, and out of zones or hosts that hold too
+    /// many of one shard. It also drops replicas beyond the policy's count.
     /// - Returns: the shards for which no node was found.
     private mutating func emptyAndSpread() -> [Int] {
         var (stuck, waiting): ([Int], [Int]) = ([], [])
@@ -356,8 +357,8 @@ private struct Round {
 
     // MARK: The next map
 
-    /// Builds the plan from as many moves as the target nodes can copy at once. A node gets more moves only after it
-    /// has finished half of its quota, which keeps the number of map changes low.
+    /// Builds the plan from as many moves as the target nodes can copy at once, and postpones the rest. A node normally
+    /// gets more moves only once its backlog is down to half of `incomingMax`, which keeps map changes rare.
     mutating func plan() throws(ShardMapError) -> Plan {
         var plan = Plan(reasons: reasons)
         var lists = placement.lists
@@ -392,8 +393,9 @@ private struct Round {
     /// Builds the map from each shard's list of nodes. A silent or removed node stays in the map while a list or a view
     /// names it, because clients need its address.
     private func makeMap(_ lists: [[Int]]) throws(ShardMapError) -> ShardMap {
-        // An unreachable node may be running a rival planner that still hears a node that is dead to this one. Keep
-        // such nodes in the map, or the two planners would remove and add them endlessly.
+        // While any assigned node is unreachable, keep silent nodes in the map even if they have no shards. The
+        // unreachable node may run a rival planner that still hears them, and the two planners would remove and add
+        // them endlessly.
         let mayHaveRival = lists.joined().contains { !conditions[$0].answers }
         var isKept = names.indices.map { (mayHaveRival || conditions[$0].answers) && !placement.nodes[$0].isLeaving }
         for list in [lists, members].joined() { for node in list { isKept[node] = true } }

@@ -1,10 +1,10 @@
-/// How far the planner is in emptying some nodes, and what keeps it from finishing.
+/// The planner's progress in moving all shards off some removed nodes, and the obstacles to finishing.
 package struct Removal: Sendable {
-    /// The number of replicas that those nodes still hold, or that the shard map still assigns to them.
+    /// The number of replicas that the removed nodes still hold, or that the shard map still assigns to them.
     package private(set) var replicaCount = 0
     /// The reasons why the removal cannot finish without an operator, each with its remedy.
     package private(set) var obstacles: [String] = []
-    /// The shards that have no member left, and of which those nodes may have the last copy.
+    /// The shards that have no reachable in-sync replica, and whose last copy may be on a removed node.
     package private(set) var lastCopies: [Int] = []
 
     /// - Parameter planner: a planner whose policy lists the nodes as removed.

@@ -9,7 +9,7 @@ extension ShardMap {
         package var summary: String { "all replicas are in \(place), and fail together" }
     }
 
-    /// The shards whose replicas share a host or a zone, though the map has others. Hosts come first.
+    /// The replicated shards whose replicas are all on one host, or else in one zone, although the map has several.
     package var exposures: [Exposure] {
         let hosts = nodes.mapValues(\.host)
         let zones = Dictionary(uniqueKeysWithValues: nodes.keys.map { ($0, zone(of: $0)!) })

@@ -1,7 +1,8 @@
 /// Operations that derive the next map when nodes come and go. They increment the epoch (the map's version number), if
 /// there is one, and spread the replicas over zones and hosts, and the primaries over the nodes.
 ///
-/// A node that goes keeps its address until others have its shards: clients still read them there.
+/// A departing node stays in the map without shards, because clients need its address until other nodes have copied
+/// them.
 extension ShardMap {
     /// Gives the shards of `old` to `new`, a node that the map does not have yet. A shard that already has a replica in
     /// the new node's zone or host goes to another node instead.
@@ -50,7 +51,7 @@ extension ShardMap {
         return try next(placement, of: self)
     }
 
-    /// Leaves out a node that has no shards.
+    /// Removes a node that has no shards from the map.
     package func dropping(_ node: String) throws(ShardMapError) -> ShardMap {
         try requireNode(node)
         let nodes = nodes.filter { $0.key != node }
@@ -70,7 +71,7 @@ extension ShardMap {
         )) ?? self
     }
 
-    /// A map with the next epoch.
+    /// Creates a map whose epoch follows that of `previous`. It has no epoch if `previous` has none.
     /// - Parameters:
     ///   - previous: the preceding map, or nil for a cluster's first map.
     ///   - hashTags: pass nil to keep the setting of the previous map.
@@ -112,7 +113,8 @@ extension ShardMap {
         return Placement(nodes: nodes, lists: lists, replicas: lists.map(\.count))
     }
 
-    /// - Parameter map: the one that the placement was made from.
+    /// Balances the placement's primaries, and converts it into the map that follows this one.
+    /// - Parameter map: the map from which the placement was made.
     private func next(_ placement: consuming Placement, of map: ShardMap) throws(ShardMapError) -> ShardMap {
         placement.spreadPrimaries()
         let names = map.nodeNames
