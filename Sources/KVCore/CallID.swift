@@ -2,7 +2,7 @@
 public struct CallID: Sendable, Hashable, BitwiseCopyable {
     /// A random number that identifies the client, or 0 if the write has no id.
     public var client: UInt64
-    /// Counts the client's calls to one shard.
+    /// The call's sequence number among the client's calls to one shard.
     public var number: UInt64
     /// The lowest call number that the client may still send to the shard. The shard can forget earlier calls.
     public var firstOpen: UInt64

@@ -3,7 +3,7 @@
 package struct CallSeries: Sendable {
     private var nextNumber: UInt64 = 1
     private var firstOpen: UInt64 = 1
-    /// The calls above `firstOpen` that have ended.
+    /// The numbers above `firstOpen` of the calls that the client will no longer retry.
     private var ended: Set<UInt64> = []
     /// How far the shard's clock is ahead of the client's, in milliseconds, modulo 2^64.
     private var clockOffset: UInt64 = 0

@@ -42,8 +42,8 @@ extension Instant {
     }
 }
 
-/// A reading of a server's monotonic clock, which nobody sets. Leases, timeouts and the deadlines in memory use it. It
-/// has a meaning only in the process that read it.
+/// A reading of a server's monotonic clock, which is never adjusted. Leases, timeouts and the deadlines in memory use
+/// it. It has a meaning only in the process that read it.
 @frozen public struct MonotonicTime: Instant, BitwiseCopyable {
     /// The raw clock reading, for storage and wire formats.
     public let milliseconds: UInt64
@@ -72,6 +72,6 @@ extension MonotonicTime: AtomicRepresentable {
     /// Milliseconds since 1970.
     public let milliseconds: UInt64
 
-    /// Takes milliseconds since 1970.
+    /// Creates an instant from milliseconds since 1970.
     @inlinable public init(milliseconds: UInt64) { self.milliseconds = milliseconds }
 }

@@ -1,4 +1,4 @@
-/// The sizes that a server accepts, in bytes.
+/// The largest key and value that a server accepts, in bytes.
 package struct Limits: Sendable, Hashable {
     package var maxKeyBytes: Int
     package var maxValueBytes: Int

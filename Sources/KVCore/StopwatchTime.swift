@@ -3,7 +3,7 @@
 @frozen public struct StopwatchTime: Comparable, Sendable, BitwiseCopyable {
     @usableFromInline let reading: UInt64
 
-    /// Takes the nanoseconds since the clock's start.
+    /// Creates a reading from the nanoseconds since the clock's start.
     @inlinable public init(nanoseconds: UInt64) { reading = nanoseconds }
 
     /// Earlier than every reading.

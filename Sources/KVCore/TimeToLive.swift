@@ -1,11 +1,11 @@
 /// Times to live and absolute deadlines. A deadline is in milliseconds since 1970; 0 means "never expires".
 public enum TimeToLive {
-    /// The latest moment that a stored record may name: the beginning of the year 2200, in milliseconds since 1970.
-    /// Sums of stored times are thus far from the end of their range.
+    /// The latest deadline that a stored record may have: the beginning of the year 2200, in milliseconds since 1970.
+    /// The cap keeps arithmetic on stored times from overflowing.
     @inlinable public static var latest: UInt64 { 7_258_118_400_000 }
 
-    /// The deadline of a value written `now` with `ttlMilliseconds`: 0 stays 0 (never), a sum past the range saturates
-    /// at `UInt64.max`, which no clock reaches. A negative TTL is the caller's error: it must be refused before.
+    /// Returns the deadline of a value written at `now`. A TTL of 0 gives 0 (never expires), and an overflow saturates
+    /// at `UInt64.max`. The caller must reject a negative TTL first.
     @inlinable
     public static func deadline(ttlMilliseconds: Int64, now: UInt64) -> UInt64 {
         precondition(ttlMilliseconds >= 0, "a negative TTL is refused before a deadline is computed")

@@ -10,15 +10,15 @@ public struct Version: Sendable, Hashable, Comparable, RawRepresentable, CustomS
     /// No version. It is below every real one.
     @inlinable public static var none: Version { Version(rawValue: 0) }
 
-    /// The version with this integer.
+    /// Creates a version from its integer form.
     @inlinable
     public init(rawValue: UInt64) { self.rawValue = rawValue }
 
-    /// The version of a view's entry. The view's number is below 2^32.
+    /// Creates the version of entry number `count` in a view. `view` must be below 2^32.
     @inlinable
     public init(view: UInt64, count: UInt32) { rawValue = view << 32 | UInt64(count) }
 
-    /// The number of the view whose primary gave this version.
+    /// The number of the view whose primary assigned this version.
     @inlinable public var view: UInt64 { rawValue >> 32 }
 
     /// The position of the entry within its view, starting at 1.

@@ -15,11 +15,11 @@ struct Catalog: Sendable {
     }
     /// Obsolete files, in the order of their deletion.
     private(set) var dropped: [String]
-    /// The preallocated files. Recycled log files come first, and the log takes those, because a flush is faster if it
-    /// allocates no block.
+    /// The preallocated files. Recycled log files come first. The log takes its files from the front, because flushing
+    /// to blocks that were written before is faster.
     private(set) var spares: [String]
-    /// The files reserved for the running checkpoint. The log must not take them, since only a checkpoint can shorten
-    /// it.
+    /// The files reserved for the running checkpoint. The log must not use them, because only a finished checkpoint can
+    /// free the log's disk space.
     private var checkpointSpares: [String] = []
     private var nextNumber: UInt64
     /// Whether `manifest` is the one on the disk.
@@ -91,7 +91,7 @@ struct Catalog: Sendable {
         if !isCommitted, !ablations.contains(.manifestFirst) { try commit() }
     }
 
-    /// A new file for records, which no manifest names yet.
+    /// Creates a log or checkpoint file. The caller must add it to the manifest.
     /// - Parameters:
     ///   - notes: the frame of metadata to write at its start.
     ///   - first: a frame that must fit into the file, even if it exceeds the usual size.
@@ -128,7 +128,7 @@ struct Catalog: Sendable {
         }
     }
 
-    /// Sets one more file aside for the checkpoint. If that fails, the checkpoint is over.
+    /// Reserves one more spare file for the checkpoint. On failure, it releases all of the checkpoint's reserved files.
     mutating func reserveForCheckpoint(usesReserve: Bool) throws(DiskError) {
         do { checkpointSpares.append(try takeSpare(for: .checkpoint, usesReserve: usesReserve)) } catch {
             endCheckpoint(dropping: [])
@@ -136,7 +136,7 @@ struct Catalog: Sendable {
         }
     }
 
-    /// Ends the checkpoint. Removes these files, and releases its unused space.
+    /// Ends the checkpoint, and queues `names` and the checkpoint's unused spare files for deletion.
     mutating func endCheckpoint(dropping names: [String]) { dropped += names + exchange(&checkpointSpares, with: []) }
 
     /// Whether the disk is full, and a checkpoint of this size would free more space than it takes. The checkpoint must
@@ -215,7 +215,7 @@ struct Catalog: Sendable {
     private mutating func recycle(_ name: String, at place: Int) throws(DiskError) {
         let spare = "spare-\(takeNumber())"
         do {
-            // The file may have been truncated, or may have grown for a very large record.
+            // Restore the standard size. The file may have been truncated, or may have grown for a very large record.
             try disk.open(name, room: segmentBytes).truncate(to: segmentBytes)
             try disk.rename(name, to: spare)
             spares.insert(spare, at: place)

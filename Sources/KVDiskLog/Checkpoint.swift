@@ -22,7 +22,7 @@ package final class Checkpoint: Sendable {
 
     init(log: RecordLog, frameBytes: Int, start: CheckpointStart) {
         self.log = log
-        // Reuse all frames, because fresh memory would cause page faults while a table is locked.
+        // Reuse all write buffers (frames), because fresh memory would cause page faults while a table is locked.
         signals = LogSignals(maxBufferedBytes: .max, frameBytes: frameBytes, maxSpareFrames: .max)
         self.start = start
     }
@@ -36,7 +36,7 @@ package final class Checkpoint: Sendable {
     /// Whether the buffer can take more records. The table scans pause while it is false.
     package var hasRoom: Bool { signals.bufferedBytes.load(ordering: .relaxed) < Self.maxWaitingBytes }
 
-    /// Writes and flushes what was appended. It may run beside `RecordLog.flush`, on another thread.
+    /// Writes and flushes the buffered records. It may run concurrently with `RecordLog.flush`, on another thread.
     /// - Throws: if the disk fails or the log has dropped records. The checkpoint is then useless: cancel it, and begin
     ///   another one later.
     package func write() throws(DiskError) {

@@ -1,4 +1,4 @@
-/// A directory on a disk, as the log uses it: a few files, no folders below. Tests put a simulated one in its place.
+/// The flat directory in which the log keeps its files. Tests substitute a simulated disk.
 ///
 /// All functions may be called by several threads. None terminates the process, whatever the disk does.
 package protocol Disk: Sendable {
@@ -30,11 +30,11 @@ package protocol DiskFile: Sendable {
     /// Writes the parts consecutively, starting at `position`.
     func write(_ parts: [UnsafeRawBufferPointer], at position: Int) throws(DiskError)
 
-    /// Cuts the file's end off.
+    /// Truncates the file to `size` bytes.
     func truncate(to size: Int) throws(DiskError)
 
-    /// Returns once a power cut cannot undo what was written before. After an error, what was written since the last
-    /// flush may never reach the disk, even if a later flush succeeds.
+    /// Makes all earlier writes durable, like `fdatasync`. After an error, the data written since the last flush may
+    /// never reach the disk, even if a later flush succeeds.
     func flush() throws(DiskError)
 }
 

@@ -5,8 +5,8 @@ package final class FileDisk: Disk {
     private let path: String
     private let directory: Int32
 
-    /// - Parameter creates: whether to create the directory, and those above it, if they are missing.
-    /// - Throws: the system's reason, or that another process uses the directory.
+    /// - Parameter creates: whether to create the directory and its parents if they are missing.
+    /// - Throws: if the directory cannot be created or opened, or another process has locked it.
     package init(path: String, creates: Bool) throws(DiskError) {
         self.path = path
         // Make a write beyond the file size limit return an error. By default, SIGXFSZ would kill the process.

@@ -62,7 +62,7 @@ struct FrameHeader {
     var payloadBytes: Int
     /// The offset of the frame in its file, in bytes.
     var position: Int
-    /// Up to which position the file was safely on the disk when the frame was written.
+    /// The offset up to which the file had been flushed when this frame was written.
     var flushed: Int
     var payloadChecksum: UInt32
 

@@ -3,15 +3,15 @@
 package enum LogAblation: String, Sendable, CaseIterable {
     /// After a failed flush the same file is flushed again, and trusted.
     case newSegment = "new-segment"
-    /// Every bad frame counts as the torn end of what was written last.
+    /// Every bad frame is treated as a torn final write, so damage to flushed data goes unreported.
     case flushedMark = "flushed-mark"
     /// Files are deleted while the manifest on disk still lists them.
     case manifestFirst = "manifest-first"
     /// A manifest is renamed into place before it is flushed.
     case manifestFlush = "manifest-flush"
-    /// Frames do not say to which segment they belong.
+    /// All files have the same id, so stale frames in a recycled file look valid.
     case segmentID = "segment-id"
-    /// A checkpoint replaces the log up to its end, not up to its beginning.
+    /// A checkpoint also replaces log files that were written while it ran.
     case checkpointStart = "checkpoint-start"
     /// The log keeps appending after a dropped record, which leaves a hole.
     case noHoles = "no-holes"

@@ -23,9 +23,11 @@ package final class LogAppender: Sendable {
         self.signals = signals
     }
 
-    /// Copies a record, or drops it (`RecordLog.hasGap`). Makes no system call and never waits for the disk.
+    /// Buffers a copy of a record, or drops it if the log is interrupted. Makes no system call and never waits for the
+    /// disk.
     ///
-    /// Store the record in its table first: a checkpoint that begins between the two would miss it otherwise.
+    /// Store the record in its table before appending it. Otherwise a checkpoint that begins between the two steps
+    /// could miss the record.
     package func append(_ record: LogRecord) {
         let header = RecordHeader(record)
         queue.withLock { queue in
@@ -43,7 +45,8 @@ package final class LogAppender: Sendable {
     /// Appends one entry. This non-generic form saves callers in other modules the lookup of type metadata.
     package func append(entry: LogEntry) { append(together: CollectionOfOne(entry)) }
 
-    /// Copies entries into one frame, so that the disk has all of them or none. Otherwise as `append`.
+    /// Copies entries into one frame, so that the disk has all of them or none. In all other respects it behaves like
+    /// `append(_:)`.
     package func append(together entries: some Collection<LogEntry>) {
         // Allow 8 extra bytes for each record, because a frame includes its padding when it checks for room.
         let bytes = entries.reduce(0) { $0 + $1.withParts { header, _, _ in header.maxRecordBytes + 8 } }
@@ -90,7 +93,7 @@ package final class LogAppender: Sendable {
         }
     }
 
-    /// Takes back a frame that was written or dropped.
+    /// Releases a frame that was written or dropped, and may keep it for reuse.
     func release(_ frame: Frame) {
         signals.bufferedBytes.subtract(frame.size, ordering: .relaxed)
         queue.withLock { queue in
@@ -104,9 +107,10 @@ package final class LogAppender: Sendable {
 /// The state that the appending threads and the writing thread share without a lock.
 final class LogSignals: Sendable {
     enum Mode: UInt8, AtomicRepresentable {
-        /// The disk has everything after the next flush.
+        /// No record is missing: the next flush persists all appended records.
         case complete
-        /// A record was dropped. All later ones are dropped too, so that the disk stays a prefix of what happened.
+        /// A record was dropped. All later ones are dropped too, so that the disk holds a prefix of the appended
+        /// records.
         case interrupted
         /// A checkpoint has started since the interruption. New records go to files that become valid only with that
         /// checkpoint.

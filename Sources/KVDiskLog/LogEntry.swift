@@ -21,8 +21,8 @@ package enum LogEntry {
 /// A new deadline and version for the same value. It borrows its key, as a `LogRecord` does.
 package struct LogRenewal {
     package var key: UnsafeRawBufferPointer
-    /// The version of the value that is renewed. Replay leaves any other value alone: a checkpoint may hold a newer
-    /// one, and a damaged file an older one.
+    /// The version of the value that is renewed. Replay skips the renewal if the key has another version, which can be
+    /// newer (from a checkpoint) or older (after damage to a file).
     package var previous: Version
     package var version: Version
     /// The new expiry time in milliseconds since 1970, or 0 for no expiry.
@@ -51,7 +51,8 @@ package enum ShardEvent: Sendable, Hashable {
 // MARK: Encoding
 
 extension LogEntry {
-    /// The first byte of a control record's value. The other eight are a renewal's previous version, or a shard.
+    /// The first byte of a control record's value. The other eight bytes hold a renewal's previous version, or a
+    /// shard's number.
     private enum Control: UInt8 {
         case renewal, isAt, isMixed, isErased, horizon
 
@@ -82,7 +83,7 @@ extension LogEntry {
         }
     }
 
-    /// Calls `body` with the entry's header, key and value, as a file has them.
+    /// Calls `body` with the entry's header, key and value in their on-disk form.
     func withParts<Result>(_ body: (RecordHeader, UnsafeRawBufferPointer, UnsafeRawBufferPointer) -> Result) -> Result {
         var (key, deadline) = (UnsafeRawBufferPointer(start: nil, count: 0), UInt64(0))
         let (control, number): (Control, UInt64)

@@ -1,6 +1,7 @@
 package import KVCore
 
-/// A record on its way to the log or back. It borrows its bytes: they are valid during the call that it is passed to.
+/// A record that is being appended to the log or replayed from it. Its key and value are borrowed, and are valid only
+/// during the call that receives the record.
 package struct LogRecord {
     /// The key, of at most 2^30 bytes.
     package var key: UnsafeRawBufferPointer

@@ -3,7 +3,7 @@ import Synchronization
 /// Replays a data directory at startup, and then reopens its write-ahead log.
 ///
 /// The checkpoint comes first, and then the log since its start. The last entry of a key wins, whatever its version.
-/// Keep values that are past their deadline, because a later entry may renew them.
+/// The caller must keep values that are past their deadline, because a later entry may renew them.
 ///
 /// ```
 /// let logReplay = try LogReplay(disk: disk, identity: identity)
@@ -76,7 +76,8 @@ package final class LogReplay: Sendable {
             if reader.header() != file.header(of: manifest.identity) {
                 faults.append(.damaged(file: file.name, bytes: 0..<SegmentHeader.size))
             }
-            // Without this, a file that has lost its end would look like one in which less was written.
+            // Compare an unsealed file's size with its preallocated size. Otherwise a truncated file would look like
+            // one to which fewer records were written.
             let size = try opened.size()
             if file.end == nil, size < file.room { faults.append(.truncated(file: file.name, bytes: size)) }
             let result = reader.read(body)
@@ -112,7 +113,7 @@ package final class LogReplay: Sendable {
         }
     }
 
-    /// Notes by name, as `RecordLog.setNote` set them last.
+    /// The newest value of each metadata note (see `RecordLog.setNote`), by name.
     package var notes: [String: [UInt8]] { state.withLock { $0.notes.mapValues(\.bytes) } }
 
     /// Opens the write-ahead log for appending. All files must have been loaded.
@@ -127,7 +128,8 @@ package final class LogReplay: Sendable {
         {
             throw DiskError("read \(file.name)", "check its owner and mode, or move it away to start without it")
         }
-        // A killed process may have left unflushed writes. They were just read, and a power cut could still lose them.
+        // Rewrite and flush the tail of each unsealed file. A killed process may have left writes there unflushed; they
+        // have just been replayed, so a power cut must not lose them.
         for case (let file, let outcome?) in zip(manifest.files, state.withLock { $0.outcomes }) where file.end == nil {
             try disk.open(file.name, room: 0).writeAgain(outcome.flushed..<outcome.end)
         }

@@ -2,7 +2,8 @@
 package enum LogState: Sendable, Hashable {
     /// Appended records reach the disk with the next flush.
     case healthy
-    /// Records were dropped, or a file is damaged. The disk stays as it was then until the next checkpoint is complete.
+    /// Records were dropped, or a file is damaged. New records become durable only once the next checkpoint is
+    /// complete.
     case incomplete(reason: String)
     /// There is no room for another file. Records are dropped once the present one is full.
     case full(reason: String)

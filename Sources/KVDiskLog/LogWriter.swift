@@ -21,7 +21,7 @@ struct LogWriter: Sendable {
     /// Whether new log files follow dropped records, and so become valid only with the running checkpoint.
     private var isProvisional = false
 
-    /// Begins the log's next segment.
+    /// Creates the writer, and opens a new log file.
     init(catalog: Catalog, notes: LogNotes, signals: LogSignals) throws(DiskError) {
         self.catalog = catalog
         self.notes = notes
@@ -55,7 +55,7 @@ struct LogWriter: Sendable {
             closeSegment()
             failure = error
             let isTooMuch = signals.bufferedBytes.load(ordering: .relaxed) > signals.maxBufferedBytes
-            // If records are missing already, the others need not be kept in memory either.
+            // Drop the unwritten records if they exceed the buffer limit, or if the log already has a gap.
             if isTooMuch || signals.isInterrupted { dropRecords(appenders, because: error) }
             throw error
         }
@@ -71,8 +71,8 @@ struct LogWriter: Sendable {
                 do {
                     try openSegment(usesReserve: false)
                 } catch let error where error.isFull {
-                    // Leave the reserved space for a checkpoint, which can free the disk. No notes are lost, because
-                    // the next file begins with all of them.
+                    // Drop the records, and keep the reserved space for a checkpoint, which can free disk space. No
+                    // notes are lost, because the next file begins with all of them.
                     dropRecords(appenders, because: error)
                     return
                 }
@@ -86,7 +86,7 @@ struct LogWriter: Sendable {
         }
     }
 
-    /// Interrupts the log, and drops all that is not on the disk.
+    /// Interrupts the log, and drops all records that are not on disk yet.
     private mutating func dropRecords(_ appenders: [LogAppender], because error: DiskError?) {
         if let error, reasonForGap == nil { reasonForGap = "records were dropped: \(error)" }
         signals.interrupt()
@@ -133,7 +133,7 @@ struct LogWriter: Sendable {
         segment = nil
     }
 
-    /// Closes the log. That counts as clean only if no record is missing.
+    /// Flushes and closes the log. The manifest records a clean close only if no record is missing.
     mutating func close(_ appenders: [LogAppender]) throws(DiskError) {
         try flush(appenders)
         let last = segment
@@ -231,7 +231,8 @@ extension LogWriter {
         catalog.endCheckpoint(dropping: known.files.filter { !isKept($0) }.map(\.name))
     }
 
-    /// Drops the files of a checkpoint, and the log files that would have counted only together with it.
+    /// Drops the files of an abandoned checkpoint, and the provisional log files, which would have become valid only
+    /// with it.
     mutating func cancelCheckpoint(dropping names: [String], _ appenders: [LogAppender]) {
         catalog.endCheckpoint(dropping: names)
         guard exchange(&isProvisional, with: false) else { return }

@@ -14,7 +14,8 @@ struct Manifest: Sendable {
         /// The length of the file's valid part, in bytes. It is nil for a file still being written, whose frames show
         /// the end.
         var end: Int?
-        /// The size of a file that is still being written. It never shrinks before the manifest has its `end`.
+        /// The preallocated size of a file that is still being written. The file is not truncated until the manifest
+        /// has recorded its `end`.
         var room = 0
         /// Whether this log file began after dropped records. If so, the manifest on disk omits it until the checkpoint
         /// that covers those records is installed.
@@ -28,7 +29,7 @@ struct Manifest: Sendable {
     var files: [File] = []
     /// Whether a file was found damaged or missing, and no checkpoint has replaced it yet.
     var isDamaged = false
-    /// Whether the log was closed cleanly, and so has all that the process had in memory.
+    /// Whether the log was closed cleanly, and so holds every record that the process had in memory.
     var isClosed = false
 
     /// A counter that grows with each change. It identifies the newer of the manifest's two copies.

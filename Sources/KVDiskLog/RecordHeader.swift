@@ -50,7 +50,7 @@ extension RecordHeader {
         )
     }
 
-    /// Takes a header from the start of `bytes`. Returns nil if the record is truncated.
+    /// Decodes and consumes a header at the start of `bytes`. Returns nil if the record is truncated.
     @inline(__always)
     init?(taking bytes: inout UnsafeRawBufferPointer, after previous: RecordHeader) {
         guard let first = bytes.takeVarint(), let value = bytes.takeVarint(), let version = bytes.takeVarint(),

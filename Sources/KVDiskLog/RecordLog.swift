@@ -74,9 +74,9 @@ package final class RecordLog: Sendable {
         return state == .healthy && hasGap ? .incomplete(reason: LogWriter.slowDiskReason) : state
     }
 
-    /// Whether records were dropped, and no checkpoint has made up for them yet. If so, the disk holds an exact, older
-    /// state, and a flush makes nothing durable. If this is false after a successful flush, the disk has all that came
-    /// before it.
+    /// Whether records were dropped, and no checkpoint has made up for them yet. If so, the disk holds a consistent but
+    /// older state, and a flush makes nothing durable. If this is false after a successful flush, all records appended
+    /// before that flush are on disk.
     package var hasGap: Bool { signals.hasGap }
 
     /// - Parameter now: the time in milliseconds, on the same clock as for `flush`.
@@ -93,8 +93,8 @@ package final class RecordLog: Sendable {
 
     // MARK: For the thread that writes
 
-    /// Persists all records appended before the call, in one write and one flush; but see `hasGap`.
-    /// - Parameter now: in milliseconds, by any clock that does not go back.
+    /// Persists all records appended before the call as one group commit, unless `hasGap` is true.
+    /// - Parameter now: the time in milliseconds, on any monotonic clock.
     /// - Returns: false if the disk failed (`state` has the reason). The next call tries again.
     @discardableResult
     package func flush(now: UInt64) -> Bool {
@@ -145,7 +145,7 @@ package final class RecordLog: Sendable {
 
 // MARK: Checkpoints
 extension RecordLog {
-    /// Whether the log is worth replacing by a checkpoint, or has to be, because records are missing in it.
+    /// Whether a checkpoint is due, either to reclaim disk space or because the log is missing records.
     /// - Parameter liveBytes: the size of the records in memory. Disk usage peaks at about three times this size, and
     ///   each byte is written about twice.
     package func wantsCheckpoint(liveBytes: Int) -> Bool {

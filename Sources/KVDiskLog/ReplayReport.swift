@@ -7,7 +7,7 @@ package enum LogFault: Sendable, Hashable, CustomStringConvertible {
     /// A file that the manifest lists could not be read.
     case unreadable(DiskError)
     case damaged(file: String, bytes: Range<Int>)
-    /// The file that was being written is shorter than the space that it was given.
+    /// The file that was being written is shorter than its preallocated size.
     case truncated(file: String, bytes: Int)
 
     package var description: String {
@@ -50,7 +50,7 @@ package struct ReplayReport: Sendable {
     package var hasEverything: Bool { wasClosed && faults.isEmpty }
 }
 
-/// Why a data directory is not read.
+/// Why a data directory cannot be loaded.
 package enum LogError: Error, Hashable, CustomStringConvertible {
     case disk(DiskError)
     /// The directory is empty, and no identity was given to initialise it with.

@@ -26,7 +26,7 @@ struct Segment: Sendable {
 
     static func name(_ kind: SegmentKind, _ number: UInt64) -> String { "\(kind.name)-\(number)" }
 
-    /// How many of the frames fit.
+    /// Returns how many of the leading frames fit into the file's remaining space.
     func capacity(for frames: some Sequence<Frame>) -> Int {
         var size = end
         var count = 0

@@ -14,7 +14,7 @@ package struct LogIdentity: Sendable, Hashable {
     var isValid: Bool { [cluster, node].allSatisfy { $0.utf8.count <= 1024 && !$0.utf8.contains(UInt8(ascii: "\n")) } }
 }
 
-/// The files that hold records. They have one format.
+/// The kinds of files that hold records. Both use the same format.
 enum SegmentKind: UInt32 {
     /// One part of the write-ahead log.
     case log = 0

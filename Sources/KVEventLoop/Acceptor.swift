@@ -20,7 +20,7 @@ struct Acceptor {
     /// No further warning about the shortage is logged before this time.
     private var nextWarning = LoopTime.zero
 
-    /// The most connections that are accepted at once, before the loop returns to its existing ones.
+    /// The most connections that are accepted at once, before the loop returns to its existing connections.
     private static let burst = 64
     private static let pauseMilliseconds: UInt64 = 200
     private static let warningMilliseconds: UInt64 = 60_000

@@ -6,7 +6,7 @@ package struct ByteQueue: ~Copyable {
     private var base: UnsafeMutableRawPointer?
     private var start = 0
     package private(set) var count = 0
-    /// The memory that it holds, in bytes.
+    /// The size of the allocation, in bytes.
     package private(set) var capacity = 0
 
     package init() {}
@@ -46,7 +46,8 @@ package struct ByteQueue: ~Copyable {
         append(bytes)
     }
 
-    /// Appends a buffer's bytes after the first `skipped`. Takes over its memory if that avoids a large copy.
+    /// Appends a buffer's contents, except for the first `skipped` bytes. Takes over the buffer's memory if that avoids
+    /// a large copy.
     mutating func append(from buffer: OutputBuffer, skipping skipped: Int = 0) {
         let bytes = UnsafeRawBufferPointer(rebasing: buffer.bytes[skipped...])
         guard isEmpty && bytes.count >= Self.worthTakingBytes else { return append(bytes) }

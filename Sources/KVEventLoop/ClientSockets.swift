@@ -26,7 +26,7 @@ struct ClientSockets: ~Copyable {
     /// The shortest interval between two deadline checks, each of which scans all connections.
     private static let deadlineCheckMilliseconds: UInt64 = 100
 
-    /// The responses for the connection that is being handled. It is empty between two connections.
+    /// The responses for the connection that is being handled. It is emptied before the next connection is handled.
     let output = OutputBuffer(capacity: ClientSockets.bufferBytes)
     private(set) var clock = LoopClock()
     private(set) var events = ReadyEvents()
@@ -154,7 +154,7 @@ struct ClientSockets: ~Copyable {
 
     /// - Parameter body: may close any connection, in which case another one may be visited twice.
     mutating func forEachConnection(_ body: (inout ClientSockets, Connection.Pointer) -> Void) {
-        // Backwards: a connection that is closed is replaced by the last in the list.
+        // Iterate backwards, because closing a connection moves the last one into its position.
         for index in table.all.indices.reversed() where index < table.all.count { body(&self, table.all[index]) }
     }
 
@@ -192,7 +192,8 @@ struct ClientSockets: ~Copyable {
         slots.remove(connection)
         events.discard(of: connection)
         table.remove(connection)
-        // `close` alone leaves the socket in the epoll set while another process refers to it, as a new child does.
+        // Deregister explicitly: `close` leaves the socket in the epoll set while another process, such as a newly
+        // forked child, still refers to it.
         epoll.remove(connection.pointee.socket)
         Connection.destroy(connection)
         gauges.connectionCount.subtract(1, ordering: .relaxed)
@@ -204,7 +205,8 @@ struct ClientSockets: ~Copyable {
 
     // MARK: Admission
 
-    /// Updates and returns `isAnonymous`, which ends once the TLS handshake is done and any required token was shown.
+    /// Updates and returns `isAnonymous`, which becomes false once the TLS handshake is done and the client has
+    /// presented any required token.
     @inline(never)
     func staysAnonymous(_ connection: Connection.Pointer, _ handler: some RequestHandler) -> Bool {
         if connection.pointee.tls?.session.isEstablished == false { return true }
@@ -285,7 +287,8 @@ struct ClientSockets: ~Copyable {
         return nil
     }
 
-    /// Keeps `bytes`, which begin `readBuffer`, in the batch. Returns false unless they are exactly one small request.
+    /// Adds `bytes`, which must lie at the start of `readBuffer`, to the batch if they are exactly one small request.
+    /// Returns whether they were added.
     @inline(__always)
     mutating func addToBatch(_ bytes: UnsafeRawBufferPointer, of connection: Connection.Pointer) -> Bool {
         batch.take(bytes, of: connection)
@@ -344,7 +347,7 @@ struct ClientSockets: ~Copyable {
         output.clear()
     }
 
-    /// Sends `output`, and appends what the socket does not take to the connection's backlog.
+    /// Sends `output`, and appends any bytes that the socket does not accept to the connection's backlog.
     /// - Returns: false if the connection was closed.
     mutating func sendOutput(_ connection: Connection.Pointer) -> Bool {
         guard output.count > 0 else { return true }

@@ -51,7 +51,7 @@ struct Connection: ~Copyable {
     var phase = Phase.open
     /// Unhandled input: an incomplete frame, or complete frames that wait for `output` to drain.
     var input = ByteQueue()
-    /// How many bytes the incomplete frame at the start of `input` needs in all, or 0 if whole frames wait.
+    /// The total size of the incomplete frame at the start of `input`, or 0 if complete frames are waiting.
     var bytesNeeded = 0
     /// When the socket was last read. Load shedding measures the requests' queueing delay from this time.
     var readAt = BusyTime.zero
@@ -60,7 +60,7 @@ struct Connection: ~Copyable {
     var awaitsTurn = false
     /// Whether the connection is in the loop's `TurnQueue`.
     var isQueued = false
-    /// The remaining work of a long answer, and its output so far.
+    /// The remaining work of a long request, such as a Scan, and the part of its response built so far.
     var longAnswer: (any LongAnswer)?
     var partialAnswer: OutputBuffer?
     /// Whether the peer has proved that it is another node of the cluster.
@@ -70,7 +70,7 @@ struct Connection: ~Copyable {
     var hasEnded = false
     /// Whether the client has been sent GOAWAY because the server is shutting down.
     var knowsDraining = false
-    /// The epoll events that it is registered for.
+    /// The epoll events that the socket is registered for.
     var interest: UInt32
     /// When the connection is closed unless it makes progress. `.zero` means never.
     var deadline: LoopTime
@@ -78,7 +78,7 @@ struct Connection: ~Copyable {
     var index = 0
     /// The bytes that are currently charged to the `ConnectionBudget` for this connection.
     var chargedBytes = 0
-    /// Whether the other loops were already asked to free memory, so that this connection need not be evicted.
+    /// Whether the other loops were already asked to free memory in order to spare this connection from eviction.
     var isSpared = false
     /// The bytes transferred since the deadline was set, and the time of the last transfer, on the monotonic clock.
     var movedBytes = 0

@@ -37,15 +37,16 @@ struct ConnectionBudget {
         gauges.heldBytes.subtract(connection.pointee.chargedBytes, ordering: .relaxed)
     }
 
-    /// Returns a connection's priority for eviction: its bytes times its idle milliseconds, plus 100 so that active
-    /// connections also rank by size. It is scaled up for unauthenticated clients, and down for other nodes.
+    /// Returns a connection's priority for eviction: bytes × (100 + idle milliseconds). The constant makes active
+    /// connections rank by size too. It is scaled up for unauthenticated clients, and down for other nodes.
     func weight(of connection: Connection.Pointer, at now: LoopTime) -> Int {
         let pause = now.milliseconds(since: connection.pointee.movedAt)
         let weight = connection.pointee.chargedBytes * Int(100 + min(pause, 100_000))
         return connection.pointee.isAnonymous ? weight << 16 : connection.pointee.isOfNode ? weight >> 4 : weight
     }
 
-    /// Asks the other loops to evict a connection in favour of this one. Each connection gets that favour only once.
+    /// Asks the other loops to evict one of their connections instead of this one. A connection is spared only once,
+    /// until it has released all its memory.
     /// - Returns: false if no loop was asked.
     func askOtherLoops(toSpare connection: Connection.Pointer, at now: LoopTime) -> Bool {
         if connection.pointee.isSpared || otherLoops.isEmpty { return false }

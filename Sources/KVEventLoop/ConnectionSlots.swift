@@ -33,8 +33,8 @@ struct ConnectionSlots {
         if connection.pointee.trial != .none { trials.removeAll { $0 == connection } }
     }
 
-    /// Whether an authenticated client may stay because anonymous clients hold the ordinary slots. Those may still
-    /// authenticate, so half of the reserve is kept free.
+    /// Whether an authenticated client may stay because anonymous clients hold the ordinary slots. The anonymous
+    /// clients may still authenticate, so this rule never uses more than half of the reserved slots.
     func hasSlot(for connection: Connection.Pointer) -> Bool {
         let count = gauges.connectionCount.load(ordering: .relaxed)
         let known = count - gauges.anonymousCount.load(ordering: .relaxed)

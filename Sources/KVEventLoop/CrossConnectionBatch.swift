@@ -3,8 +3,8 @@ internal import KVWire
 /// Small requests from several connections, one from each. They are answered together, so that the handler can prefetch
 /// their records. The owner keeps their bytes in its read buffer.
 ///
-/// The last request is answered first. Otherwise its client would send its next request too late for the event loop's
-/// next iteration, come last again in the one after that, and wait for both.
+/// The last request is answered first. If it were answered last, its client's next request would miss the event loop's
+/// next iteration and come last again in the one after, so that client would always wait for two iterations.
 struct CrossConnectionBatch: ~Copyable {
     struct Arrival {
         let connection: Connection.Pointer

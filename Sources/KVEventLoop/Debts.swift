@@ -1,8 +1,8 @@
 /// Estimates the size of a connection's requests whose responses are pending. The estimate only drives backpressure:
 /// the handler counts and bounds the memory itself.
 ///
-/// A response does not say how large its request was, so it cancels the largest entry. The sum is then never too high,
-/// and no connection is paused for requests that were answered long ago.
+/// A response does not say how large its request was, so each response removes the largest recorded size. The sum is
+/// then never too high, and no connection is paused for requests that were answered long ago.
 struct Debts {
     /// The minimum size that is counted for a request.
     private static let leastBytes = 512

@@ -31,7 +31,7 @@ struct Epoll: Sendable {
 
     func remove(_ socket: Int32) { _ = control(EPOLL_CTL_DEL, socket, 0, 0) }
 
-    /// Waits for events, and returns how many there are; 0 also when a signal came in between.
+    /// Waits for events, and returns their number. Returns 0 on a timeout, or if a signal interrupted the wait.
     func wait(_ events: UnsafeMutableBufferPointer<epoll_event>, timeoutMilliseconds: Int) -> Int {
         max(
             0,

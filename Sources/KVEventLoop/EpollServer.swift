@@ -49,7 +49,7 @@ package final class EpollServer: Sendable {
 
     var anonymousCount: Int { gauges.anonymousCount.load(ordering: .relaxed) }
 
-    /// How many connections ended because they sent a request or read an answer too slowly.
+    /// How many connections were closed because the client sent a request or read a response too slowly.
     package var slowConnectionCount: Int { gauges.endedForRate.load(ordering: .relaxed) }
 
     /// The number of connections and their memory, with the limits of both.
@@ -119,7 +119,7 @@ package final class EpollServer: Sendable {
         for loop in loops { loop.ring() }
     }
 
-    /// Sets what the ports say to health checks. Requests are answered either way.
+    /// Sets the status that health checks report. Requests are answered either way.
     package func setServing(_ isServing: Bool) {
         guard gauges.isServing.exchange(isServing, ordering: .releasing) != isServing else { return }
         for loop in loops { loop.ring() }
@@ -132,7 +132,7 @@ package final class EpollServer: Sendable {
         state.withLock { if case .running(_, let loops) = $0 { loops } else { [] } }
     }
 
-    /// Closes everything and waits for the threads to end. Does nothing the second time.
+    /// Closes all listeners and connections, and waits for the threads to exit. Does nothing the second time.
     package func shutDown() {
         gauges.isStopping.store(true, ordering: .releasing)
         state.withLock { state in
@@ -142,7 +142,7 @@ package final class EpollServer: Sendable {
             }
             for loop in loops { loop.ring() }
             for thread in threads { pthread_join(thread, nil) }
-            // The last accepted connections may have been handed to a loop that had already ended.
+            // The last accepted connections may have been handed to a loop that had already exited.
             for loop in loops {
                 loop.takeHandovers { connection in
                     Connection.destroy(connection)

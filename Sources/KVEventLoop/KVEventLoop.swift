@@ -2,5 +2,5 @@
 // batches and passes them to its `RequestHandler`. The same loops serve every port and the connections to other nodes,
 // and enforce the limits on connections and their memory.
 //
-// Start with `EpollServer` and `ServerLoop`. The server does not use SwiftNIO here, because it needs more CPU for small
-// requests.
+// Start with `EpollServer` and `ServerLoop`. The server does not use SwiftNIO here, because SwiftNIO needs more CPU for
+// small requests.

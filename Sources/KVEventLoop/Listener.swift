@@ -44,7 +44,7 @@ struct Listener: Sendable {
                 return
             } catch {
                 refusal = error
-                // The next address of the name is only tried if this machine has not got this one.
+                // Try the host's next address only if this address is not available on this machine.
                 if error.cause != .addressNotAvailable { break }
             }
         }

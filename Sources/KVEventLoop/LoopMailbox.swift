@@ -71,8 +71,8 @@ final class LoopMailbox: Sendable, LateAnswers {
         _ = isRung.exchange(false, ordering: .sequentiallyConsistent)
     }
 
-    /// Gives a connection to this loop. The connection is in the list before its first event can occur. The loop takes
-    /// the list before it handles events, so it knows the connection of every event.
+    /// Hands a connection over to this loop. The connection is queued before it is registered with epoll, and the loop
+    /// drains the queue before it handles events, so the loop never sees an event of a connection it has not adopted.
     func handOver(_ connection: Connection.Pointer) {
         let handover = Handover(connection: connection)
         let (socket, interest) = (connection.pointee.socket, connection.pointee.interest)

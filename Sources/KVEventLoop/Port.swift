@@ -21,10 +21,11 @@ package protocol Port: Sendable {
 package protocol PortSession: AnyObject {
     /// Consumes bytes that have arrived from the client.
     func receive(_ bytes: UnsafeRawBufferPointer, now: MonotonicTime)
-    /// Whether the loop should read from the client. By default it does unless the client has answers to read first.
+    /// Whether the loop should read from the client. By default, it reads only while there is no unsent output.
     func wantsInput(hasUnsentOutput: Bool) -> Bool
     /// Handles the client's half-close of the connection.
-    /// - Returns: true if the session goes on until `isOver`. By default only the requests under way are answered.
+    /// - Returns: true to keep the session running until `isOver`. With false, the default, only the requests in flight
+    ///   are answered.
     func finishAfterEndOfInput() -> Bool
 
     /// Fills `requests` with the next requests for the handler, after answering earlier ones that need no handler. It
@@ -68,9 +69,9 @@ package protocol PortSession: AnyObject {
     func endStalledCalls(now: MonotonicTime) -> MonotonicTime
     /// If true, the loop calls `endStalledCalls` at its next deadline check, even if that is earlier than requested.
     var needsTimer: Bool { get }
-    /// Takes no more calls, and tells the client to make them elsewhere. Those under way go on.
+    /// Stops accepting calls, and tells the client to use another server. Calls in flight continue.
     func beginDraining()
-    /// Tells the client that the connection ends at once.
+    /// Tells the client that the connection is being closed immediately.
     func abort()
 }
 

@@ -140,7 +140,8 @@ struct RequestDispatcher: ~Copyable {
             }
             return
         }
-        // Avoids a retain and release, which the compiler adds around a closure that may change the loop.
+        // `Unmanaged` avoids the retain and release of the buffer that the compiler would add, because the closure
+        // mutates `self`.
         Unmanaged.passUnretained(sockets.output)._withUnsafeGuaranteedRef { output in
             handler.handleEach(sockets.batch.requests, now: now, output: output) { index, lateBytes in
                 let connection = sockets.batch[index].connection
@@ -210,8 +211,8 @@ struct RequestDispatcher: ~Copyable {
         return progress
     }
 
-    /// Of the requests read at `readAt`, those with a timeout up to the returned value are shed. The clock is read
-    /// only if they may have waited, in this pass or since an earlier one.
+    /// Returns the shedding limit for the requests read at `readAt`: a request with a timeout up to this value is shed.
+    /// Also updates `isOverdue`. As a fast path, it returns 0 if no time has passed since the read.
     private mutating func refusedTimeout(readAt: BusyTime, now: MonotonicTime) -> UInt32 {
         if firstReadAt == .zero { firstReadAt = now }
         if now == firstReadAt && readAt == sockets.clock.busy { return 0 }
@@ -327,7 +328,7 @@ struct RequestDispatcher: ~Copyable {
 
     /// Starts the first request in the connection's buffer. Returns the remaining work, if there is any.
     private func begin(_ connection: Connection.Pointer, _ handler: some RequestHandler) -> (any LongAnswer)? {
-        // If the request has waited longer than its timeout, its caller has given up.
+        // Shed the request if it has waited for its whole timeout, because its caller has given up.
         let waited = sockets.clock.busyNow.milliseconds(since: connection.pointee.readAt)
         connection.pointee.protocolState.refusedTimeout = UInt32(clamping: waited)
         let begun = connection.pointee.protocolState.begin(

@@ -8,11 +8,12 @@ package struct ServerConfiguration: Sendable {
     package var threadCount: Int
     package var requestLimit: RequestLimit
 
-    /// The size of a connection's responses at which the loop moves on to other connections, which bounds their wait. A
+    /// Once a connection's responses reach this size, the loop moves on, so that other connections do not wait long. A
     /// client that never reads costs this much memory, plus one response.
     package var outputLimitBytes = 256 << 10
-    /// The memory limit of all connections together, until `EpollServer.limitMemory`. It covers incomplete requests
-    /// above `freeInputBytes`, and unread answers. Above the limit, the connection that holds most is closed.
+    /// The initial memory limit of all connections together; `EpollServer.limitMemory` changes it. It covers incomplete
+    /// requests above `freeInputBytes`, and unsent responses. Above the limit, connections are evicted by their size
+    /// and idle time.
     package var memoryBudgetBytes = Self.defaultMemoryBudgetBytes
     /// The minimum transfer rate of a request or response. A slower connection is closed after
     /// `frameTimeoutMilliseconds` or `sendTimeoutMilliseconds`.
@@ -30,7 +31,7 @@ package struct ServerConfiguration: Sendable {
     package var prefaceTimeoutMilliseconds: UInt64 = 10_000
     /// How long a new client has to authenticate while the server is near its connection limit.
     package var trialMilliseconds: UInt64 = 1_000
-    /// How long a frame may rest incomplete without enough bytes arriving.
+    /// How long an incomplete frame may arrive more slowly than `leastBytesPerSecond` before its connection is closed.
     package var frameTimeoutMilliseconds: UInt64 = 30_000
     /// How long a client may leave its responses unread.
     package var sendTimeoutMilliseconds: UInt64 = 30_000

@@ -17,6 +17,6 @@ final class ServerGauges: Sendable {
     /// How many connections were evicted to free memory, and how many were refused at the connection limit.
     let endedForMemory = Atomic<Int>(0)
     let turnedAway = Atomic<Int>(0)
-    /// Connections that ended because they sent a request or read an answer too slowly.
+    /// How many connections were closed because the client sent a request or read a response too slowly.
     let endedForRate = Atomic<Int>(0)
 }

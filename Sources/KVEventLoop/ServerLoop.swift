@@ -5,7 +5,8 @@ internal import KVWire
 internal import Logging
 internal import Synchronization
 
-/// One event loop of the server, on its own thread. This type decides the order of the work, and its parts do it.
+/// One event loop of the server, on its own thread. This type only schedules the work, and delegates it to its
+/// components.
 ///
 /// An iteration of the loop is called a *pass*. It waits for epoll events, has the `RequestDispatcher` handle each, and
 /// advances one long request, such as a scan. Then it flushes the requests for other nodes (`LoopDialer`) and the
@@ -84,7 +85,7 @@ struct ServerLoop: ~Copyable {
             }
             if case let gap = clock.passStart.milliseconds(since: lastPassStart), gap >= LoadShedder.targetMilliseconds
             {
-                // Unless the loop has slept in between, the last pass took that long.
+                // Report the gap as busy time, unless the loop slept between the two passes.
                 let hasSlept = extraPolls == 0 && nextEvent == 0 && clock.now > passEndedAt + 1
                 if !hasSlept { handler.loopWasBusy(milliseconds: gap) }
             }

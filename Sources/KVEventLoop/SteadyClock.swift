@@ -3,8 +3,8 @@ package import KVCore
 
 /// The clock for a server's deadlines, leases and ages.
 ///
-/// It starts at the wall clock's time, in milliseconds since 1970, and is never set. It also runs while the machine
-/// sleeps. So a correction of the wall clock makes nothing happen early or late.
+/// It starts at the wall clock's time, in milliseconds since 1970, and is never adjusted. It also runs while the
+/// machine sleeps. So a correction of the wall clock makes nothing happen early or late.
 package struct SteadyClock: Sendable {
     private static let start = read(CLOCK_REALTIME) &- read(CLOCK_BOOTTIME)
     private let start = Self.start

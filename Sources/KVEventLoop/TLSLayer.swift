@@ -22,10 +22,10 @@ final class TLSLayer {
     private var unconfirmedBytes = 0
 
     private let acceptsPlain: Bool
-    /// Whether a client with this first byte speaks no TLS.
+    /// Whether this first byte from a client indicates plaintext.
     private let isPlainStart: (UInt8) -> Bool
 
-    /// - Parameter port: the protocol inside of TLS, or without it; nil for ShardKV's own.
+    /// - Parameter port: the listener's application protocol, or nil for ShardKV's own.
     init(_ context: TLSContext, acceptsPlain: Bool = false, port: (any Port)? = nil) {
         session = TLSSession(context, isHTTP2: port?.isHTTP2 == true)
         self.acceptsPlain = acceptsPlain
@@ -53,7 +53,8 @@ final class TLSLayer {
         return .plain(isAccepted: acceptsPlain)
     }
 
-    /// Returns a buffer for as much ciphertext as decrypts into `roomBytes`. It is empty if that room is too small.
+    /// Returns a buffer for reading ciphertext, sized so that the plaintext fits into `roomBytes`. The buffer is empty
+    /// if no more plaintext fits.
     func readBuffer(in workspace: TLSWorkspace, for roomBytes: Int) -> UnsafeMutableRawBufferPointer {
         let count = min(session.missingBytes + Self.aheadBytes, roomBytes - session.heldBytes, workspace.input.count)
         return UnsafeMutableRawBufferPointer(rebasing: workspace.input[..<max(0, count)])

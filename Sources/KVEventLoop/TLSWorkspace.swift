@@ -17,7 +17,7 @@ final class TLSWorkspace {
     let input = UnsafeMutableRawBufferPointer.allocate(byteCount: TLSLayer.maxReadBytes, alignment: 64)
     /// The buffer for outgoing ciphertext.
     let output = CipherBuffer()
-    /// When the last step of a handshake began, and when the next one may.
+    /// When the last handshake step began, and the earliest time for the next one.
     private var stepBegan = StopwatchTime.zero
     private var nextStep = StopwatchTime.zero
     private let maxHandshakeBytes: Int
@@ -27,15 +27,16 @@ final class TLSWorkspace {
     /// When each kind of failure may be logged again.
     private var warnings: [TLSError: LoopTime] = [:]
 
-    /// - Parameter budgetBytes: the memory budget of all connections. Handshakes may take a quarter as much.
+    /// - Parameter budgetBytes: the memory budget of all connections. Handshakes get a separate limit of a quarter of
+    ///   this, but at least `leastHandshakeBytes`.
     init(budgetBytes: Int, loopCount: Int) {
         maxHandshakeBytes = max(Self.leastHandshakeBytes, budgetBytes / 4) / loopCount
     }
 
     deinit { input.deallocate() }
 
-    /// Whether there is time for a step of a handshake. Handshakes take two thirds of the loop's time at most. They are
-    /// timed, not counted, because some key exchanges take twenty times as long as others.
+    /// Whether the CPU limit allows a handshake step now. Handshakes take two thirds of the loop's time at most. They
+    /// are timed, not counted, because some key exchanges take twenty times as long as others.
     func mayStep(_ connection: UInt64, at now: StopwatchTime = SteadyClock.stopwatch) -> Bool {
         stepBegan = now
         return now.later(byNanoseconds: handshakes[connection] == nil ? 0 : Self.headStartNanoseconds) >= nextStep

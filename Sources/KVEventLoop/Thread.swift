@@ -1,7 +1,7 @@
 internal import CLinux
 internal import Glibc
 
-/// A thread of the operating system, outside of Swift's pool, because it blocks.
+/// Starts operating system threads for blocking work, which must not run on Swift's cooperative pool.
 enum Thread {
     private final class Body {
         let run: @Sendable () -> Void

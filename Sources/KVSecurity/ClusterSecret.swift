@@ -10,7 +10,7 @@ package struct ClusterSecret: Sendable {
     /// The facts about a connection that both sides sign in their proofs.
     package struct Claim: Sendable {
         package var cluster: String
-        /// The node that connects, and its process.
+        /// The name of the connecting node, and the number that identifies its process.
         package var node: String
         package var process: UInt64
         package var serverChallenge: [UInt8]

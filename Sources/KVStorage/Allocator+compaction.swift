@@ -18,7 +18,7 @@ extension Allocator {
     }
 
     /// Moves a block out of a slab that is to be emptied. Returns the block's new address, or nil when it stays. The
-    /// caller knows every reference to the block, and changes them.
+    /// caller must update every reference to the block.
     func relocate(_ block: UnsafeMutableRawPointer, bytes: Int) -> UnsafeMutableRawPointer? {
         guard bytes <= SizeClass.largestBytes else { return nil }
         let sizeClass = SizeClass(bytes: bytes)

@@ -6,8 +6,9 @@ import Synchronization
 enum Headroom {
     /// Stays below the limit.
     case none
-    /// The limit plus a sixteenth. A full node must still store tombstones of absent keys, and smaller values that
-    /// replace larger ones. The old value's memory is released only with its whole slab.
+    /// May exceed the limit by a sixteenth, so that a full node can still store a tombstone for an absent key, or
+    /// replace a value with a smaller one. Replacing needs headroom because the old value's memory is released only
+    /// when its whole slab is empty.
     case limited
     /// Ignores the limit. It is meant for allocations that free more memory than they take.
     case unlimited
@@ -40,7 +41,7 @@ struct Allocator {
         state.initialize(to: AllocatorState(keyHash: keyHash, limitBytes: Atomic(limitBytes), lists: lists))
     }
 
-    /// Gives back all slabs and the allocator itself.
+    /// Frees all slabs and the allocator itself.
     func destroy() {
         state.pointee.smallSlabs.releaseAll()
         state.pointee.largeSlabs.releaseAll()
@@ -50,8 +51,8 @@ struct Allocator {
 
     var allocatedBytes: Int { state.pointee.allocatedBytes.load(ordering: .relaxed) }
 
-    /// Whether a block of one size also serves the other size. Both must be in the same class, because a block is freed
-    /// by its current size, and blocks of two classes can be equally long.
+    /// Whether a block allocated for one size can be reused for the other. Equal block lengths are not enough: the size
+    /// classes must match, because `free` derives the class from the current size.
     func usesSameBlock(_ bytes: Int, _ other: Int) -> Bool {
         if max(bytes, other) <= SizeClass.largestBytes {
             return SizeClass(bytes: bytes).index == SizeClass(bytes: other).index
@@ -59,7 +60,7 @@ struct Allocator {
         return min(bytes, other) > SizeClass.largestBytes && Pages.roundedUp(bytes) == Pages.roundedUp(other)
     }
 
-    /// A block for at least `bytes`, aligned to 8, or nil at the limit.
+    /// Returns an 8-byte-aligned block of at least `bytes`, or nil if the limit is reached or the system has no memory.
     func allocate(_ bytes: Int, headroom: Headroom) -> UnsafeMutableRawPointer? {
         guard bytes <= SizeClass.largestBytes else { return allocatePages(Pages.roundedUp(bytes), headroom) }
         let sizeClass = SizeClass(bytes: bytes)
@@ -77,7 +78,7 @@ struct Allocator {
         return list.pointee.takeBlock()
     }
 
-    /// Takes back a block that was allocated for `bytes`.
+    /// Frees a block that was allocated for `bytes`.
     func free(_ block: UnsafeMutableRawPointer, bytes: Int) {
         guard bytes <= SizeClass.largestBytes else {
             let pages = Pages.roundedUp(bytes)

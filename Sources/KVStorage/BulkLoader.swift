@@ -114,7 +114,7 @@ package struct BulkLoader: ~Copyable {
         stripe.renew(key, hash: hash, fingerprint: fingerprint, from: previous, to: version, expiresAt: expiresAt)
     }
 
-    /// Frees the store with that index, and goes on with another one.
+    /// Replaces the store at `index`, after merging all buffered records.
     package mutating func replaceStore(at index: Int, with store: ShardStore) {
         emptyAll()
         stores[index] = store
@@ -138,7 +138,7 @@ package struct BulkLoader: ~Copyable {
         uncheckedBytes = 0
         let limit = pool.limitBytes + pool.limitBytes / 8
         guard limit > 0 else { return }
-        // While the bins are emptied, their records take memory twice.
+        // Stop using the bins near the limit, because their records take memory twice while the bins are being emptied.
         if let memory = bins, pool.allocatedBytes + 2 * Self.allBinsBytes > limit {
             emptyAll()
             Pages.unmap(memory, bytes: Self.allBinsBytes)

@@ -1,6 +1,7 @@
 /// Finds the earliest of the coarse timestamps (`SlotTime`) in a run of hash table slots.
 ///
-/// Units are 16 bits wide and `add` has no branches. So a loop over slots is vectorized, and has no mispredictions.
+/// Times are counted in `SlotTime`'s units of about 8 seconds. They are 16-bit integers and `add` has no branches, so a
+/// loop over slots is vectorized.
 struct EarliestTime {
     /// The oldest unit that counts as past and not as future.
     private let firstUnit: UInt64

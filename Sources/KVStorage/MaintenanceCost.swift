@@ -8,9 +8,9 @@ enum MaintenanceCost {
     static let bucket = 2
     /// Reading a record.
     static let record = 60
-    /// Freeing a record with all others of its segment.
+    /// Freeing one record while its whole segment is being freed.
     static let free = 120
-    /// Replacing, moving or removing a record: the caches hold neither it, nor its neighbours, nor its slab's header.
+    /// Replacing, moving or removing a record, with cache misses on the record, its neighbours and its slab's header.
     static let change = 250
 
     /// The cost of returning this many bytes to the system, or of copying them.

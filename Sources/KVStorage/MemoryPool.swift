@@ -27,7 +27,7 @@ public final class MemoryPool: Sendable {
     package var tombstoneBytes: Int { allocator.state.pointee.tombstoneBytes.load(ordering: .relaxed) }
 
     /// The most that the pool takes from the system, in bytes, or 0 for no limit. Lowering it below `allocatedBytes`
-    /// frees nothing: it refuses new values until enough is deleted.
+    /// frees nothing, but new values are refused until enough memory has been freed.
     package var limitBytes: Int {
         get { allocator.state.pointee.limitBytes.load(ordering: .relaxed) }
         set { allocator.state.pointee.limitBytes.store(newValue, ordering: .relaxed) }

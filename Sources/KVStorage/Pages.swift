@@ -17,12 +17,13 @@ enum Pages {
     }
 
     static func unmap(_ address: UnsafeMutableRawPointer, bytes: Int) {
-        // A hole in a mapping can exceed the kernel's limit on mappings. Then the memory still goes back, and only
-        // its addresses are lost, of which there are plenty.
+        // `munmap` can fail if splitting a mapping would exceed the kernel's limit on mappings. Then release the memory
+        // with `madvise`, which leaks only address space.
         if munmap(address, bytes) != 0 { madvise(address, bytes, MADV_DONTNEED) }
     }
 
-    /// Addresses aligned to `alignment` (a power of two) that cost no memory until they are touched, or nil.
+    /// Reserves an address range aligned to `alignment` (a power of two), or returns nil on failure. Its pages cost no
+    /// memory until they are touched.
     static func reserve(bytes: Int, alignment: Int) -> UnsafeMutableRawPointer? {
         guard let start = map(bytes: bytes + alignment) else { return nil }
         let base = start.alignedUp(toMultipleOf: alignment)

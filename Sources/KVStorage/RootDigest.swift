@@ -3,7 +3,7 @@ import KVCore
 /// A hash of a store's live records, computed in steps. Replicas that hold the same records have the same value, so an
 /// operator sees where replicas differ.
 ///
-/// Each bucket is read at its own moment, so concurrent writes look like differences.
+/// It is not an atomic snapshot, so concurrent writes look like differences.
 package struct RootDigest {
     package private(set) var value: UInt64 = 0
     private var nextBucket = 0

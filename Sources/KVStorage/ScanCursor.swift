@@ -1,5 +1,5 @@
-/// A place in a store: everything before it was visited. Splits and deletions do not move it, because it names a hash
-/// and not a slot. It can be sent to another process and back.
+/// The position of a scan in a store: all records before it have been visited. It holds a hash and not a slot index, so
+/// it stays valid when tables are resized or records are deleted. It can be sent to another process and back.
 package struct ScanCursor: Hashable, Sendable {
     package var stripe: UInt32
     /// The lowest hash that has not been visited in the current stripe (one of the store's hash tables).
@@ -14,7 +14,7 @@ package struct ScanCursor: Hashable, Sendable {
         self.position = position
     }
 
-    /// Moves past `hash`, to the next stripe after the last one.
+    /// Advances past `hash`. After the greatest hash, it moves to the start of the next stripe.
     mutating func advance(past hash: UInt64) {
         let (next, overflow) = hash.addingReportingOverflow(1)
         position = next

@@ -76,8 +76,8 @@ struct Segment {
         header.pointee.note(entryHeader)
     }
 
-    /// Empties a slot and moves later entries back, so that no search ends too early. Their keys give their home slots,
-    /// so it prefetches them all first.
+    /// Empties a slot and moves later entries back, so that no search stops at the hole (backward-shift deletion).
+    /// Those entries are prefetched first, because their keys must be hashed to find their home slots.
     func remove(at index: Int, keyHash: KeyHash) {
         var hole = index
         var candidate = next(index)
@@ -140,8 +140,8 @@ struct Segment {
         return code
     }
 
-    /// The size code for 1,024 slots. Larger segments split, so that a single insert never moves more entries than this
-    /// one holds.
+    /// The size code for 1,024 slots. A full segment of this size is split instead of enlarged, which bounds the number
+    /// of entries that one insert moves.
     static let largestSizeCode = 14
     static var largestCount: Int { maxCount(capacity: SegmentReference.capacity(sizeCode: largestSizeCode)) }
     /// The prefetch distance, in slots.

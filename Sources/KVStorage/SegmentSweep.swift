@@ -28,7 +28,7 @@ struct SegmentSweep {
     /// Tombstones may wait this many times longer, because they take little memory. So deadlines mostly decide when a
     /// segment is swept.
     private static let tombstoneDelayFactor: UInt64 = 4
-    /// One in this many waiting segments is swept anyway, to detect a backlog.
+    /// One in this many postponed segments is swept anyway, to detect a backlog.
     private static let sampleInterval = 64
 
     var isOver: Bool { result.cost >= budget }
@@ -48,8 +48,8 @@ struct SegmentSweep {
         }
     }
 
-    /// Sweeps the segment that contains `hash`, starting there, and returns the last hash that is done. It stops within
-    /// the segment if the budget runs out. The stripe is locked.
+    /// Sweeps the segment that contains `hash`, starting there, and returns the last hash that was covered. It stops
+    /// within the segment if the budget runs out. The caller holds the stripe's lock.
     ///
     /// During a partial sweep, the segment's header has only the times of the swept part. No code reads these times
     /// before the sweep has continued and finished the segment.
@@ -175,7 +175,7 @@ struct SegmentSweep {
         result.cost += MaintenanceCost.change + MaintenanceCost.memory(bytes: entry.bytes)
     }
 
-    /// Removes a tombstone whose retention is over; false if there is none.
+    /// Removes the slot's record if it is a tombstone that may be dropped. Returns whether it was removed.
     private mutating func drop(
         _ slot: UnsafeMutablePointer<Slot>,
         at index: Int,

@@ -21,7 +21,7 @@ extension ShardStore {
     /// The digests of all buckets. They depend only on the keys and versions of the live records.
     package var allDigests: [UInt64] { digests.read() }
 
-    /// The buckets in which this store has other records than a replica with these digests.
+    /// Returns the buckets whose digests differ from those of another replica.
     package func differences(from digests: [UInt64]) -> BucketSet {
         let mine = allDigests
         var set = BucketSet(bits: [])
@@ -42,7 +42,7 @@ extension ShardStore {
 }
 
 extension Stripe {
-    /// Takes a record out of its table, as if it had never been there.
+    /// Removes a key's record without leaving a tombstone.
     /// - Returns: the record's version, or nil if the key had no record.
     @discardableResult
     package func remove(_ key: UnsafeRawBufferPointer, hash: UInt64) -> Version? {

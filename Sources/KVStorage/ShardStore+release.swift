@@ -1,8 +1,8 @@
 import Synchronization
 
 extension ShardStore {
-    /// Frees the records of a store that nobody uses any more, in slices: about `budget` nanoseconds of work a call
-    /// (see `MaintenanceCost`). True when everything is freed.
+    /// Frees the records of a store that is no longer in use. Each call does about `budget` nanoseconds of work (see
+    /// `MaintenanceCost`). Returns true once all records are freed.
     package func release(budget: Int) -> Bool {
         releasePosition.withLock { cursor in
             var cost = 0

@@ -5,12 +5,12 @@ extension ShardStore {
     /// Visits a page of records, tombstones too, and returns where the next page begins, or nil after the last page. A
     /// record that exists from the first page to the last is visited at least once, whatever is written meanwhile.
     ///
-    /// A page ends after the record with which its records reach `maxBytes`, or once it did `budget` nanoseconds of
-    /// work by estimate (see `MaintenanceCost`): it may be empty. `visit` runs under a stripe's lock: it copies what it
-    /// needs, and calls nothing of this store. It returns whether it took the record: only then its bytes count.
+    /// A page ends once its records reach `maxBytes`, or after an estimated `budget` nanoseconds of work, so it may be
+    /// empty. `visit` runs under a table's lock: it must copy the bytes that it needs, and must not call this store. It
+    /// returns whether it included the record; only included records count towards `maxBytes`.
     ///
-    /// The scan skips the segments without a record above `since`, so its time follows the number of changes. It still
-    /// visits the older records of the other segments.
+    /// The scan skips each segment (a part of a table) that has no version above `since`, so its cost depends on the
+    /// number of changes. In the other segments it visits all records, including older ones.
     package func scan(
         from cursor: ScanCursor,
         since: Version = .none,
@@ -31,7 +31,7 @@ extension ShardStore {
         return nil
     }
 
-    /// Whether a scan that has come to `cursor` is past the place of the key with this hash.
+    /// Whether a scan at `cursor` has already passed the key with this hash.
     package func isScanned(_ hash: UInt64, at cursor: ScanCursor) -> Bool {
         (UInt32(truncatingIfNeeded: hash) & UInt32(stripeCount - 1), hash) < (cursor.stripe, cursor.position)
     }
@@ -69,11 +69,12 @@ struct ScanPage: ~Copyable {
 
     var isFull: Bool { bytes >= maxBytes || cost >= budget }
 
-    /// Shows records of the segment that `position` belongs to, from `position` on, and returns the last hash up to
-    /// which all are visited. The stripe is locked. `show` returns the bytes that were copied.
+    /// Passes the records of one segment to `show`, starting at the hash `position`, and returns the hash up to which
+    /// all records were visited. `show` returns the number of bytes that it copied. The caller holds the stripe's lock.
     ///
-    /// The home slot grows with the hash, and a record lies between its home and the next empty slot. So the records of
-    /// one cluster (a run of full slots) have hashes below those of the next cluster, and only a cluster is sorted.
+    /// A record's home slot, where probing for it starts, grows with its hash, and the record lies between that slot
+    /// and the next empty one. So the records of one cluster (a run of full slots) have hashes below those of the next
+    /// cluster, and it suffices to sort each cluster.
     mutating func step(_ stripe: Stripe, from position: UInt64, since: Version, _ show: (StoredRecord) -> Int) -> UInt64
     {
         let reference = stripe.reference(position)

@@ -38,8 +38,9 @@ extension ShardStore {
     ///   - removable: only tombstones up to this version are dropped.
     ///   - maxExpiryLagMilliseconds: how long expired records may wait, so that one visit to a segment handles several.
     ///     The wait is shorter in a segment of under 512 records, and four times as long for tombstones.
-    ///   - expired: gets the key of each value past its deadline, once or more in each pass, until a write replaces the
-    ///     value. It runs under the stripe's lock, so it must not call this store. It returns whether it took the key.
+    ///   - expired: receives the key of each expired value, at least once per pass until a write replaces the value. It
+    ///     runs under the stripe's lock, so it must not call this store. It returns whether it accepted the key for
+    ///     deletion.
     package func sweep(
         now: UInt64,
         tombstoneRetentionMilliseconds: UInt64,

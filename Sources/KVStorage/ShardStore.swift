@@ -39,10 +39,10 @@ public final class ShardStore: Sendable {
         digests.deallocate()
     }
 
-    /// Prepares a new store for about so many records, so that its tables need not grow while they come.
+    /// Presizes a new store for about `count` records, so that its tables need not grow during loading.
     package func expect(_ count: Int) { forEachStripe { $0.expect(count / stripeCount) } }
 
-    /// The stripe of a key, by `MemoryPool.hash`.
+    /// Returns the stripe of the key with this `MemoryPool.hash`.
     @inlinable
     public func stripe(_ hash: UInt64) -> Stripe {
         stripe(at: Int(truncatingIfNeeded: hash) & (stripeCount - 1))
@@ -53,14 +53,14 @@ public final class ShardStore: Sendable {
         Stripe(state: (stripes + index * StripeState.bytes).assumingMemoryBound(to: StripeState.self))
     }
 
-    /// The greatest version of the tombstones that were removed: a key without a record may have been deleted with it.
-    /// A sweep raises it before it unlocks the stripe.
+    /// The greatest version among the removed tombstones. A key without a record may have been deleted at any version
+    /// up to this one. A sweep raises the horizon before it unlocks the stripe from which it removed a tombstone.
     @inlinable
     public var horizon: Version { Version(rawValue: horizonWord.load(ordering: .relaxed)) }
 
     package func raiseHorizon(to version: Version) { horizonWord.max(version.rawValue, ordering: .relaxed) }
 
-    /// The store's counters. Each stripe is read at its own moment.
+    /// The store's counters. They are not an atomic snapshot, because the stripes are read one by one.
     package var statistics: ShardStatistics {
         var total = ShardStatistics()
         forEachStripe { stripe in
@@ -71,7 +71,8 @@ public final class ShardStore: Sendable {
         return total
     }
 
-    /// Passes through every stripe's lock once: when it returns, no operation that began before is still running.
+    /// Acquires and releases each stripe's lock, and so waits for all operations that held one of the locks at the time
+    /// of the call.
     package func fence() {
         forEachStripe { _ in }
     }

@@ -1,5 +1,6 @@
-/// The sizes that slabs are cut into. A request is rounded up to 8 bytes while small, then to an eighth and from 1 KiB
-/// on to a sixteenth of its power of two, so that at most about 12 % of a block is unused. Larger requests get pages.
+/// A block size of the slab allocator. Sizes step by 8 bytes up to 128 bytes. Above that, each doubling has 8 classes
+/// up to 1 KiB and 16 classes beyond, so rounding up wastes at most about 12 % of a block. Requests above
+/// `largestBytes` get whole pages instead.
 struct SizeClass {
     var index: Int
 

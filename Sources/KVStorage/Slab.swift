@@ -4,7 +4,7 @@ import Synchronization
 /// header: masking a block's address finds its slab. Free blocks are linked through their own first word.
 struct Slab {
     var freeBlock: UnsafeMutableRawPointer?
-    /// Blocks from this index on were never used: their pages need not be touched to link them.
+    /// Blocks from this index on were never used. They are not in the free list, so that their pages stay untouched.
     var freshIndex: Int32
     var usedCount: Int32
     /// Whether compaction is moving this slab's blocks elsewhere. No new blocks are allocated from such a slab.
@@ -16,8 +16,8 @@ struct Slab {
     static let headerBytes = 64
 }
 
-/// The slabs of one size class. Full slabs are in no list; one empty small slab is kept, so that a single key that
-/// comes and goes does not cost system calls. Everything but `isCompacting` needs the lock held.
+/// The slabs of one size class. Full slabs are in no list; one empty small slab is kept, so that repeatedly inserting
+/// and deleting one key costs no system calls. Hold `lock` for every access, except to read `isCompacting`.
 struct SlabList: ~Copyable {
     let lock: SpinLock
     let blockBytes: Int
@@ -65,7 +65,7 @@ struct SlabList: ~Copyable {
         return block
     }
 
-    /// Takes a block back. Returns its slab when that is empty now and should go back to the system.
+    /// Frees a block. Returns its slab if the slab is now empty and should be released to the system.
     mutating func giveBlock(
         _ block: UnsafeMutableRawPointer,
         of slab: UnsafeMutablePointer<Slab>
@@ -99,7 +99,7 @@ struct SlabList: ~Copyable {
         link(slab)
     }
 
-    /// Lets blocks be taken again from one of the slabs that were to be emptied.
+    /// Cancels the evacuation of one slab, so that blocks can be allocated from it again.
     mutating func reinstate() {
         guard let slab = evacuating else { return }
         unlink(slab)

@@ -4,8 +4,8 @@ import Synchronization
 /// to free blocks of the other slabs, one by one, when a sweep reaches their records; empty slabs go back to the
 /// system.
 extension SlabList {
-    /// Decides how many slabs to empty: once more than an eighth of the blocks are free, all slabs that are not needed.
-    /// Returns whether there is something to move. The caller holds the lock.
+    /// Decides how many slabs to empty. If more than an eighth of the blocks, and more than two slabs' worth, are free,
+    /// it plans to empty all surplus slabs. Returns whether any blocks are to be moved. The caller holds the lock.
     mutating func planCompaction() -> Bool {
         let capacity = slabCount * Int(blocksPerSlab)
         let free = capacity - usedCount

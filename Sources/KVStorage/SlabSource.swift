@@ -30,7 +30,7 @@ struct SlabSource: ~Copyable {
         self.slabBytes = slabBytes
     }
 
-    /// A slab with no block used, or nil when the system gives no more.
+    /// Returns an empty slab, or nil if the system is out of memory.
     mutating func take() -> UnsafeMutablePointer<Slab>? {
         lock.lock()
         defer { lock.unlock() }
@@ -65,7 +65,7 @@ struct SlabSource: ~Copyable {
         region.pointee.returnedCount += 1
     }
 
-    /// Gives every region back. No slab may be used any more.
+    /// Unmaps all regions. No slab may be used afterwards.
     mutating func releaseAll() {
         while let region = regions {
             regions = region.pointee.nextRegion

@@ -28,8 +28,8 @@ extension Stripe {
         }
     }
 
-    /// Gives a new table the shape to which `count` records would make it grow. A segment takes memory only with its
-    /// first record.
+    /// Presizes a new table's directory and segments for `count` records. Each segment is allocated only when its first
+    /// record is inserted.
     func expect(_ count: Int) {
         precondition(state.pointee.directoryDepth == 0 && reference(0).slots == nil, "the table is new")
         var depth = 0
@@ -96,7 +96,7 @@ extension Stripe {
         segment.free(allocator)
     }
 
-    /// Forgets the directory of a table that has no segments left.
+    /// Frees the directory of a table that has no segments left.
     func removeDirectory() {
         let depth = Int(state.pointee.directoryDepth)
         if depth > 0 { allocator.free(state.pointee.directory, bytes: Self.directoryBytes(depth: depth)) }
@@ -104,14 +104,15 @@ extension Stripe {
         state.pointee.directoryDepth = 0
     }
 
-    /// The directory of depth 0 in the stripe's own cache line, with an empty segment.
+    /// Initializes and returns the directory of depth 0, which is stored in the stripe's own cache line. Its single
+    /// segment is not allocated yet.
     static func emptyDirectory(_ state: UnsafeMutableRawPointer) -> UnsafeMutablePointer<SegmentReference> {
         let directory = (state + StripeState.onlyReferenceOffset).assumingMemoryBound(to: SegmentReference.self)
         directory.initialize(to: SegmentReference(slots: nil, sizeCode: 0, depth: 0))
         return directory
     }
 
-    /// Gives each half of a segment's hashes a segment of its own. False when there is no memory.
+    /// Splits a segment in two by the next bit of the hash. Returns false if there is no memory.
     private func split(_ segment: Segment, near hash: UInt64, headroom: Headroom) -> Bool {
         let depth = segment.reference.depth
         let halfBit = UInt64(1) << (63 - UInt64(depth))
@@ -140,8 +141,9 @@ extension Stripe {
         Segment(sizeCode: Segment.sizeCode(fitting: count), depth: depth, allocator: allocator, headroom: headroom)
     }
 
-    /// Whether splitting pays. Hashes that share their leading bits could otherwise double the directory for nothing,
-    /// again and again; their segments grow instead. With well mixed hashes this is always true.
+    /// Whether the table has enough records to justify a split at this depth. If not, the segment grows instead, so
+    /// that hashes with the same leading bits cannot double the directory repeatedly. With well mixed hashes this is
+    /// always true.
     private func maySplit(_ reference: SegmentReference) -> Bool {
         let segments = 1 << reference.depth
         let fewest = Segment.largestCount >> 4

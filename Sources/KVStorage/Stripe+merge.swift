@@ -3,13 +3,13 @@ package import KVCore
 import Synchronization
 
 extension Stripe {
-    /// Puts a record in place unless a greater one is there. The greatest version wins, and at one version deleted is
-    /// above live: merging is idempotent, and the order of merges does not matter.
+    /// Stores a record unless the key already has the same or a newer one. The greater version wins, and at equal
+    /// versions a tombstone wins over a value. So merging is idempotent, and the order of merges does not matter.
     ///
     /// - A value is stored whatever its deadline.
     /// - A tombstone ignores `value` and `expiresAt`, and its retention starts at `now`.
     /// - Times are in milliseconds, by the clock that `ShardStore.sweep` is given.
-    /// - `ignoresLimit`: memory beyond the pool's limit is taken, if need be.
+    /// - With `ignoresLimit`, the record is stored even if that exceeds the pool's memory limit.
     /// - `fingerprint` is the key's `RoutingHash.fingerprint`, `hash` its `MemoryPool.hash`.
     package func merge(
         key: UnsafeRawBufferPointer,
@@ -71,7 +71,7 @@ extension Stripe {
     }
 
     /// Gives the key's value a new version and deadline, if it has the version `previous`.
-    /// - Returns: `superseded` if the key has another record, or none.
+    /// - Returns: `superseded` if the key has no live value of that version.
     @discardableResult
     package func renew(
         _ key: UnsafeRawBufferPointer,
@@ -110,9 +110,9 @@ extension Stripe {
         return .stored
     }
 
-    /// Overwrites a record: in place when the new one takes the same memory. Tombstones replace records at any limit,
-    /// and smaller values somewhat above it, since they take no more than what they free. False when there is no
-    /// memory.
+    /// Overwrites a record, in place if the new one needs a block of the same size. Returns false if there is no
+    /// memory. Since they free at least as much as they allocate, a tombstone ignores the pool's limit, and a smaller
+    /// value may exceed it by a sixteenth.
     @inline(always)
     private func replace(
         _ slot: UnsafeMutablePointer<Slot>,
@@ -145,7 +145,7 @@ extension Stripe {
         return true
     }
 
-    /// Adds a record to the counters, or takes it out.
+    /// Adds a record to the counters if `amount` is 1, or subtracts it if `amount` is -1.
     func count(_ header: StoredRecordHeader, by amount: Int) {
         if header.isLive {
             state.pointee.liveCount += Int32(truncatingIfNeeded: amount)

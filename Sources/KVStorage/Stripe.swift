@@ -25,7 +25,8 @@ struct StripeState: ~Copyable {
 /// One of a store's tables, an extendible hash table: a directory of segments. Splitting a full segment moves only its
 /// own records, so that no insert waits for a whole table to be rehashed.
 ///
-/// The struct is an unmanaged reference: use it only while its store lives. Everything but `lock` needs the lock held.
+/// The struct is an unmanaged reference: use it only while its store lives. Hold the lock for every operation except
+/// `prefetch` and `prefetchDigest`.
 public struct Stripe {
     @usableFromInline let state: UnsafeMutablePointer<StripeState>
 
@@ -76,7 +77,7 @@ public struct Stripe {
         }
     }
 
-    /// Keys and values up to this size need no more than the first lines prefetched.
+    /// If a key and its value average at most this many bytes, only a record's first two cache lines are prefetched.
     @inlinable static var smallBytes: Int { 128 }
 
     /// Prefetches as many bytes as an average record has, up to about 1 KiB. The record's real size is not in the cache
@@ -131,7 +132,7 @@ public struct Stripe {
         var index = reference.home(hash)
         while !slots[index].isEmpty {
             if slots[index].tag == tag {
-                // The record's second cache line is on its way while the key is compared.
+                // Prefetch the record's second cache line, so that it loads while the key is compared.
                 linux_prefetch(slots[index].entry.address + 64)
                 if slots[index].entry.hasKey(key) { return slots + index }
             }

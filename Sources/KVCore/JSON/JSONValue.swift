@@ -18,7 +18,7 @@ package enum JSONValue: Equatable {
         }
     }
 
-    /// The name of the value's type with its article, for messages.
+    /// Describes the value for error messages: the literal for null, a boolean or a number, and otherwise its type.
     package var kind: String {
         switch self {
         case .null: "null"

@@ -62,7 +62,7 @@ extension DialedConnection {
     }
 
     /// Runs `step`, and sends the TLS handshake messages or alerts that it made.
-    /// - Returns: false if the connection has ended.
+    /// - Returns: false if TLS failed, in which case the connection is closed.
     func exchangeTLS(_ step: () throws(TLSError) -> Void) -> Bool {
         var failure: RPCError?
         do throws(TLSError) { try step() } catch {
@@ -75,7 +75,7 @@ extension DialedConnection {
         return failure == nil
     }
 
-    /// - Returns: the number of bytes consumed.
+    /// Handles the complete frames in `bytes`, and returns the number of bytes consumed.
     private func handleFrames(_ bytes: UnsafeRawBufferPointer) -> Int {
         var consumed = 0
         while !isEnded {
@@ -91,7 +91,7 @@ extension DialedConnection {
         return bytes.count
     }
 
-    /// - Throws: an `RPCError` that ends the connection.
+    /// Handles one frame. If it throws, the caller closes the connection with that error.
     private func handle(_ header: FrameHeader, _ payload: UnsafeRawBufferPointer) throws(RPCError) {
         switch (FrameType(rawValue: header.type), phase) {
         case (.response, .open):
@@ -120,7 +120,8 @@ extension DialedConnection {
             open()
         case (.goAway, _):
             let cause = RPCError(header: header, payload: payload)
-            // A server that speaks TLS or another protocol will refuse the next attempt too.
+            // Report a refused handshake as `wrongPeer`: a server that expects TLS or another protocol will refuse the
+            // next attempt too.
             let reason: Reason = cause.code == .invalidArgument && !isOpen ? .wrongPeer : .draining
             retire(RPCError(.unavailable, "the node ends the connection: \(cause.message)", reason: reason))
         default: break

@@ -3,7 +3,7 @@ internal import Glibc
 internal import KVSecurity
 internal import KVWire
 
-/// Resolves the host, connects, and greets the node.
+/// Resolves the host, connects, and performs the handshake with the node.
 extension DialedConnection {
     /// Begins to connect.
     /// - Returns: false if the host's addresses are not known yet; call again.

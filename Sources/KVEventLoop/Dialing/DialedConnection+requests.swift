@@ -45,7 +45,7 @@ extension DialedConnection {
         if silentSince == nil { silentSince = now }
     }
 
-    /// - Returns: the size of the payload.
+    /// Appends a request frame to `output`, and returns the size of the payload that `payload` wrote.
     func appendFrame(_ method: Method, id: Int, timeoutMilliseconds: UInt64, payload: () -> Void) -> Int {
         let start = output.count
         _ = output.reserve(FrameHeader.byteCount)

@@ -2,16 +2,18 @@ internal import CLinux
 internal import KVCore
 internal import KVWire
 
-/// Fails the requests, and the connection, that take too long.
+/// Enforces the timeouts of the requests and of the connection itself.
 extension DialedConnection {
     /// The most reads that are spent on draining the socket before requests are declared timed out.
     private static let maxReadsBeforeTimeout = 256
-    /// How long a large message may take after its last visible progress: the system's buffers hold some MiB of it.
+    /// How long timeouts are postponed after a large message last made progress. The socket buffers can hold several
+    /// MiB, whose transfer this process cannot observe.
     private static let transferMilliseconds: UInt64 = 5000
     /// The least interval between timeout checks, so that one scan of the pending requests expires many of them.
     private static let timeoutGrainMilliseconds: UInt64 = 5
 
-    /// Fails the requests that have timed out. It reads first, because this process may have stalled, and not the peer.
+    /// Fails the requests that have timed out. It drains the socket first, because the delay may be a stall of this
+    /// process and not of the peer.
     func expire(now: LoopTime) {
         guard nextDeadline <= now else { return loop.planTimeout(at: nextDeadline) }
         if case .connecting = phase { finishConnecting() }

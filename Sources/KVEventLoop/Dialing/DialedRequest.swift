@@ -15,7 +15,7 @@ protocol DialedRequest: AnyObject, Sendable {
     func complete(_ result: Result<UnsafeRawBufferPointer, RPCError>)
 }
 
-/// A request with the types of its message and of its answer.
+/// A `DialedRequest` that encodes a typed message and decodes its typed response.
 final class TypedRequest<Request: RequestMessage>: DialedRequest, @unchecked Sendable {
     let node: String
     let deadline: LoopTime

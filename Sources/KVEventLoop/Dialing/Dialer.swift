@@ -34,12 +34,12 @@ package final class Dialer: Sendable {
         package var silenceMilliseconds: UInt64 = 5000
         /// Replaces `silenceMilliseconds` while TCP reports packet loss on the connection.
         package var lossMilliseconds: UInt64 = 400
-        /// The most bytes that wait to be written on one connection. A request beyond them fails.
+        /// The limit on a connection's unsent bytes. Above it, new requests fail.
         package var maxQueuedBytes = 256 << 20
         /// Nil if connections are not encrypted. A node's certificate must be for the node's name.
         package var credentials: TLSCredentials?
-        /// Decides by its HELLO whether a server is the node that was meant. An error ends the connection before any
-        /// request leaves.
+        /// Checks from a server's HELLO that it is the intended node, and returns the authentication request to send,
+        /// if any. An error closes the connection before any request is sent.
         package var welcome: @Sendable (_ node: String, Hello) throws(RPCError) -> Introduction? = { _, _ in nil }
 
         package init() {}
@@ -48,7 +48,7 @@ package final class Dialer: Sendable {
     private struct State {
         var addresses: [String: Address] = [:]
         var wrongPeers: [String: (message: String, seenAt: LoopTime)] = [:]
-        /// Requests of other threads, for the first loop.
+        /// Requests from threads that run no event loop. The first loop sends them.
         var queued: [any DialedRequest] = []
         var firstLoop: LoopMailbox?
     }
@@ -70,13 +70,14 @@ package final class Dialer: Sendable {
 
     package init(options: Options = Options()) { self.options = options }
 
-    /// Replaces the addresses of all nodes. Connections to other addresses end when their requests are answered.
+    /// Replaces the addresses of all nodes. A connection to an outdated address closes once its pending requests are
+    /// answered.
     package func update(_ addresses: [String: Address]) {
         state.withLock { $0.addresses = addresses }
         revision.add(1, ordering: .releasing)
     }
 
-    /// The errors of recent attempts to connect, by node, where the wrong peer answered or TLS failed.
+    /// The errors, by node, of recent connection attempts that reached the wrong peer or failed in TLS.
     package var wrongPeers: [String: String] {
         let now = Self.now
         return state.withLock { $0.wrongPeers }.compactMapValues {
@@ -85,7 +86,7 @@ package final class Dialer: Sendable {
     }
 
     /// Sends a request. It fails with DEADLINE_EXCEEDED after its timeout, and with UNAVAILABLE when the node cannot be
-    /// reached or the connection ends. The reason is `indeterminate` if the node may have executed it.
+    /// reached or the connection closes. The reason is `indeterminate` if the node may have executed it.
     package func send<Request: RequestMessage>(
         _ request: Request,
         to node: String,

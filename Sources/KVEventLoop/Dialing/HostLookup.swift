@@ -21,7 +21,8 @@ final class HostLookup: Sendable {
         pthread_detach(thread)
     }
 
-    /// The bytes of each `sockaddr`, those of IPv4 first, as servers prefer them. Nil if they are not known yet.
+    /// The bytes of each `sockaddr`, or nil until the lookup has finished. IPv4 addresses come first, because a server
+    /// binds to one if it can.
     var addresses: [[UInt8]]? { found.withLock { $0 } }
 
     private static func resolve(_ address: Dialer.Address, flags: Int32) -> [[UInt8]] {

@@ -6,7 +6,7 @@
 /// shop    read,write   60303ae22b998861bce3b28f33eec1be758a213c86c93c076dbe9f558c11c752  prefix=shop:
 /// ops     read,write,administer  certificate
 /// ```
-/// A name has two tokens at most, both valid: so they can be changed without an outage.
+/// A name may have two valid tokens at once, so that a token can be rotated without an outage.
 package struct AccessList: Sendable, Hashable {
     package struct Credential: Sendable, Hashable {
         package enum Proof: Sendable, Hashable {
@@ -76,7 +76,7 @@ package struct AccessList: Sendable, Hashable {
         guard let permissions = Permissions(words[1]) else {
             throw fault("unknown permission in the second word: use read, write or administer")
         }
-        // The messages do not quote the word, because it may be a token.
+        // These error messages never quote the offending word, because it may be a token.
         if AccessToken(words[2]) != nil { throw fault("the third word is a token itself: write its SHA-256") }
         let prefixes = words.dropFirst(3).compactMap { $0.hasPrefix("prefix=") ? KeyPrefix($0.dropFirst(7)) : nil }
         guard prefixes.count == words.count - 3 else {

@@ -1,6 +1,6 @@
 internal import COpenSSL
 
-/// A secret that gives permissions to its holder. Its description hides it.
+/// A secret that gives permissions to its holder. `description` and reflection do not reveal it.
 package struct AccessToken: Sendable, Hashable, CustomStringConvertible, CustomReflectable {
     private static let prefix = "shardkv_"
 

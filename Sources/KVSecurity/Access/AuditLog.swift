@@ -2,8 +2,8 @@ internal import Synchronization
 
 /// Collects administrative and refused calls for the server's log, at a bounded rate.
 ///
-/// Each kind has a quota of its own for a period, so a flood of unauthenticated calls cannot hide what a token has
-/// done. Calls beyond a quota are counted, and reported for each name when the period ends.
+/// Each kind of event has its own quota per period, so a flood of unauthenticated calls cannot hide the actions of an
+/// authenticated caller. Calls beyond a quota are counted, and reported for each name when the period ends.
 package final class AuditLog: Sendable {
     package enum Kind: Sendable, Hashable {
         case administrative
@@ -54,8 +54,8 @@ package final class AuditLog: Sendable {
         }
     }
 
-    /// The events since the last call.
-    /// - Parameter endsPeriod: also sums up the omitted events, and renews the quotas.
+    /// Removes and returns the events since the last call.
+    /// - Parameter endsPeriod: whether to also append summaries of the suppressed events, and reset the quotas.
     package func take(endsPeriod: Bool) -> [Event] {
         state.withLock { state in
             guard endsPeriod else { return exchange(&state.pending, with: []) }

@@ -13,7 +13,7 @@ package struct Certificate: Sendable, Hashable {
     let issuer: String
     /// The expiry time, in seconds since 1970.
     package let expiresAtSeconds: Int
-    /// The file's path, or the server that showed it.
+    /// The path of the certificate's file, or the server that presented it.
     package let source: String
     /// Whether this is one of several CAs in its file, and is not part of the local certificate's chain.
     package private(set) var isSpare = false

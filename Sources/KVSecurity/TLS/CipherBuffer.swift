@@ -1,4 +1,4 @@
-/// Ciphertext on its way out. Owned by one thread, which uses it for one connection after the other.
+/// A buffer for outgoing ciphertext. One thread owns it, and reuses it for all its connections.
 package final class CipherBuffer {
     private static let keptBytes = 512 << 10
 

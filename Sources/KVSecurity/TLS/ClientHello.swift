@@ -1,7 +1,7 @@
 internal import COpenSSL
 
-/// Bounds a client's hello before OpenSSL parses its extensions. It would keep an object for each entry of their lists
-/// until the connection ends, which takes up to forty times the entry's size.
+/// Limits the size of a ClientHello before OpenSSL parses its extensions. For each list entry in an extension, OpenSSL
+/// keeps an object of up to forty times the entry's size until the connection closes.
 enum ClientHello {
     /// The size limit of a ClientHello. A typical one has 0.5 KiB, or 2 KiB with post-quantum keys.
     static let maxBytes = 8 << 10

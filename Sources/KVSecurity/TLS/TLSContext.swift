@@ -33,7 +33,7 @@ package final class TLSContext: Sendable {
     private static let ciphers = "ECDHE+AESGCM:ECDHE+CHACHA20"
     /// The TLS 1.3 cipher suites. AES-128 comes first because it is the cheapest.
     private static let ciphersuites = "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256"
-    /// The most bytes of a client's certificates.
+    /// The size limit of a client's certificate chain.
     static let maxChainBytes = 16 << 10
 
     package let role: Role
@@ -42,7 +42,7 @@ package final class TLSContext: Sendable {
     private let reference: Reference
     var pointer: OpaquePointer { reference.pointer }
 
-    /// Reads the files.
+    /// Loads the certificate, key and CAs from `files`.
     package init(_ files: TLSFiles, role: Role) throws(TLSError) {
         self.role = role
         certificates = Certificate.all(in: files)

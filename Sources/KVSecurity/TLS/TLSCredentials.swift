@@ -1,19 +1,19 @@
 internal import KVCore
 internal import Synchronization
 
-/// One side's TLS files, and their last valid contents. New connections use those; open connections are not affected.
+/// A client's or server's TLS files, and the context last loaded from them. A reload affects only new connections.
 package final class TLSCredentials: Sendable {
     package enum Change: Sendable, Hashable {
         case none
         case loaded
-        /// The files have changed and cannot be used; what was loaded before stays.
+        /// The files have changed and cannot be used. The previous context stays in use.
         case refused(TLSError)
     }
 
     private struct State {
         var context: TLSContext
         var loaded: [FileIdentity?]
-        /// The last state of the files that could not be used; they may be in the middle of a change.
+        /// The files' identities at the last failed load. The files may have been only partly replaced at that time.
         var refused: [FileIdentity?]?
         var isReported = false
         /// Why other servers would refuse the loaded certificate.
@@ -84,7 +84,7 @@ package final class TLSCredentials: Sendable {
         }
     }
 
-    /// The next `refresh` reads the files even if they seem unchanged, and reports a fault at once.
+    /// Makes the next `refresh` read the files even if they seem unchanged, and report any error immediately.
     package func forgetFiles() {
         state.withLock { state in
             state.loaded = []

@@ -10,7 +10,7 @@ package struct TLSError: Error, Sendable, Hashable, CustomStringConvertible {
 extension TLSError {
     package static let notTLS = TLSError("it does not speak TLS")
 
-    /// Takes the oldest of this thread's errors, which is the cause of the others, and forgets them all.
+    /// Returns the oldest error in this thread's OpenSSL error queue, which is the root cause, and clears the queue.
     static func takeReason() -> (number: Int32, text: String) {
         let code = ERR_get_error()
         ERR_clear_error()

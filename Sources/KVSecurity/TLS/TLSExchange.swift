@@ -2,7 +2,8 @@ internal import COpenSSL
 
 /// The caller's buffers, from which OpenSSL reads ciphertext and to which it writes ciphertext during one call.
 ///
-/// OpenSSL's own memory BIO would do as well, but keeps for each connection as much memory as its largest batch took.
+/// This replaces OpenSSL's memory BIO, whose buffer never shrinks, so that each connection would retain the memory of
+/// its largest batch.
 struct TLSExchange {
     var input = UnsafeRawBufferPointer(start: nil, count: 0)
     var output: Unmanaged<CipherBuffer>?

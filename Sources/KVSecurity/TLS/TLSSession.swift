@@ -4,7 +4,7 @@ internal import COpenSSL
 ///
 /// Outgoing bytes are appended to a `CipherBuffer`. Send them even after a failure: they hold the alert for the peer.
 package struct TLSSession: ~Copyable {
-    /// The most ciphertext that is kept until its record is whole.
+    /// The maximum size of an encrypted TLS record. A record is buffered until it is complete.
     package static let recordBytes = 16384 + 256 + 5
     /// The maximum number of records without data, such as key updates, in one read. Each costs as much as many data
     /// records.
@@ -25,8 +25,9 @@ package struct TLSSession: ~Copyable {
     package private(set) var work = 0
     private var receivedInHandshake = 0
 
-    /// The memory of a server's unfinished handshake, by estimate. OpenSSL takes it for a message as soon as its length
-    /// is announced, and a hello or a certificate chain may be long. Parsed, a message may take 48 times its size.
+    /// An estimate of the memory that a server's unfinished handshake uses. OpenSSL allocates a message's buffer as
+    /// soon as its length is announced, and a ClientHello or a certificate chain may be long. Once parsed, a message
+    /// may take 48 times its size.
     package var handshakeBytes: Int {
         let state = SSL_get_state(session)
         let mayBeLong = state == TLS_ST_SR_CLNT_HELLO || state == TLS_ST_SR_CERT
@@ -69,14 +70,14 @@ package struct TLSSession: ~Copyable {
         exchange.deallocate()
     }
 
-    /// Sends a client's first message.
+    /// Starts a client's handshake, and appends its ClientHello to `answer`.
     package mutating func start(answer: CipherBuffer) throws(TLSError) {
         _ = try exchanging(UnsafeRawBufferPointer(start: nil, count: 0), answer) { session throws(TLSError) in
             try session.shakeHands()
         }
     }
 
-    /// Decrypts what has arrived.
+    /// Decrypts the received bytes, and advances the handshake. Messages for the peer are appended to `answer`.
     /// - Parameter room: the buffer for the plaintext, of at least `heldBytes + arrived.count` bytes.
     /// - Returns: how many bytes are in `room` now.
     package mutating func decrypt(
@@ -126,7 +127,7 @@ package struct TLSSession: ~Copyable {
         return isEstablished
     }
 
-    /// Reads until nothing is left but a part of a record.
+    /// Decrypts all complete records of the input, and returns the number of plaintext bytes.
     private mutating func read(into room: UnsafeMutableRawBufferPointer) throws(TLSError) -> Int {
         var (count, emptyRecords) = (0, 0)
         while !isClosed && (!exchange.pointee.input.isEmpty || SSL_pending(session) > 0) {
@@ -154,14 +155,14 @@ package struct TLSSession: ~Copyable {
 
     // MARK: The other side
 
-    /// The DNS names for which the other side has proved a certificate; empty if it has shown none.
+    /// The DNS names in the peer's verified certificate. It is empty if the peer has presented no certificate.
     package var peerNames: [String] {
         guard isEstablished, let certificate = SSL_get1_peer_certificate(session) else { return [] }
         defer { X509_free(certificate) }
         return CertificateNames.dnsNames(of: certificate)
     }
 
-    /// Whether the other side has proved a certificate for this host name or IP address.
+    /// Whether the peer's verified certificate is valid for this host name or IP address.
     package func isCertified(for host: String) -> Bool {
         guard isEstablished, let certificate = SSL_get1_peer_certificate(session) else { return false }
         defer { X509_free(certificate) }
