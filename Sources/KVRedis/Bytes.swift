@@ -9,7 +9,8 @@ extension Bytes {
     /// The bytes as UTF-8, with replacement characters where they are invalid.
     package var text: String { String(decoding: self, as: UTF8.self) }
 
-    /// The first 128 bytes as text. Use it for input, because comparing long Unicode strings takes quadratic time.
+    /// The first 128 bytes as text. Use it instead of `text` for client input, because comparing long Unicode strings
+    /// takes quadratic time.
     package var word: String { String(decoding: prefix(128), as: UTF8.self) }
 
     /// The value of a decimal integer in its canonical form: no plus sign, spaces or leading zeros, as Redis demands.
@@ -47,7 +48,7 @@ extension Bytes {
     /// Lets a `switch` over an argument have keywords as its cases.
     package static func ~= (keyword: StaticString, argument: Bytes) -> Bool { argument.spells(keyword) }
 
-    /// Some of the bytes, indexed from 0 again.
+    /// Returns the bytes in `range`, indexed from 0.
     package func part(_ range: Range<Int>) -> Bytes {
         precondition(range.lowerBound >= 0 && range.upperBound <= count)
         return Bytes(start: baseAddress?.advanced(by: range.lowerBound), count: range.upperBound - range.lowerBound)

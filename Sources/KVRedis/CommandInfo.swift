@@ -4,7 +4,7 @@ package enum SessionCommand: Sendable {
     case sentinel, cluster
     case scan, keys, dbsize, flushdb, flushall
     case multi, exec, discard, unwatch, subscribe, unsubscribe
-    /// The session sends these on to the interpreter, but has work of its own before or after.
+    /// The interpreter executes these commands, but the session also does some work before or after.
     case ping, echo, watch, blpop, script, evalsha
 }
 
@@ -32,7 +32,7 @@ package struct CommandInfo: Sendable {
         static var write: Flags { Flags(rawValue: 1) }
         static var noMulti: Flags { Flags(rawValue: 2) }
         static var noScript: Flags { Flags(rawValue: 4) }
-        /// It needs a script worker, and so cannot be part of a script.
+        /// The command runs or compiles a Lua script, and so cannot be called from a script.
         static var script: Flags { Flags(rawValue: 8).union(.noScript) }
     }
 

@@ -14,7 +14,7 @@ package enum CommandTable {
     /// Looks a command up by name, ignoring case and without allocating.
     package static func find(name: Bytes) -> CommandInfo? { name.count > 32 ? nil : index[slot(of: name, in: index)] }
 
-    /// The error reply to a command that is not in the table. Clients recognize it by Redis' words at its start.
+    /// The error reply to a command that is not in the table. It begins with Redis' exact wording, which clients match.
     package static func unknownCommandError(_ arguments: Arguments) -> String {
         let name = String(decoding: (arguments.first ?? .empty).prefix(128), as: UTF8.self)
         return "ERR unknown command '\(name)': ShardKV does not support it; docs/redis.md lists the commands"

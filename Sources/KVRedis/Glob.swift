@@ -7,11 +7,11 @@ package struct Glob: Sendable {
     package static let tooLong = "ERR the pattern is longer than \(maxBytes) bytes"
     private static let maxBytes = 1024
 
-    /// What every matching text begins with.
+    /// The prefix that all matching texts share.
     package private(set) var literalPrefix: [UInt8] = []
     /// State N means that N elements of the pattern have matched, not counting stars.
     private var finalState = 0
-    /// The states before a star, which any byte keeps.
+    /// A bit set of the states that precede a star. Such a state stays active on any byte.
     private var loops: [UInt64]
     /// For each of the 256 bytes, the states that it advances.
     private var steps: [UInt64]
@@ -64,7 +64,8 @@ package struct Glob: Sendable {
         finalState += 1
     }
 
-    /// Reads what follows a `[`, and returns the bytes that it accepts. As in Redis, the pattern's end closes it too.
+    /// Parses the character class after a `[`, and returns the bytes that it accepts. As in Redis, the end of the
+    /// pattern also closes the class.
     private static func readClass(_ rest: inout Slice<Bytes>) -> [UInt8] {
         let isNegated = rest.first == UInt8(ascii: "^")
         if isNegated { rest.removeFirst() }

@@ -6,7 +6,7 @@ package enum RunFailure: Error {
     case malformed
     /// The replies exceed their limit.
     case longReply
-    /// An atomic Run would hold its shard for too long.
+    /// An atomic Run would block its shard for too long.
     case longRun
     /// No script may start now. The Run can be retried.
     case scriptsBusy
@@ -86,7 +86,7 @@ package final class Interpreter {
         }
         guard info.isAllowedInScripts else { return reply.error("ERR This Redis command is not allowed from script") }
         let replyLimit = reply.output.count + max(keyspace.maxValueBytes, Self.usualReplyBytes)
-        // Only scripts throw, and a script cannot call one.
+        // Ignoring the error is safe: only script commands throw a `RunFailure`, and a script cannot call them.
         try? execute(info, arguments, in: keyspace, reply: reply, replyLimit: replyLimit)
     }
 
@@ -105,7 +105,8 @@ package final class Interpreter {
             guard let body = info.row.pointee.body else {
                 throw CommandError("ERR '\(info.name)' works only on a connection to the Redis port")
             }
-            // A script may only read some of its keys. Its writes are checked when it makes them.
+            // Check a script's keys for reading only, because it may not write all of them. Each write is checked when
+            // the script makes it.
             let writing = info.writes && !info.needsScriptWorker
             for index in info.keyIndices(in: arguments) {
                 if let obstacle = keyspace.obstacle(to: arguments[index], writing: writing) {

@@ -1,10 +1,10 @@
-/// Bytes that somebody else owns.
+/// A borrowed range of bytes.
 package typealias Bytes = UnsafeRawBufferPointer
 
 /// The records of one partition of a database, as the commands of one Run see them.
 ///
-/// A keyspace shows its own writes, and hides expired values. It copies the names and values that it is given. The
-/// values that it returns stay valid until the Run ends, even after their keys are overwritten.
+/// Reads see the Run's own writes, and do not see expired values. A keyspace copies the names and values that it is
+/// given. The values that it returns stay valid until the Run ends, even after their keys are overwritten.
 ///
 /// A Run is a batch of commands sent to a shard. A partition is a whole database or, if the database is sharded, one of
 /// its hash slots.
@@ -21,13 +21,13 @@ package protocol Keyspace: AnyObject {
     /// once and not in every slot.
     var storesScripts: Bool { get }
 
-    /// Why the caller may not use a key or a channel; nil if it may. Ask before reading or writing.
+    /// Why the caller may not use a key or a channel; nil if it may. Call it before reading or writing.
     func obstacle(to key: Bytes, writing: Bool) -> KeyObstacle?
 
     func find(_ name: Bytes, in space: RecordSpace) -> KeyspaceRecord?
     /// - Parameter expiresAt: later than `now`, in milliseconds since 1970; 0 means never.
     func set(_ name: Bytes, in space: RecordSpace, to value: Bytes, expiresAt: Int64)
-    /// Changes the expiry of a record that exists, which replicates without the value.
+    /// Changes the expiry of an existing record. The change is replicated without resending the value.
     func expire(_ name: Bytes, in space: RecordSpace, at expiresAt: Int64)
     func delete(_ name: Bytes, in space: RecordSpace)
 }

@@ -24,12 +24,13 @@ package enum RecordSpace: UInt8, Sendable {
         }
     }
 
-    /// What the keys of this space's records begin with.
+    /// Returns the key prefix of this space's records in a partition.
     package func prefix(in partition: RedisPartition) -> [UInt8] {
         partition.tag + Bytes(start: separator.utf8Start, count: separator.utf8CodeUnitCount)
     }
 
-    /// What the names of a channel's messages begin with. It includes the length, so it matches no longer channel.
+    /// Returns the prefix of a channel's message names. It includes the channel's length, so that it cannot match a
+    /// channel with a longer name.
     package static func messagePrefix(ofChannel channel: some Collection<UInt8>) -> [UInt8] {
         Array("\(channel.count):".utf8) + channel
     }
@@ -60,6 +61,6 @@ package enum RecordSpace: UInt8, Sendable {
 package enum DatabaseLayout: String, Sendable {
     /// An operator is checking that the database is empty. Commands wait meanwhile.
     case changing
-    /// The keys spread over all shards by their hash slots. This is permanent.
+    /// The keys are distributed over all shards by their hash slots. This is permanent.
     case sharded
 }

@@ -8,7 +8,7 @@ package enum ValueType: UInt8, Sendable {
     static var headerBytes: Int { 5 }
     private static var magic: UInt32 { UInt32(0xFF52_4453).bigEndian }
 
-    /// The type of any stored bytes, and their content without the header.
+    /// Splits a stored value into its type and its content. A value without a valid header is a string.
     static func split(_ value: Bytes) -> (type: ValueType, content: Bytes) {
         guard value.count >= headerBytes, hasMagic(value), let type = ValueType(rawValue: value[4]) else {
             return (.string, value)
@@ -18,7 +18,8 @@ package enum ValueType: UInt8, Sendable {
 
     static func hasMagic(_ value: Bytes) -> Bool { value.count >= 4 && value.loadUnaligned(as: UInt32.self) == magic }
 
-    /// Lends a value of this type, after `fill` has written exactly `contentBytes` bytes.
+    /// Builds a value of this type in a temporary buffer, and passes it to `body`. `fill` must write exactly
+    /// `contentBytes` bytes of content.
     func withValue(contentBytes: Int, fill: (inout ValueWriter) -> Void, _ body: (Bytes) -> Void) {
         withUnsafeTemporaryAllocation(byteCount: Self.headerBytes + contentBytes, alignment: 1) { value in
             var writer = ValueWriter(position: value.baseAddress!)
@@ -166,7 +167,7 @@ package struct StoredCollection {
         positions = nil
     }
 
-    /// Returns the number of items that were removed. A position may be listed twice.
+    /// Removes the items at these positions, which may contain duplicates. Returns the number of items removed.
     @discardableResult
     mutating func remove(at removed: some Sequence<Int>) -> Int {
         var isKept = [Bool](repeating: true, count: count)
@@ -175,7 +176,8 @@ package struct StoredCollection {
         return isKept.count - count
     }
 
-    /// A collection that is already beyond the limit, because the limit has been lowered, may still shrink.
+    /// Writes the collection back, or deletes its key if it is empty. Throws if it would grow beyond `maxBytes`. A
+    /// collection that already exceeds a lowered limit may still shrink.
     func store(in keyspace: any Keyspace, maxBytes: Int) throws {
         if isEmpty { return keyspace.delete(key, in: .key) }
         let overhead = type == .zset ? 12 : type == .hash ? 8 : 4

@@ -33,7 +33,7 @@ final class Calls {
     static var timeoutMilliseconds: UInt32 { 4000 }
 
     private var calls: [UInt32: Call] = [:]
-    /// The calls that the node has yet to take, and those that wait for `retryDelayed`.
+    /// The ids of the calls that are ready for the node to take. Those in `delayed` become ready at `retryDelayed`.
     @exclusivity(unchecked) private var ready: ArraySlice<UInt32> = []
     @exclusivity(unchecked) private var delayed: [UInt32] = []
     @exclusivity(unchecked) private var cancelled: [UInt32] = []
@@ -46,7 +46,7 @@ final class Calls {
     var hasReady: Bool { !ready.isEmpty }
     var hasDelayed: Bool { !delayed.isEmpty }
 
-    /// - Returns: the call's id, for `cancel`.
+    /// Queues a request for the node, and returns the call's id for `cancel`.
     @discardableResult
     func send<Request: RequestMessage>(
         _ request: Request,
@@ -102,7 +102,8 @@ final class Calls {
 
     func complete(_ id: UInt32, with result: Result<Bytes, RPCError>) {
         guard let call = calls[id] else { return }
-        // Retry an overloaded node here, because Redis clients do not back off and retry by themselves.
+        // Retry a call that the node refused as overloaded, because Redis clients do not back off and retry by
+        // themselves.
         if case .failure(let error) = result, error.reason == .overloaded, SteadyClock().now < call.deadline {
             return delayed.append(id)
         }

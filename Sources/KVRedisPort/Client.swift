@@ -5,7 +5,7 @@ internal import KVWire
 final class Client {
     let number: UInt64
     let port: RedisPort
-    /// The largest request. It also limits a transaction, and a reply that the port assembles.
+    /// The size limit of a request. It also applies to a transaction, and to a reply that the port assembles.
     let limit: RequestLimit
     let calls = Calls()
     let queue = CommandQueue()
@@ -89,6 +89,6 @@ extension OutputBuffer {
     /// The initial size of each buffer of a session.
     static var sessionBytes: Int { 1024 }
 
-    /// The bytes charged to the connections' memory budget. A small buffer, such as `clear` leaves, is not charged.
+    /// The bytes charged to the connections' memory budget. A buffer of up to 8 KiB is not charged.
     var chargedBytes: Int { capacity > 8 * Self.sessionBytes ? capacity : 0 }
 }

@@ -52,7 +52,7 @@ enum Slots: Equatable {
 }
 
 extension [UInt8] {
-    /// The array's storage, which stays in its place while the array lives unchanged.
+    /// A pointer to the array's storage. It is valid only while the array is alive and unmodified.
     var stableBytes: Bytes { withUnsafeBytes { $0 } }
     var hashSlot: Int { withUnsafeBytes(HashSlot.of) }
 }

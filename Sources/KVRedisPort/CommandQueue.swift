@@ -35,7 +35,7 @@ final class CommandQueue {
         return result
     }
 
-    /// Parses a later command. Returns nil unless it is a complete array with a name.
+    /// Parses the command at a byte offset. Returns nil unless it is a complete, non-empty RESP array.
     func command(at offset: Int) -> (arguments: Arguments, length: Int)? {
         guard offset < count, case .complete(let arguments, let length) = parser.parse(bytes.part(offset..<count)),
             !arguments.isEmpty
@@ -47,7 +47,8 @@ final class CommandQueue {
         (start, neededBytes) = (start + removed, 1)
         if let since = bytesSinceRefusal, count <= since { bytesSinceRefusal = nil }
         guard count == 0 else { return }
-        // The parser keeps the memory of a long command until it has parsed a short one.
+        // Parse an empty command, because the parser frees the memory of a long command only when it parses a short
+        // one.
         if heldBytes > 0 { _ = parser.parse(Bytes(literal: "*0\r\n")) }
         buffer.clear()
         start = 0

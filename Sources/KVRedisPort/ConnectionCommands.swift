@@ -7,7 +7,7 @@ struct ConnectionCommands {
 
     init(_ client: Client) { self.client = client }
 
-    /// The token alone identifies the client, so a user name is ignored.
+    /// Executes AUTH. The password is a token, which alone identifies the client, so a user name is ignored.
     func auth(_ arguments: Arguments) throws(ErrorReply) {
         guard arguments.count <= 3 else { throw .syntax }
         try client.logIn(token: arguments[arguments.count - 1])

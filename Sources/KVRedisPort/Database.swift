@@ -29,7 +29,7 @@ final class Database {
 
     var isSharded: Bool { client.port.layouts.isSharded(number) }
 
-    /// Moves on to another database. No call may be under way.
+    /// Switches to another database. No call may be pending.
     func select(_ number: Int) { self.number = number }
 
     func partition(slot: Int?) -> RedisPartition {
@@ -41,7 +41,8 @@ final class Database {
 
     // MARK: Calls
 
-    /// - Parameter resend: runs if the database turns out to be sharded.
+    /// Sends one request to the node, and passes its response to `next`.
+    /// - Parameter resend: runs instead of `next` if the node refuses the request because the database is sharded.
     func send<Request: RequestMessage>(
         _ request: Request,
         writes: Bool = false,
@@ -121,7 +122,7 @@ final class Database {
         slots == .none ? submit(commands) : resolveScripts(in: commands, then: submit)
     }
 
-    /// Runs one command, and continues unless its reply is an error.
+    /// Runs one command, and passes its reply to `next`. An error reply fails the client's command instead.
     func run(_ command: Command, then next: @escaping (inout ReplyReader) -> Void) {
         run([command]) { [self] response in
             response.value.withUnsafeBytes { reply in
@@ -143,7 +144,7 @@ final class Database {
 
     // MARK: Keys of several slots
 
-    /// Runs a command that counts keys, such as DEL, in each partition, and adds the replies.
+    /// Runs a command that counts keys, such as DEL, in each partition, and sums the replies.
     func sum(_ name: String, over keys: [[UInt8]], then next: @escaping (Int) -> Void) {
         var total = 0
         runByPartition(name, keys) { _, reader in
@@ -226,7 +227,8 @@ final class Database {
 }
 
 extension MutationResponse {
-    /// Whether this response to a Delete, or to a Run of DEL, reports success. An error or a nil of BLPOP does not.
+    /// Whether this response may come from a deletion: it is empty, as for a Delete request, or an integer reply, as
+    /// for DEL. An error reply, or BLPOP's nil, does not count.
     fileprivate var mayHaveDeleted: Bool { value.isEmpty || value[0] == UInt8(ascii: ":") }
 }
 
@@ -237,7 +239,8 @@ extension Command {
         return info.session == .evalsha ? words[1] : words[1].withUnsafeBytes(\.sha1Hex)
     }
 
-    /// Turns an EVALSHA into an EVAL. Without a source, it gets a digest that no script has, and so the reply NOSCRIPT.
+    /// Turns an EVALSHA into an EVAL of `source`. If `source` is nil, the command stays an EVALSHA with a digest that
+    /// no script has, so that the node replies NOSCRIPT.
     fileprivate func evaluating(_ source: [UInt8]?) -> Command {
         guard info.session == .evalsha else { return self }
         guard let source else {

@@ -37,7 +37,7 @@ final class Discovery: Sendable {
     private static let lastSlot = RedisPartition.slotCount - 1
 
     private let topologyOfKey: @Sendable ([UInt8]) -> RedisTopology
-    /// The other names of masters that clients have asked for, the latest last. They all mean database 0.
+    /// Non-standard master names that clients have asked for, the most recent last. They all refer to database 0.
     private let aliases = Mutex<[String]>([])
 
     init(_ topologyOfKey: @escaping @Sendable ([UInt8]) -> RedisTopology) { self.topologyOfKey = topologyOfKey }
@@ -51,7 +51,7 @@ final class Discovery: Sendable {
         [Self.databaseNames[database]] + (database == 0 ? ["mymaster"] + aliases.withLock { $0 } : [])
     }
 
-    /// The master, then the replicas. This node stands in if no member has a Redis port.
+    /// The shard's nodes that have a Redis port, the master first. If there are none, it returns this node instead.
     private func servers(in topology: RedisTopology) throws(ErrorReply) -> [Server] {
         for names in [topology.members, [topology.node]] {
             let servers = names.compactMap { name in topology.addresses[name].map { Server(name: name, address: $0) } }
@@ -74,7 +74,7 @@ final class Discovery: Sendable {
         switch arguments[1] {
         case "get-master-addr-by-name": return [.text(master.host), "\(master.port)"]
         case "master": return try describeMaster(name)
-        // Report no replicas, so that clients read at the master. Every node answers ROLE with "master", and clients
+        // Report no replicas, so that clients read from the master. Every node answers ROLE with "master", and clients
         // such as Predis fail if a listed replica does that.
         case "replicas", "slaves": return []
         case "sentinels":
@@ -144,7 +144,8 @@ final class Discovery: Sendable {
         }
     }
 
-    /// Clients look for a line with `myself`, so this node appears even if it has no replica of database 0.
+    /// Formats the reply to CLUSTER NODES. Clients look for a line with `myself`, so this node appears even if it has
+    /// no replica of database 0.
     private func nodeLines(_ members: [Server], _ topology: RedisTopology) -> String {
         var servers = members
         if !servers.contains(where: { $0.name == topology.node }), let address = topology.addresses[topology.node] {

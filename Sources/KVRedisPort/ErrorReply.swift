@@ -28,7 +28,7 @@ struct ErrorReply: Error {
         text = "\(code) \(error.message)"
     }
 
-    /// The reply of a command with several steps, if one has written and another one has this error.
+    /// This error as the reply to a multi-step command in which an earlier step has already written.
     var afterPartialWrite: Self {
         var reply = self
         if !isInDoubt { reply.text = "INDETERMINATE the command was executed only in part: \(text)" }

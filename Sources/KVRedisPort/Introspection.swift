@@ -3,7 +3,7 @@ internal import KVWire
 
 /// The commands by which clients learn what kind of server they have. Every node presents itself as a master.
 struct Introspection {
-    /// The release of Redis whose options and errors the commands have.
+    /// The Redis release whose command options and error messages this port imitates.
     static let redisVersion = "7.0.15"
 
     private static let settings = [

@@ -38,8 +38,8 @@ final class Pipeline {
 
     func markTaken() { isReady = false }
 
-    /// Begins a Run with the queue's first command, and those behind it that can join.
-    /// - Returns: the number of commands; 0 if the first one needs the slow path.
+    /// Begins a Run with the queue's first command, and as many of the following commands as fit into the same batch.
+    /// - Returns: the number of commands in the batch, or 0 if the first command needs the slow path.
     func begin(with info: CommandInfo, _ arguments: Arguments, length: Int, maxRequestBytes: Int) -> Int {
         let isSharded = client.port.layouts.isSharded(client.database)
         guard let partition = partition(of: info, arguments, isSharded: isSharded) else { return 0 }

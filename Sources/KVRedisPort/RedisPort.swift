@@ -1,7 +1,8 @@
 package import KVEventLoop
 package import KVWire
 
-/// The Redis protocol, RESP2 and RESP3. Its requests are routed: any node answers them for the whole cluster.
+/// The port for the Redis protocol, RESP2 and RESP3. Any node accepts commands for any key, and forwards them if
+/// necessary.
 package struct RedisPort: Port {
     package let isHTTP2 = false
     let discovery: Discovery

@@ -59,7 +59,8 @@ final class RedisSession: PortSession {
                 return 1
             }
             guard canBeginCommand, commandsInTurn < configuration.maxRequestsPerTurn else { break }
-            // Slow commands must not keep the loop from its other connections and its heartbeats.
+            // End the turn after a time limit, so that slow commands do not delay the event loop's other connections
+            // and heartbeats.
             if commandsInTurn > 0, SteadyClock().now > now + Self.maxTurnMilliseconds { break }
             beginCommand()
         }
@@ -147,7 +148,7 @@ final class RedisSession: PortSession {
         return stall?.deadline ?? MonotonicTime(milliseconds: (now.milliseconds / period + 1) * period)
     }
 
-    // MARK: The end
+    // MARK: Closing
 
     var hasOpenCalls: Bool { isBusy || canBeginCommand }
     var isOver: Bool { client.isClosing || hasInputEnded && (!hasOpenCalls || client.calls.isCommandWaiting) }

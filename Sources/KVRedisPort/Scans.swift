@@ -2,7 +2,7 @@ internal import KVCore
 internal import KVRedis
 internal import KVWire
 
-/// The commands that go through all keys of a database, a page of the node's Scan at a time.
+/// The commands that iterate over all keys of a database. They read one page at a time with Scan requests to the node.
 struct Scans {
     private typealias Page = (keys: [[UInt8]], cursor: UInt64)
 
@@ -120,7 +120,8 @@ struct Scans {
 
     // MARK: Pages
 
-    /// Shows `visit` a page of Redis keys, and the next one whenever it calls `readOn`. The last page's cursor is 0.
+    /// Calls `visit` with the first page of Redis keys, and with the next page whenever it calls `readOn`. The last
+    /// page's cursor is 0.
     private func readKeys(
         matching pattern: Glob? = nil,
         from cursor: UInt64 = 0,

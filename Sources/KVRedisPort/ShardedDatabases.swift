@@ -2,7 +2,8 @@ internal import KVCore
 internal import KVEventLoop
 internal import Synchronization
 
-/// Which Redis databases this node knows to be sharded, that is, spread over many shards. That is never undone.
+/// Which Redis databases this node knows to be sharded, that is, spread over many shards. A sharded database never
+/// becomes unsharded.
 final class DatabaseLayouts: Sendable {
     private let sharded = Atomic<UInt32>(0)
 
@@ -10,8 +11,8 @@ final class DatabaseLayouts: Sendable {
     func markSharded(_ database: Int) { sharded.bitwiseOr(1 << database, ordering: .relaxed) }
 }
 
-/// The scripts that were recently stored in sharded databases, or read from them. It is emptied when it is full, and
-/// periodically, so that a SCRIPT FLUSH at another node soon takes effect here too.
+/// A cache of the scripts that were recently stored in sharded databases, or read from them. It is emptied when it is
+/// full, and also expires every 10 s, so that a SCRIPT FLUSH at another node soon takes effect here too.
 final class ScriptCache: Sendable {
     struct Key: Hashable {
         let database: Int

@@ -16,7 +16,7 @@ final class Subscriptions {
         var answeredAt = SteadyClock().now
     }
 
-    /// Sentinel's channel, whose messages come from the port itself.
+    /// The channel on which Redis Sentinel announces failovers. The port generates its messages itself.
     private static let switchMaster = Array("+switch-master".utf8)
     /// How long a subscriber may go without a Watch response. Messages expire after this time, so it could miss some.
     private static let maxLagMilliseconds: UInt64 = 10_000
@@ -25,7 +25,7 @@ final class Subscriptions {
     private let client: Client
     /// The id of each channel's pending request, by which unsubscribing cancels it.
     @exclusivity(unchecked) private var calls: [[UInt8]: UInt32] = [:]
-    /// The masters as last announced; nil without a subscription to `switchMaster`.
+    /// The last announced master address of each database, or nil without a subscription to `switchMaster`.
     @exclusivity(unchecked) private var masters: [NodeAddress?]?
 
     init(_ client: Client) { self.client = client }
@@ -34,7 +34,8 @@ final class Subscriptions {
     var followsPrimaries: Bool { masters != nil }
     private var names: [[UInt8]] { calls.keys + (followsPrimaries ? [Self.switchMaster] : []) }
 
-    /// Confirms each channel when its Watch has begun, so the client gets all that is published after that.
+    /// Subscribes to the channels. Each is confirmed only after its Watch has begun, so the client gets every message
+    /// that is published after the confirmation.
     func subscribe(to names: ArraySlice<[UInt8]>, _ database: Database) {
         var names = names
         while let name = names.popFirst() {
@@ -105,7 +106,7 @@ final class Subscriptions {
         for change in answer.changes.sorted(by: { $0.key.lexicographicallyPrecedes($1.key) }) {
             let isNew = channel.lastKey.lexicographicallyPrecedes(change.key)
             if change.deleted, !isNew || channel.lastKey.isEmpty { continue }
-            // Either a message has expired unseen, or the order is lost.
+            // End the subscription, because a message has expired before it was delivered, or has arrived out of order.
             if change.deleted || !isNew { return end(Self.gap) }
             push(change.value, to: channel.name)
             channel.lastKey = change.key

@@ -2,8 +2,8 @@ internal import KVCore
 internal import KVRedis
 internal import KVWire
 
-/// MULTI and WATCH of one connection. The node keeps nothing: EXEC sends the commands and the versions of the watched
-/// keys in one Run request, which the node executes atomically if those keys are unchanged.
+/// The MULTI and WATCH state of one connection. The node keeps no such state: EXEC sends the commands and the versions
+/// of the watched keys in one Run request, which the node executes atomically if those keys are unchanged.
 final class Transaction {
     private struct Queue {
         var database: Int
@@ -15,11 +15,13 @@ final class Transaction {
     private struct Watches {
         var database: Int?
         var versions: [[UInt8]: Version] = [:]
-        /// How many WATCH commands have not succeeded. A pipelined EXEC must not run without their protection.
+        /// The number of WATCH commands that are pending or have failed. While it is above 0, EXEC aborts, because a
+        /// pipelined transaction would otherwise run with some keys unwatched.
         var unconfirmedCount = 0
     }
 
-    /// The most commands in a transaction that the port answers itself, such as SELECT. It bounds their replies' size.
+    /// The maximum number of commands per transaction that the port executes itself, such as SELECT. It bounds the size
+    /// of their replies.
     private static let maxLocalCommands = 128
     private static let twoDatabases = ErrorReply(
         "ERR a transaction and its watched keys must be in one database: send SELECT before WATCH and MULTI"
@@ -106,7 +108,9 @@ final class Transaction {
         unwatch()
     }
 
-    /// - Parameter execute: replies at once to a command that is not part of the Run.
+    /// Executes EXEC.
+    /// - Parameter execute: executes a command that is not sent to the node, such as SELECT. It must reply
+    ///   synchronously.
     func commit(executingLocally execute: @escaping (CommandInfo, Arguments) -> Void) throws(ErrorReply) {
         guard isOpen else { throw ErrorReply("ERR EXEC without MULTI") }
         let (queue, watches) = (queue, watches)

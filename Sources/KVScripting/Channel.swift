@@ -3,10 +3,12 @@ import KVCore
 import KVRedis
 import KVWire
 
-/// One end of the two pipes between a server and a worker, which take turns to send one message.
+/// One end of the pair of pipes between a server and a script worker. The two processes take turns to send one message
+/// each.
 final class Channel {
     let maxMessageBytes: Int
-    /// When the server stops waiting on its non-blocking pipes. The worker has no deadline, and its pipes block.
+    /// The time after which the server's reads and writes fail with `timedOut`. It is nil in the worker, whose pipes
+    /// block.
     var deadline: StopwatchTime?
 
     private let input: Int32
@@ -55,7 +57,8 @@ final class Channel {
 
     func receive() throws(ExchangeFailure) -> MessageReader {
         clear()
-        // On a shared core the worker often runs as soon as it is woken, so its answer may be there without a poll.
+        // Try the first read without polling. On a shared core the worker often runs as soon as it is woken, so its
+        // reply may already be in the pipe.
         var (length, isFirstRead) = (8, true)
         while buffer.count < length {
             try wait(for: POLLIN, on: input, polls: !Swift.exchange(&isFirstRead, with: false))

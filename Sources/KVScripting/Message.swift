@@ -1,7 +1,8 @@
 import KVRedis
 import KVWire
 
-/// The messages between a server and a script worker. Each has its length, its kind, and the fields listed here.
+/// The kinds of messages between a server and a script worker. A message consists of its length, its kind, and the
+/// fields listed here.
 enum MessageKind: Int {
     /// Asks the worker to compile a script. Field: the source.
     case compile

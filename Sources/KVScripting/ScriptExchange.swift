@@ -3,10 +3,11 @@ import KVWire
 
 /// The server's side of one script: it lends records to the worker, and applies the result.
 ///
-/// It trusts nothing that the worker sends. A worker that a script has taken over gets no more than that script's
-/// caller may read, and its result is checked completely before the first write.
+/// The worker is untrusted, because a script may have compromised it. It receives only the records that the script's
+/// caller may read, and its whole result is validated before the first write.
 struct ScriptExchange {
-    /// The size up to which the records named in KEYS are sent along with the script. The worker asks for the others.
+    /// The records named in KEYS are sent along with the script until the request reaches this size. The worker
+    /// requests the remaining records on demand.
     private static var prefetchBytes: Int { 256 << 10 }
     /// The most writes that one script may make, which bounds the time to apply them.
     private static var maxChanges: Int { 1 << 16 }

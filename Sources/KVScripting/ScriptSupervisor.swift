@@ -7,15 +7,15 @@ import Synchronization
 
 /// Starts and reaps a server's script workers on a thread of its own, so that no event loop waits for either.
 ///
-/// It does nothing until a loop asks for a worker. From then on it keeps a spare one, until the process exits.
+/// The thread starts when an event loop first asks for a worker. From then on, it keeps one spare worker ready.
 package final class ScriptSupervisor: Sendable {
     /// Why a worker was killed.
     package enum Loss: String, CaseIterable, Sendable {
         case timeLimit = "time_limit"
-        /// It exceeded its memory, or crashed.
+        /// The worker exceeded its memory limit, or crashed.
         case memoryLimit = "memory_limit"
         case violation
-        /// It got no CPU, or something else had killed it. The script is not to blame.
+        /// The worker was starved of CPU, or had exited before it received the request. The script is not at fault.
         case unavailable
     }
 
@@ -34,7 +34,7 @@ package final class ScriptSupervisor: Sendable {
         let channel: Channel
         let cpuClock: clockid_t
         fileprivate let id: pid_t
-        /// Its share of the node's memory budget.
+        /// The bytes charged to the node's memory budget for this worker.
         fileprivate var chargedBytes = 0
     }
 
@@ -57,7 +57,8 @@ package final class ScriptSupervisor: Sendable {
     private let state = Mutex(State())
     private let work = DispatchSemaphore(value: 0)
 
-    /// - Parameter noteMemory: gets each change in the bytes that the workers hold or may take at any moment.
+    /// - Parameter noteMemory: is called with each change in the bytes charged for workers. A worker is charged for its
+    ///   memory at startup and, once an event loop takes it, for `memoryBytes` too.
     package init(
         memoryBytes: Int,
         noteMemory: @escaping @Sendable (_ change: Int) -> Void,
@@ -70,7 +71,7 @@ package final class ScriptSupervisor: Sendable {
 
     package var statistics: Statistics { state.withLock { $0.statistics } }
 
-    /// Hands the spare worker over. Returns nil while one is starting.
+    /// Returns the spare worker, and starts a new spare. Returns nil if no worker is ready yet.
     func take() throws(StartFailure) -> Worker? {
         defer { work.signal() }
         return try state.withLock { state throws(StartFailure) in

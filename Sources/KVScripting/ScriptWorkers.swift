@@ -10,7 +10,7 @@ package final class ScriptWorkers: ScriptRunner {
     /// How long the scripts of one Run may block the loop. It is a tenth of the default read lease, so that the
     /// heartbeats that renew the lease are not held up for too long.
     private static var runNanoseconds: UInt64 { 100_000_000 }
-    /// A pass of the loop that has spent this long on scripts starts no more, so that heartbeats go on.
+    /// Once a pass has spent this long on scripts, it starts no more of them, so that heartbeats are not delayed.
     private static var passNanoseconds: UInt64 { 20_000_000 }
     /// A worker that misses the deadline with less CPU time than this was held up by the machine, not by its script.
     private static var starvedNanoseconds: UInt64 { 20_000_000 }
@@ -75,7 +75,7 @@ package final class ScriptWorkers: ScriptRunner {
         do { _ = try currentWorker() } catch { return "ERR The server cannot start a script worker: \(error.reason)" }
         guard let worker else { throw .scriptsBusy }
         let start = StopwatchTime(of: CLOCK_MONOTONIC)
-        // Reading another process's CPU time is a system call. A reading of the last millisecond is exact enough.
+        // Reuse a sample of the worker's CPU time that is at most 1 ms old, because each sample costs a system call.
         if start.nanoseconds(since: cpuSample.at) > 1_000_000 {
             cpuSample = (start, StopwatchTime(of: worker.cpuClock))
         }

@@ -14,7 +14,7 @@ struct CommandError: Error {
     static let noSuchKey = Self("ERR no such key")
 }
 
-/// One command, whose arity and keys have been checked, with all that it may use.
+/// The execution context of one command, whose arity and keys have been checked.
 ///
 /// A command must not throw after its first write. It may throw after it has begun its reply, which is then replaced.
 struct Call {
@@ -53,7 +53,8 @@ struct Call {
     /// The start of an argument, for an error message.
     func excerpt(_ index: Int) -> String { String(decoding: arguments[index].prefix(128), as: UTF8.self) }
 
-    /// Writes one element of a reply that could otherwise grow far beyond the stored data.
+    /// Writes a bulk string, or throws if the reply would exceed `replyLimit`. Commands such as MGET need this check,
+    /// because they can return the same value many times.
     func replyWithinLimit(_ value: Bytes?) throws {
         guard reply.output.count + (value?.count ?? 0) <= replyLimit else {
             throw CommandError("ERR the reply would be too large; ask for fewer values at a time")

@@ -2,8 +2,8 @@
 enum CollectionCommands {
     static func count(_ call: Call, _ type: ValueType) throws { call.reply.integer(try call.collection(type).count) }
 
-    /// Replies with one property of each named item, which is nil if the collection lacks it.
-    /// - Parameter many: the reply is an array, even for one name.
+    /// Looks up each item that the arguments name, and calls `reply` with the item, or with nil if it is missing.
+    /// - Parameter many: whether to wrap the replies in an array, even for one name.
     static func look(
         _ call: Call,
         in type: ValueType,

@@ -27,7 +27,7 @@ struct FloatText {
         return value.isNaN ? nil : value
     }
 
-    /// The sum as INCRBYFLOAT stores it.
+    /// Adds two numbers, and returns the sum in the text form that INCRBYFLOAT stores.
     func adding(_ other: FloatText, within budget: WorkBudget) throws -> [UInt8] {
         let sum = [UInt8](unsafeUninitializedCapacity: Int(FLOAT_TEXT_MAX_BYTES)) { text, count in
             count = float_text_add(characters, other.characters, text.baseAddress)

@@ -4,7 +4,7 @@ internal import KVCore
 enum TimeFormat {
     case seconds, milliseconds, unixSeconds, unixMilliseconds
 
-    /// From an option of SET or GETEX.
+    /// Parses an expiry option of SET or GETEX.
     init?(option: Bytes) {
         switch option {
         case "ex": self = .seconds
@@ -83,7 +83,7 @@ enum KeyCommands {
         call.reply.integer(isRefused ? 0 : 1)
     }
 
-    /// Deletes the key if the deadline has passed.
+    /// Sets the key's deadline, or deletes the key if that deadline has already passed.
     static func expireKey(of call: Call, at deadline: Int64) {
         if deadline <= call.now { return call.keyspace.delete(call.key, in: .key) }
         call.keyspace.expire(call.key, in: .key, at: deadline)

@@ -81,7 +81,7 @@ enum ListCommands {
         var list = try call.collection(.list)
         let kept = list.range(from: start, through: stop)
         call.reply.ok()
-        // As in Redis, WATCH also notices a trim that removes nothing.
+        // Rewrite an existing list even if nothing is trimmed, so that WATCH sees a change, as in Redis.
         if list.isEmpty { return }
         list.replace(list.items.indices, with: Array(list.items[kept]))
         try call.store(list)

@@ -3,7 +3,8 @@
 package struct Publisher {
     private static var retentionMilliseconds: Int64 { 10_000 }
 
-    /// For each channel, where the search for an unused message index starts. A script may have used later ones.
+    /// For each channel, the first message index to try. It is only a hint, because a script in the same Run may have
+    /// used that index and later ones.
     private var nextIndices: [[UInt8]: UInt32] = [:]
 
     package init() {}
@@ -16,11 +17,11 @@ package struct Publisher {
             throw CommandError("ERR the message is longer than \(keyspace.maxValueBytes) bytes")
         }
         publish(call[2], on: call[1], in: keyspace)
-        // The number of subscribers is unknown: they may be at any node.
+        // Always reply 0. The number of subscribers is unknown, because they may be connected to any node.
         call.reply.integer(0)
     }
 
-    /// The caller has checked the message's size, and the permission for the channel.
+    /// Stores a message. The caller must have checked its size, and the permission for the channel.
     package mutating func publish(_ message: Bytes, on channel: Bytes, in keyspace: any Keyspace) {
         let prefix =
             RecordSpace.messagePrefix(ofChannel: channel)

@@ -26,7 +26,8 @@ enum ScriptCommands {
 
     static func manage(_ call: Call) throws {
         switch call[1] {
-        // CACHE is the port's way to keep the source of an EVAL in a sharded database.
+        // SCRIPT CACHE is ShardKV's own subcommand. The Redis port sends it to store the source of an EVAL in a sharded
+        // database.
         case "load" where call.count == 3, "cache" where call.count == 3:
             let (sha, deadline) = (call[2].sha1Hex, call[1].spells("load") ? 0 : call.keyspace.now + retention)
             try sha.withUnsafeBytes { try keep(call[2], as: $0, until: deadline, call) }
@@ -64,7 +65,7 @@ enum ScriptCommands {
         return runner
     }
 
-    /// Lends the SHA-1 in lowercase, and its script if there is one.
+    /// Calls `body` with the SHA-1 in lowercase, and with the stored script's source, or nil if there is none.
     private static func withSource(named name: Bytes, _ call: Call, _ body: (Bytes, Bytes?) throws -> Void) rethrows {
         guard name.count == 40 else { return try body(name, nil) }
         try withUnsafeTemporaryAllocation(byteCount: 40, alignment: 1) { sha in
@@ -73,7 +74,8 @@ enum ScriptCommands {
         }
     }
 
-    /// Stores a script if it compiles. A stored one is renewed at most once an hour, so most calls write nothing.
+    /// Stores a script if it compiles. If it is already stored, its expiry is extended at most once an hour, so most
+    /// calls write nothing.
     private static func keep(_ source: Bytes, as sha: Bytes, until deadline: Int64, _ call: Call) throws {
         if let old = call.keyspace.find(sha, in: .script), old.value.equals(source) {
             if old.expiresAt != 0, deadline == 0 || old.expiresAt < deadline - 3_600_000 {

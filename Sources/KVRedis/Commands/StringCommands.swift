@@ -111,7 +111,7 @@ enum StringCommands {
     static func getRange(_ call: Call) throws {
         let (start, stop) = (try call.integer(2), try call.integer(3))
         let value = try call.string()?.value ?? .empty
-        // Unlike in a list, a stop before the first byte means the first byte.
+        // Unlike LRANGE, GETRANGE clamps a `stop` index that lies before the start of the string to 0.
         func position(_ index: Int) -> Int { index < 0 ? max(value.count + index, 0) : index }
         let (first, last) = (position(start), min(position(stop), value.count - 1))
         let isEmpty = first > last || (start < 0 && stop < start)

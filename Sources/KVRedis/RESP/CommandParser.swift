@@ -12,7 +12,7 @@ package struct Arguments: RandomAccessCollection {
         return items[index]
     }
 
-    /// Some of the arguments, indexed from 0 again.
+    /// Returns the arguments in `range`, indexed from 0.
     package func rebased(_ range: Range<Int>) -> Arguments {
         precondition(range.lowerBound >= 0 && range.upperBound <= items.count)
         return Arguments(UnsafeBufferPointer(rebasing: items[range]))
@@ -26,9 +26,9 @@ package final class CommandParser {
         /// The arguments point into the input and into the parser, and are valid until its next call. They are empty
         /// for `*0` and `*-1`, which Redis ignores. `length` is the size of the command in bytes.
         case complete(Arguments, length: Int)
-        /// The command has at least `needed` bytes in all.
+        /// More input is required. The whole command is at least `needed` bytes long.
         case incomplete(needed: Int)
-        /// With the text that follows "Protocol error: " in Redis.
+        /// The input is not valid RESP. The string is the text that follows "Protocol error: " in Redis' reply.
         case malformed(String)
     }
 
@@ -58,8 +58,8 @@ package final class CommandParser {
         return parse(input, resuming: &progress)
     }
 
-    /// Parses the command at the start of `input`, which extends the input of the last call with this `progress` if
-    /// that was incomplete.
+    /// Parses the command at the start of `input`. After an `.incomplete` result, call it again with the same
+    /// `progress` and the same input, extended by the new bytes.
     package func parse(_ input: Bytes, resuming progress: inout Progress) -> Result {
         let isResumed = progress.offset > 0
         var (offset, count) = (progress.offset, progress.missingArguments)
@@ -84,7 +84,8 @@ package final class CommandParser {
             offset = end + 2
         }
         if isResumed { return parse(input) }
-        // Only arguments that have arrived get memory, and the next ordinary command gives it back.
+        // Resize `items` only for a complete command, so that a header alone cannot force a large allocation. The next
+        // command of ordinary size shrinks it again.
         let capacity = max(count, Self.usualCapacity)
         if capacity != items.count {
             items.deallocate()

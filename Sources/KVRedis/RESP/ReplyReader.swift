@@ -1,4 +1,4 @@
-/// Reads RESP2 and RESP3 replies without copying them. It is safe against any bytes.
+/// Reads RESP2 and RESP3 replies without copying them. It is safe on malformed input.
 package struct ReplyReader {
     /// A simple reply, or the header of an aggregate, whose elements follow.
     package enum Element {
@@ -52,7 +52,7 @@ package struct ReplyReader {
         }
     }
 
-    /// Passes one whole reply, with all its elements, and returns its bytes. Returns nil when `next` would.
+    /// Skips one whole reply, with all its elements, and returns its bytes. Returns nil when `next` would.
     package mutating func skip() -> Bytes? {
         let start = offset
         var missing = 1

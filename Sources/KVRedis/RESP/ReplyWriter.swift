@@ -1,6 +1,6 @@
 package import KVWire
 
-/// Appends replies to a buffer. In RESP2, the types of RESP3 take the forms that Redis gives them.
+/// Appends replies to a buffer. For a RESP2 client, RESP3 types are converted as Redis converts them.
 package struct ReplyWriter {
     package let output: OutputBuffer
     package let resp3: Bool
@@ -38,7 +38,7 @@ package struct ReplyWriter {
         text.withUTF8 { bulk(Bytes($0)) }
     }
 
-    /// Text for people, such as that of INFO.
+    /// Writes human-readable text, such as INFO's reply, as a verbatim string (a bulk string in RESP2).
     package func verbatim(_ text: String) {
         guard resp3 else { return bulk(text) }
         header("=", text.utf8.count + 4)

@@ -2,9 +2,11 @@ import Glibc
 import KVRedis
 import KVWire
 
-/// A worker's copies of the records that one script uses. It asks the server for those it lacks, and collects the
-/// writes. It supports only ordinary Redis keys (`RecordSpace.key`), and a value that is overwritten stays valid only
-/// until its command ends.
+/// A worker's copies of the records that one script uses. It fetches missing records from the server, and buffers the
+/// script's writes.
+///
+/// Only ordinary Redis keys (`RecordSpace.key`) are supported. The bytes of an overwritten value stay valid until
+/// `endCommand`.
 final class BorrowedKeyspace: Keyspace {
     private struct Name: Hashable {
         let bytes: Bytes
@@ -52,8 +54,8 @@ final class BorrowedKeyspace: Keyspace {
         lastUsed = entry
     }
 
-    /// Queues a PUBLISH for the server to apply. The worker cannot store the message itself, because its key depends on
-    /// the messages that the same request has already published.
+    /// Queues a PUBLISH for the server to apply. The worker cannot write the message's record itself, because the
+    /// record's key depends on the messages that the same request has already published.
     func queue(message: Bytes, on channel: Bytes) { messages.add(Change(kind: .publish, key: channel, value: message)) }
 
     func addChanges(to result: MessageWriter) {

@@ -5,8 +5,8 @@ import KVWire
 
 /// A LuaJIT state with the environment of Redis scripts. Its JIT compiler is never turned on.
 ///
-/// No Lua error may unwind a Swift frame. So the functions that Lua calls return their errors, which the Lua setup code
-/// (`luaPrelude`) raises, and a failed allocation ends the process.
+/// No Lua error may unwind a Swift frame. So the Swift functions that Lua calls return errors as values, and the Lua
+/// setup code (`luaPrelude`) raises them. A failed allocation exits the process.
 final class LuaMachine {
     typealias Execute = (_ command: Arguments, _ reply: ReplyWriter) -> Void
     private typealias Allocator = (function: lua_Alloc, context: UnsafeMutableRawPointer?)
@@ -45,7 +45,7 @@ final class LuaMachine {
     }
 
     deinit {
-        // LuaJIT releases its arena only if it finds its own allocator.
+        // Restore the original allocator first. LuaJIT does not release its arena if another allocator is installed.
         lua_setallocf(state, allocator.pointee.function, allocator.pointee.context)
         lua_close(state)
         allocator.deallocate()
@@ -68,7 +68,7 @@ final class LuaMachine {
         return lua_type(state, -1) != LUA_TNIL
     }
 
-    /// Keeps a script under its SHA, or returns the text of an error reply.
+    /// Compiles a script, and caches it under its SHA-1. Returns the text of an error reply, or nil on success.
     func compile(_ source: Bytes) -> String? {
         lua_pushvalue(state, Slot.compile.rawValue)
         stack.push(source)
@@ -164,7 +164,7 @@ final class LuaMachine {
             switch lua_type(state, index) {
             case LUA_TSTRING: break
             case LUA_TNUMBER:
-                // Lua's own conversion keeps only 14 digits.
+                // Format the number here, because Lua's own conversion keeps only 14 digits.
                 lua_pushstring(state, lua_tonumber(state, index).redisText)
                 lua_replace(state, index)
             default: return "ERR Lua redis lib command arguments must be strings or integers"

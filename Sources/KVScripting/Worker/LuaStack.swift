@@ -14,7 +14,8 @@ struct LuaStack {
         lua_pushlstring(state, bytes.baseAddress?.assumingMemoryBound(to: CChar.self), bytes.count)
     }
 
-    /// The text of a string or a number, which is valid while that stays on the stack. Other values give no bytes.
+    /// Returns the text of the string or number at `index`, or no bytes for other types. The bytes are valid while the
+    /// value stays on the stack.
     func bytes(at index: Int32) -> Bytes {
         var count = 0
         let start = lua_tolstring(state, index, &count)
@@ -93,7 +94,8 @@ struct LuaStack {
         }
     }
 
-    /// Pushes a field of the table on top, if it has this type.
+    /// Pushes a field of the table on top of the stack. Returns false, and pushes nothing, if the field has another
+    /// type.
     private func pushField(_ name: StaticString, ofType type: Int32) -> Bool {
         push(Bytes(literal: name))
         lua_rawget(state, -2)
@@ -102,7 +104,8 @@ struct LuaStack {
         return false
     }
 
-    /// Pushes each key and value of the table on top. Returns their number.
+    /// Calls `body` for each pair of the table on top of the stack, with the key and the value pushed. Returns the
+    /// number of pairs.
     @discardableResult
     private func forEachPair(_ body: () -> Void) -> Int {
         let table = lua_gettop(state)
@@ -116,7 +119,8 @@ struct LuaStack {
         return count
     }
 
-    /// Pushes each element of the table on top, up to the first nil. Returns their number.
+    /// Pushes each element of the table on top of the stack, up to the first nil, and calls `popElement` to consume it.
+    /// Returns the number of elements.
     @discardableResult
     private func forEachElement(_ popElement: () -> Void) -> Int {
         var count: Int32 = 0

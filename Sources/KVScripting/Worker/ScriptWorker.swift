@@ -48,8 +48,8 @@ package final class ScriptWorker {
             } else if let error = lua.compile(try request.bytes()) {
                 ReplyWriter(reply, resp3: false).error(error)
             }
-            // Replace a Lua state that a script has modified, or whose heap has grown. That also bounds the cache of
-            // compiled scripts, and leaves the next script most of the memory.
+            // Replace the Lua state if a script has modified it, or if its heap has grown large. This also bounds the
+            // cache of compiled scripts, and leaves most of the memory for the next script.
             if !lua.isPristine || lua.heapBytes > min(memoryBytes / 4, 4 << 20) { lua = makeLua() }
             let result = channel.begin(.result)
             result.add(reply.bytes)
