@@ -20,7 +20,7 @@ package struct CallFailure: Error, Hashable, Sendable, CustomStringConvertible {
     package var isIndeterminate = false
     /// Whether a retry was skipped because the client's retry budget is exhausted.
     package var isOutOfBudget = false
-    /// Each node's last error, in the order in which they came.
+    /// Each node's last error, in the order in which the errors occurred.
     package var replicas: [Replica]
 
     package init(_ code: StatusCode, _ message: String, node: String? = nil, replicas: [Replica] = []) {
@@ -32,7 +32,8 @@ package struct CallFailure: Error, Hashable, Sendable, CustomStringConvertible {
 
     package var description: String { "\(code.name): \(message)" }
 
-    /// The failure of a read that no node answered. Its code is that of the last node that may have the shard.
+    /// The failure of a read that no node answered. It takes the code of the last error, and prefers errors from nodes
+    /// that did not report `notHosted`.
     static func unanswered(_ replicas: [Replica], isOutOfBudget: Bool = false) -> CallFailure {
         guard let last = replicas.last(where: { $0.error.reason != .notHosted }) ?? replicas.last else {
             return CallFailure(.deadlineExceeded, "the deadline passed before a node was asked")
@@ -45,6 +46,7 @@ package struct CallFailure: Error, Hashable, Sendable, CustomStringConvertible {
         return failure
     }
 
+    /// The failure of a write.
     /// - Parameter isInDoubt: whether the write may have taken effect despite the errors.
     static func write(_ replicas: [Replica], isInDoubt: Bool, isOutOfBudget: Bool) -> CallFailure {
         var failure = unanswered(replicas)

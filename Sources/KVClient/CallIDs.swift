@@ -2,7 +2,8 @@ internal import KVCore
 internal import KVWire
 internal import Synchronization
 
-/// Issues the call ids by which servers deduplicate a client's retried writes. Each shard has its own `CallSeries`.
+/// Issues the call ids by which servers deduplicate a client's retried writes. Each shard has its own series of call
+/// numbers (`CallSeries`).
 ///
 /// Each series has its own client number. If the servers route keys by a different shard map than the client, calls of
 /// two series can reach the same shard, where their ids must not collide.
@@ -12,7 +13,8 @@ final class CallIDs: Sendable {
     private let base: UInt64
     private let time: any ClientTime
     private let series = Mutex<[Int: CallSeries]>([:])
-    /// The number of lanes, and the unused ones. A lane is an identifier that only one open call uses at a time.
+    /// The number of lanes, and the unused ones. A lane is an identifier that only one open call uses at a time. When a
+    /// server sees a lane again, it may free the values in the results of the lane's earlier calls.
     private let lanes = Mutex<(count: UInt64, spare: [UInt64])>((0, []))
 
     init(time: any ClientTime, random: RandomSource) {

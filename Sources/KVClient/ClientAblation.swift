@@ -3,8 +3,8 @@
 
     /// A client rule from docs/replication.md that a mutation test can disable, to show what goes wrong without it.
     package enum ClientAblation: String, Sendable, CaseIterable {
-        /// Disables S5: the client begins a new call after `tooOld`, although an earlier attempt may have been
-        /// executed.
+        /// Disables S5: the client restarts a write with a new call id after a `tooOld` error, although an earlier
+        /// attempt may have been executed.
         case onlyCopy = "only-copy"
         /// Disables S10: a Set that the client sends to all replicas succeeds as soon as the primary has accepted it.
         case allWitness = "all-witness"

@@ -6,14 +6,16 @@ package protocol ClientObserver: Sendable {
     func asked(_ node: String, _ method: Method)
     func answered(_ node: String, _ method: Method, microseconds: UInt64)
     func failed(_ node: String, _ error: RPCError)
-    /// A read asked another replica while one had yet to answer.
+    /// Called when a read asks another replica while an earlier request is still in flight.
     func hedged()
-    /// The second replica of a hedged read answered first.
+    /// Called when a later request of a read succeeds while an earlier one is still in flight.
     func hedgeWon()
     /// Called when a failing node is ejected, so that reads avoid it. `returned` reports the end of the ejection.
     func ejected(_ node: String)
     func returned(_ node: String)
-    /// A call wanted to retry.
-    /// - Parameters: - isAllowed: the retry budget allowed it. - left: the remaining budget.
+    /// Called when a call asks the retry budget for a retry or a hedged read.
+    /// - Parameters:
+    ///   - isAllowed: whether the budget allowed the request.
+    ///   - left: the number of retries that remain in the budget.
     func wantedToRetry(isAllowed: Bool, left: Double)
 }

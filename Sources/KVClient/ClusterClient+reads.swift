@@ -4,7 +4,7 @@ package import KVWire
 extension ClusterClient {
     /// Reads a key from one of its replicas.
     /// - Parameters:
-    ///   - isHedged: ask a second replica while the first takes unusually long.
+    ///   - isHedged: whether to ask a second replica if the first is unusually slow.
     ///   - completion: is called once, on any thread, perhaps before this returns.
     /// - Returns: a closure that cancels the call.
     @discardableResult
@@ -127,7 +127,8 @@ extension ClusterClient {
         return read.isHedged ? min(lateAfter, hedging.delayMilliseconds) : lateAfter
     }
 
-    /// Chooses the replica that a read asks first. An ejected node that is due for a probe is a candidate for one read.
+    /// Chooses the replica that a read asks first. Nodes that were ejected for failing are skipped, unless one is due
+    /// for a probe.
     /// - Parameter now: the current time, in microseconds.
     private func firstNode(_ route: Route, now: UInt64) -> NodeState {
         let nodes = nodes.split(route.nodes, now: now)?.well ?? route.nodes

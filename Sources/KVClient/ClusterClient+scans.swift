@@ -1,7 +1,7 @@
 package import KVWire
 internal import Synchronization
 
-/// The calls that any node answers: a page of a scan, and the next changes of a watch.
+/// Scans and watches. Any node can serve their requests.
 extension ClusterClient {
     /// Reads one page of a scan.
     /// - Parameters:
@@ -31,7 +31,7 @@ extension ClusterClient {
 
     /// Waits for the changes after the request's cursor. It prefers the replicas of the key's shard.
     /// - Parameters:
-    ///   - timeoutMilliseconds: counts from the end of the request's wait.
+    ///   - timeoutMilliseconds: the timeout, in addition to the time for which the server may hold the request.
     ///   - completion: is called once, on any thread, perhaps before this returns.
     /// - Returns: a closure that cancels the call.
     @discardableResult
@@ -70,7 +70,8 @@ extension ClusterClient {
         }
     }
 
-    /// Asks the primary first, then the other members. Ejected nodes come last.
+    /// Returns a plan that asks the primary first, and then the other members. Nodes that were ejected for failing come
+    /// last.
     private func plan<Request: RequestMessage>(_ request: Request, _ timeoutMilliseconds: UInt64) -> ReadPlan<Request> {
         retryBudget.count()
         let now = time.monotonicMilliseconds

@@ -6,7 +6,7 @@ extension ClusterClient {
     /// Executes a write on the replicas of its key, with retries that take effect at most once.
     /// - Parameters:
     ///   - request: the write. Its call id must be unset, because the client assigns it.
-    ///   - timeoutMilliseconds: for a Lock, it counts from the end of the request's wait.
+    ///   - timeoutMilliseconds: the timeout of the whole call. For a Lock, the request's wait is added to it.
     ///   - completion: is called once, on any thread, perhaps before this returns.
     /// - Returns: a closure that cancels the call.
     @discardableResult
@@ -88,6 +88,7 @@ extension ClusterClient {
         return route
     }
 
+    /// Creates the `RunningCall` of a write, without starting it.
     /// - Parameter began: when the write began, in milliseconds.
     private func call<Request: MutationRequest>(
         _ request: Request,

@@ -36,11 +36,11 @@ package final class ClusterClient<Sender: ClusterSender, Time: ClientTime>: Send
     ///   - epoch: the map's version number, or 0 if it is unknown.
     ///   - seeds: the bootstrap servers to ask for the map, by the names that the sender knows.
     ///   - nodes: the table that tracks each node's health and latency.
-    ///   - attemptMilliseconds: how long a call waits for one node before it looks for another one.
+    ///   - attemptMilliseconds: how long a call waits for one node before it tries to fail over.
     ///   - hedgeMilliseconds: the longest that a hedged read waits before it asks a second replica.
     ///   - limitsRetries: pass false to disable the retry budget, in order to measure its effect.
     ///   - replicatesSets: send a Set to all replicas at once, where the protocol allows it (S10).
-    ///   - reportDurable: is called once if a replicating client cannot replicate a Set because it is durable.
+    ///   - reportDurable: is called the first time that `replicatesSets` cannot apply because a Set is durable.
     ///   - observer: receives events for metrics.
     package init(
         map: ShardMap?,
@@ -107,6 +107,7 @@ package final class ClusterClient<Sender: ClusterSender, Time: ClientTime>: Send
 
     package func view(of shard: Int) -> View? { routing.withLock { $0.view(of: shard) } }
 
+    /// Returns the inputs for a plan's next step.
     /// - Parameter now: the current time, in milliseconds.
     func context(_ route: Route, now: UInt64) -> CallContext {
         CallContext(now: now, route: route, random: random, mayRetry: mayRetry)

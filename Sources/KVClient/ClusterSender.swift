@@ -1,7 +1,8 @@
 package import KVSharding
 package import KVWire
 
-/// The transport that the client needs. `start` is enough to send requests; `send` and `attempt` serve async callers.
+/// The transport through which the client sends requests. `start` takes a completion handler; `send` and `attempt` are
+/// for async callers.
 ///
 /// A transport error has the reason `indeterminate` if the request was already sent, and so may have been executed. Any
 /// other transport error means that the request was not executed.

@@ -12,7 +12,7 @@ package struct Ejection {
     package static let longestMilliseconds: UInt64 = 30_000
     /// How long other reads keep avoiding the node after a probe has started.
     package static let probeMilliseconds: UInt64 = 500
-    /// This many errors in a row eject a node. A single request without an answer also does.
+    /// This many errors in a row eject a node. So does a single request that gets no response.
     package static let errorsInARow = 5
 
     package private(set) var isEjected = false

@@ -28,8 +28,9 @@ package struct Explanation {
 }
 
 extension ClusterClient {
-    /// Fetches the map if there is none yet, and asks for the shard's view. A replicating client also asks how the
-    /// servers find a key's shard, so it can replicate the key's next Set.
+    /// Describes how a key is routed. It first fetches the shard map, if there is none yet, and the shard's current
+    /// replicas. A replicating client also asks how the servers map keys to shards, so that it can send the key's next
+    /// Set to all replicas.
     package func explain(_ key: [UInt8], timeoutMilliseconds: UInt64) async throws(CallFailure) -> Explanation {
         try Self.check(key: key)
         let map = try await fetchedMap(timeoutMilliseconds: timeoutMilliseconds)

@@ -31,7 +31,7 @@ package struct Hold: Sendable {
         end = now + milliseconds
     }
 
-    /// The request, with a wait that ends when the hold does.
+    /// Returns the request with its wait set to the remaining time of the hold.
     func shorten<Request: RequestMessage>(_ request: Request, now: UInt64) -> Request {
         guard var held = request as? any HeldRequest else { return request }
         held.waitMilliseconds = Int(max(1, end - min(end, now)))
@@ -44,18 +44,19 @@ package struct Hold: Sendable {
 final class HeldRequests: Sendable {
     struct Request {
         let shard: Int
-        /// Ends the request, because its node does not answer.
+        /// Fails the request. It is called when a probe of the node gets no response.
         let abandon: @Sendable () -> Void
     }
 
     private struct State {
         var lastPlace = 0
-        /// A node has an entry for as long as it is probed.
+        /// The long polls, by node and then by the handle from `join`. A node has an entry for as long as it is probed.
         var requests: [String: [Int: Request]] = [:]
     }
 
     private let state = Mutex(State())
 
+    /// Registers a long poll.
     /// - Returns: a handle for `leave`, and whether the caller must start probing the node.
     func join(_ node: String, _ request: Request) -> (place: Int, begins: Bool) {
         state.withLock { state in
@@ -84,11 +85,11 @@ final class HeldRequests: Sendable {
 }
 
 extension ClusterClient {
-    /// The time between two probes of a node, and the time that the node has for its answer.
+    /// The interval between two probes of a node, which is also the timeout of each probe.
     private var probeMilliseconds: UInt64 { 3 * attemptMilliseconds }
 
-    /// Sends a request that the node may hold. It fails early if the node answers no probe.
-    /// - Returns: a closure that cancels it.
+    /// Sends a long poll. It fails before its timeout if the node does not respond to a probe.
+    /// - Returns: a closure that cancels the request.
     func startHeld<Request: RequestMessage>(
         _ request: Request,
         to node: NodeState,

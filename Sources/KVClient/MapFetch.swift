@@ -2,7 +2,8 @@ internal import KVSharding
 internal import KVWire
 internal import Synchronization
 
-/// Lets all calls of a client share one fetch of the shard map. Only a client with seeds fetches the map.
+/// Lets all calls of a client share one fetch of the shard map. Only a client with bootstrap servers (`seeds`) fetches
+/// the map.
 final class MapFetch: Sendable {
     typealias Waiter = @Sendable (CallFailure?) -> Void
 
@@ -18,6 +19,7 @@ final class MapFetch: Sendable {
 
     init(seeds: [String]) { self.seeds = seeds }
 
+    /// Marks a fetch as running.
     /// - Returns: true if no fetch was running. The caller must then fetch the map and call `ended`.
     func begin() -> Bool {
         state.withLock { state in
@@ -26,6 +28,7 @@ final class MapFetch: Sendable {
         }
     }
 
+    /// Registers `waiter` to be called when the fetch completes.
     /// - Returns: a handle for `leave`.
     func wait(_ waiter: @escaping Waiter) -> Int {
         state.withLock { state in
@@ -74,8 +77,9 @@ extension ClusterClient {
         if hasMoved { noticeEpoch(epoch + 1) }
     }
 
-    /// Asks a node in the background how the servers map keys to shards, unless that is known or was just asked. The
-    /// client may replicate Sets itself only if it uses the same mapping (rule S10 in docs/replication.md).
+    /// Asks a node in the background how the servers map keys to shards, unless that is known or was asked recently.
+    /// The client may send a Set to all replicas itself only if it uses the same mapping (rule S10 in
+    /// docs/replication.md).
     func askForRouting(along route: Route) {
         // Rate-limit these requests under the shard number 0, which no real shard has.
         guard routing.withLock({ $0.ofServers == nil }),

@@ -8,7 +8,7 @@ internal import Synchronization
 package final class NodeState: Sendable {
     /// The length of the slow start, during which a new or recovered node ramps up to its full share of reads.
     package static let slowStartMicroseconds: UInt64 = 5_000_000
-    /// The factor on the node's cost at the beginning of a slow start.
+    /// The penalty at the beginning of a slow start, as a multiple of the node's cost. It falls linearly to 0.
     private static let slowStartFactor = 8.0
     /// The assumed latency of a node that has not answered its first request yet.
     private static let unknownMicroseconds = 1_000_000_000.0
@@ -65,11 +65,11 @@ package final class NodeState: Sendable {
         return cost * (1 + Self.slowStartFactor * left)
     }
 
-    // MARK: A request
+    // MARK: Requests
 
     package func began() { counts.add(1, ordering: .relaxed) }
 
-    /// Records that the node has answered a request, successfully or with an error that is not its fault.
+    /// Records a successful response.
     /// - Parameter began: when the request was sent, in microseconds.
     package func answered(began: UInt64, now: UInt64) {
         counts.add(1 << 32 - 1, ordering: .relaxed)
@@ -77,7 +77,7 @@ package final class NodeState: Sendable {
         observe(now - min(now, began), now: now)
     }
 
-    /// The request failed or was abandoned.
+    /// Records that a request failed or was abandoned.
     /// - Parameter waited: a lower bound of the node's latency in microseconds, or nil if there is none.
     package func ended(waited: UInt64?, now: UInt64) {
         counts.add(1 << 32 - 1, ordering: .relaxed)
@@ -100,10 +100,10 @@ package final class NodeState: Sendable {
     /// Whether the node is ejected because it did not answer, and has sent nothing since.
     var isSilent: Bool { isEjected && signsAtSilence.load(ordering: .relaxed) == signCount }
 
-    /// How often the node has sent something.
+    /// A counter that grows whenever responses arrive from the node.
     var signCount: UInt64 { signs.load(ordering: .relaxed) }
 
-    /// For how long the node has had a request to answer, and has not sent anything, in microseconds.
+    /// Returns how long the node has sent nothing while a response was due, in microseconds.
     /// - Parameters:
     ///   - sent: when the unanswered request was sent.
     ///   - before: the value of `signCount` at that time.
@@ -128,9 +128,10 @@ package final class NodeState: Sendable {
 
     // MARK: Ejection
 
-    /// Changes the ejection. When it ends, a slow start begins with the latency from before the ejection. With a
-    /// decayed latency the node would look fast, and all callers would choose it at once.
-    /// - Returns: whether the node is ejected before and after.
+    /// Runs `body` on the node's ejection state. If that ends the ejection, a slow start begins, and the latency is
+    /// restored to its value from before the ejection. With a decayed latency the node would look fast, and all callers
+    /// would choose it at once.
+    /// - Returns: whether the node is ejected before and after the change, and the result of `body`.
     func ejection<Result>(now: UInt64, _ body: (inout Ejection) -> Result) -> (before: Bool, after: Bool, Result) {
         let (before, after, result) = ejection.withLock { ejection in
             let before = ejection.isEjected

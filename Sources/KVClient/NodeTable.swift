@@ -21,7 +21,7 @@ package final class NodeTable: Sendable {
     private let ejectedCount = Atomic(0)
     private let observer: (any ClientObserver)?
 
-    /// - Parameter observer: is told of ejections and their ends.
+    /// - Parameter observer: is notified when an ejection begins or ends.
     package init(observer: (any ClientObserver)? = nil) { self.observer = observer }
 
     package func state(of name: String) -> NodeState {
@@ -78,7 +78,7 @@ package final class NodeTable: Sendable {
         if after { observer?.ejected(node.name) } else { observer?.returned(node.name) }
     }
 
-    /// Whether the node succeeds far less often than the others do, in the last seconds.
+    /// Whether the node's success rate in the current window is far below the average of the other nodes.
     private func isOutlier(_ node: NodeState, now: UInt64) -> Bool {
         state.withLock { state in
             if now >= state.windowBegin + Self.windowMilliseconds {
@@ -98,9 +98,9 @@ package final class NodeTable: Sendable {
         }
     }
 
-    /// Splits `nodes` into usable and ejected ones. A node that is due for a probe counts as usable, once. At most half
-    /// are ejected: those whose ejections end soonest stay usable. Returns nil in the usual case that all nodes are
-    /// usable.
+    /// Splits `nodes` into usable and ejected ones. An ejected node that is due for a probe counts as usable for this
+    /// one read. At most half of the nodes are returned as ejected: beyond that, the nodes whose ejections end soonest
+    /// count as usable. Returns nil in the usual case that all nodes are usable.
     package func split(_ nodes: [NodeState], now: UInt64) -> (well: [NodeState], ejected: [NodeState])? {
         guard ejectedCount.load(ordering: .relaxed) > 0 else { return nil }
         var (well, ejected) = ([NodeState](), [NodeState]())

@@ -18,7 +18,7 @@ package struct ReadPlan<Request: RequestMessage>: CallPlan {
     private var route: Route?
     private var candidates: [ReadCandidate] = []
     private var hasOthers = false
-    /// The nodes that were asked, by the request's number.
+    /// The node to which each request was sent, indexed by the request's number.
     private var asked: [String] = []
     /// When to ask an additional node if the outstanding requests are still unanswered.
     private var moreAt: UInt64 = 0
@@ -28,9 +28,9 @@ package struct ReadPlan<Request: RequestMessage>: CallPlan {
     private var outcome: Result<Request.Response, CallFailure>?
 
     /// - Parameters:
-    ///   - attemptMilliseconds: how long to wait for a node at most before the next one is asked.
-    ///   - hedgeMilliseconds: how long to wait for the first node at most, or nil if the read is not hedged.
-    ///   - order: the nodes of a route in the order to ask them.
+    ///   - attemptMilliseconds: the longest wait for one node before the next one is asked.
+    ///   - hedgeMilliseconds: the longest wait for the first node, or nil if the read is not hedged.
+    ///   - order: returns a route's nodes in the order in which to ask them.
     ///   - fault: validates a response. If it returns an error, another node is asked.
     package init(
         _ request: Request,
@@ -164,7 +164,8 @@ package struct ReadPlan<Request: RequestMessage>: CallPlan {
     }
 }
 
-/// A node that a read may ask. It is outside the generic type, so that code for its arrays is specialized.
+/// A node that a read may ask. It is declared outside the generic `ReadPlan`, so that the compiler can specialize
+/// arrays of it.
 private struct ReadCandidate {
     let node: String
     var isInFlight = false

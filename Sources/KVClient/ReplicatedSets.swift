@@ -3,11 +3,11 @@ internal import Synchronization
 
 /// Decides which Sets a replicating client sends to all replicas at once (rule S10 in docs/replication.md).
 ///
-/// A durable write waits for the disks, which only the primary can do. When a replica declines a Set because the
-/// cluster's durability level is `durable`, later Sets go straight to the primary. An occasional Set is still offered
-/// to all replicas, because the level may have been lowered.
+/// A durable Set must go through the primary, because only the primary waits for the replicas' disks. When a replica
+/// declines a Set because the cluster's durability level is `durable`, later Sets go straight to the primary. An
+/// occasional Set is still offered to all replicas, because the level may have been lowered.
 final class ReplicatedSets: Sendable {
-    /// The time between two offers to a durable cluster, in milliseconds.
+    /// How often a Set is still offered to all replicas while the cluster's level is `durable`, in milliseconds.
     static let probeMilliseconds: UInt64 = 10_000
 
     private struct State {
@@ -22,7 +22,8 @@ final class ReplicatedSets: Sendable {
     /// - Parameter reportDurable: is called once, at the first Set that is not replicated because it is durable.
     init(reportDurable: @escaping @Sendable () -> Void) { self.reportDurable = reportDurable }
 
-    /// Whether a new write goes to all replicas. Only the primary can evaluate a condition or return a version.
+    /// Returns whether to send a new write to all replicas. Only a plain Set qualifies, because only the primary can
+    /// evaluate a condition, keep a TTL, or return a version or the old value.
     /// - Parameter now: the current time, in milliseconds.
     func admit(_ request: some MutationRequest, now: UInt64) -> Bool {
         guard let set = request as? SetRequest, set.condition == nil, !set.withVersion, !set.withOldValue, !set.keepTTL

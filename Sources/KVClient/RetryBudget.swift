@@ -1,8 +1,8 @@
 /// Limits a client's retries and hedged reads to a tenth of its callers' requests, but allows at least ten a second.
 ///
-/// Retries and hedges share one bucket, so they cannot multiply the load of a failing cluster. The saved tokens are
-/// only a loan: once the bucket is empty, they must be earned back before the next retry. So during a long outage,
-/// retries stay at a tenth of the requests. Times are in microseconds of one clock.
+/// Retries and hedges share one bucket, so they cannot multiply the load of a failing cluster. A burst may spend the
+/// saved tokens, but only as a loan: if it empties the bucket, all of them must be earned back before the next retry.
+/// So during a long outage, retries stay at a tenth of the requests. Times are in microseconds of one clock.
 package struct RetryBudget {
     package static let share = 0.1
     package static let floorPerSecond = 10.0

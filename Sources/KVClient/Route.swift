@@ -7,7 +7,7 @@ package final class Route: Sendable {
     package let shard: Int
     /// The replicas that serve the shard, with the primary first. The list may be empty.
     package let nodes: [NodeState]
-    /// The view's replicas that still copy the shard.
+    /// The view's joining replicas, which receive new writes while they are still copying the older data.
     let joining: [String]
     /// The view's number, or `View.Number.unknown` if no server has reported a view.
     package let view: UInt64

@@ -29,11 +29,11 @@ final class RunningCall<Plan: CallPlan, Sender: ClusterSender, Time: ClientTime>
         var route: Route?
         var opening: Opening?
         var attempts: [CallAttempt] = []
-        /// The earliest timer that has yet to fire, in milliseconds.
+        /// When the earliest pending timer fires, in milliseconds.
         var timerAt = UInt64.max
         var isLookingForView = false
-        /// Whether `cancel` was called. If the plan did not yet know of the `opening` request then, `start` ends the
-        /// call.
+        /// Whether `cancel` was called. While `opening` has not been handed to the plan, `cancel` only sets this flag,
+        /// and `start` ends the call.
         var isCancelled = false
         /// Closures that cancel the call's timers and background lookups when it ends.
         var cleanUps: [@Sendable () -> Void] = []
@@ -113,7 +113,7 @@ final class RunningCall<Plan: CallPlan, Sender: ClusterSender, Time: ClientTime>
                 }
             case .wait(let time, let looksForView):
                 if let time { wake(at: time, now: now / 1000) }
-                // The view may have changed just before the search began.
+                // Run the plan again if polling has just started, because a newer view may have arrived before it did.
                 if looksForView, lookForView() { continue }
                 return
             case .end(let outcome): return end { _ in outcome }
@@ -121,8 +121,8 @@ final class RunningCall<Plan: CallPlan, Sender: ClusterSender, Time: ClientTime>
         }
     }
 
-    /// - Returns: the step, and the number of the request that it sends. It is nil if there is no route yet, or the
-    ///   call has ended.
+    /// Asks the plan for its next step, and records the request if the step sends one.
+    /// - Returns: the step and its request's number, or nil if there is no route yet or the call has ended.
     private func next(now: UInt64) -> (CallStep<Plan.Request, Plan.Output>, number: Int)? {
         state.withLock { state in
             guard case .running = state.phase, let route = state.route else { return nil }
@@ -142,6 +142,7 @@ final class RunningCall<Plan: CallPlan, Sender: ClusterSender, Time: ClientTime>
         }
     }
 
+    /// Sends a request of the plan, and keeps the closure that cancels it.
     /// - Parameter follow: if the request was already sent, the closure that attaches `completion` to it.
     private func send<Request: RequestMessage>(
         _ request: Request,
@@ -246,7 +247,7 @@ final class RunningCall<Plan: CallPlan, Sender: ClusterSender, Time: ClientTime>
         return isNew
     }
 
-    // MARK: The end
+    // MARK: Completion
 
     private func atEnd(_ cleanUp: @escaping @Sendable () -> Void) {
         let hasEnded = state.withLock { state in
@@ -272,7 +273,8 @@ final class RunningCall<Plan: CallPlan, Sender: ClusterSender, Time: ClientTime>
     }
 }
 
-/// One request of a call. It is outside the generic type, so that code for its arrays is specialized.
+/// One request of a call. It is declared outside the generic `RunningCall`, so that the compiler can specialize arrays
+/// of it.
 private struct CallAttempt {
     let request: SentRequest
     var isInFlight = true

@@ -21,7 +21,7 @@ struct SentRequest: Sendable {
     /// Whether any response has arrived from the node since this request was sent.
     var hasSeenSign: Bool { node.signCount != signCount }
 
-    /// For how long the node has had a request to answer, and has not sent anything, in microseconds.
+    /// Returns how long the node has sent nothing while a response was due, in microseconds.
     func silence(now: UInt64) -> UInt64 { node.silence(sent: at, signCount: signCount, now: now) }
 }
 
@@ -53,7 +53,7 @@ extension ClusterClient {
         if !request.isHeld { node.ended(waited: waited, now: now) }
         if let observer { observer.failed(node.name, error) }
         if error.isFaultOfNode {
-            // A node that answers other requests is not silent, however long this one takes.
+            // A timeout counts as silence only if the node has sent nothing since this request was sent.
             let isSilence = error.isSilence && (error.code == .unavailable || !request.hasSeenSign)
             nodes.failed(nodes.state(of: node.name), isSilence: isSilence, now: now)
         }

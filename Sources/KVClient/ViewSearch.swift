@@ -7,7 +7,7 @@ final class ViewSearch: Sendable {
         var lastPlace = 0
         /// The closures that wake the waiting calls, by shard and then by the handle from `join`.
         var waiting: [Int: [Int: @Sendable () -> Void]] = [:]
-        /// The shards for which nodes are being asked.
+        /// The shards whose views are being polled.
         var asking: Set<Int> = []
         /// By shard: when `refreshView` may ask again, in milliseconds.
         var refreshAt: [Int: UInt64] = [:]
@@ -15,6 +15,7 @@ final class ViewSearch: Sendable {
 
     private let state = Mutex(State())
 
+    /// Registers a call that waits for a newer view of the shard.
     /// - Returns: a handle for `leave`, and whether the caller must start polling for the view.
     func join(_ shard: Int, _ wake: @escaping @Sendable () -> Void) -> (place: Int, begins: Bool) {
         state.withLock { state in
@@ -46,7 +47,7 @@ final class ViewSearch: Sendable {
         for (_, wake) in waiting { wake() }
     }
 
-    /// True at most once in `interval` for each shard.
+    /// Rate-limits background requests: returns true at most once per `interval` for each shard.
     func mayRefresh(_ shard: Int, now: UInt64, interval: UInt64) -> Bool {
         state.withLock { state in
             guard now >= state.refreshAt[shard] ?? 0 else { return false }
@@ -66,7 +67,7 @@ extension ClusterClient {
         return { self.viewSearch.leave(shard, place) }
     }
 
-    /// Asks a node for a shard's view, unless that was done a moment ago. No call waits for the answer.
+    /// Asks a node for a shard's view, at most once per `attemptMilliseconds`. No call waits for the answer.
     func refreshView(of shard: Int, from node: String) {
         guard viewSearch.mayRefresh(shard, now: time.monotonicMilliseconds, interval: attemptMilliseconds) else {
             return
@@ -89,8 +90,8 @@ extension ClusterClient {
         }
     }
 
-    /// The nodes to ask for a shard's view: the other members, and then all other nodes. It skips the primary, for
-    /// which the calls wait, and nodes that did not answer lately.
+    /// The nodes to ask for a shard's view: its members other than the primary, and then all other nodes. The primary,
+    /// which the calls are already waiting for, and ejected (failing) nodes are included only if no other node remains.
     private func viewSources(of shard: Int) -> [String] {
         guard let route = routing.withLock({ $0.route(of: shard) }) else { return [] }
         let nodes = Array(route.members.dropFirst()) + route.others

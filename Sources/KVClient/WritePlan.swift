@@ -8,7 +8,7 @@ internal import KVWire
 /// looks for a newer view (list of the shard's replicas), and also takes a detour: it sends the call to another
 /// replica, which forwards it. A replicating client first offers a Set to all replicas (S10).
 struct WritePlan<Request: MutationRequest>: CallPlan {
-    /// The first round of a replicated Set.
+    /// The progress of sending a Set directly to all replicas, which precedes any attempt through the primary.
     private struct Offer {
         let request: ReplicateSetRequest
         var unasked: ArraySlice<String>
@@ -52,8 +52,9 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
 
     /// - Parameters:
     ///   - request: the write. If it has no call id yet, it gets one from `calls`.
-    ///   - replicates: offer the request to all replicas first. It must be a Set that ReplicateSet allows.
-    ///   - attemptMilliseconds: how long the primary may take before the client looks for another way.
+    ///   - replicates: whether to offer the request to all replicas first. If so, it must be a plain Set, without a
+    ///     condition or a result.
+    ///   - attemptMilliseconds: how long to wait for the primary before polling for a newer view.
     init(
         _ request: Request,
         calls: CallIDs,
@@ -99,7 +100,8 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
             return wait(until: context.now + attemptMilliseconds, takesDetour: isSilent, context)
         }
         if context.now >= retryAt {
-            // Another attempt adds load if the primary may have executed the last one, or is overloaded.
+            // Charge the retry budget only for a retry that adds load. A retry is free after a redirect, an unsent
+            // request, or a call id that was too old.
             guard let error = last.error, !error.isRedirect, !error.isUnsent, error.reason != .tooOld,
                 !context.mayRetry()
             else { return ask(node, path, context) }
@@ -182,7 +184,8 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
     }
 
     /// Waits for the primary, or for a newer view.
-    /// - Parameter takesDetour: the primary cannot be reached, so the other members get the call in turn.
+    /// - Parameter takesDetour: whether the primary is unreachable. If so, the write is meanwhile sent to the other
+    ///   members in turn, which forward it.
     private mutating func wait(
         until: UInt64,
         takesDetour: Bool,
@@ -200,7 +203,7 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
         return ask(idle[detours.count % idle.count], .detour, context)
     }
 
-    /// - Returns: the next step of offering the Set to all replicas, or nil to continue as an ordinary Set.
+    /// Returns the next step of offering the Set to all replicas, or nil to continue as an ordinary Set.
     private mutating func offerStep(_ context: CallContext) -> CallStep<Request, MutationResponse>? {
         let route = context.route
         if attempts.isEmpty, route.hasView, route.isConfirmed, route.nodes.count + route.joining.count > 1,
@@ -267,7 +270,8 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
     }
 }
 
-/// One request of a write. It is outside the generic type, so that code for its arrays is specialized.
+/// One request of a write. It is declared outside the generic `WritePlan`, so that the compiler can specialize arrays
+/// of it.
 private struct WriteAttempt {
     enum Path: Equatable {
         /// Directly to the primary. The incarnation changes when the primary restarts, and is 0 while no view is known.

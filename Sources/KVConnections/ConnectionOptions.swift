@@ -4,7 +4,7 @@ package import KVWire
 
 /// How a client's connections behave.
 package struct ConnectionOptions: Sendable {
-    /// The longest time between the first attempt to connect and the server's HELLO (its handshake frame).
+    /// The timeout for connecting and receiving the server's HELLO (its handshake frame).
     package var connectTimeoutMilliseconds: Int64 = 1000
     /// When a call times out, its connection is closed if responses were due and nothing has arrived for this long.
     package var silenceMilliseconds: Int64 = 5000
@@ -28,8 +28,8 @@ package struct ConnectionOptions: Sendable {
     package var welcome: @Sendable (_ node: String, Hello) throws(RPCError) -> Introduction? = { _, _ in nil }
     /// Called on an event loop for each accepted HELLO.
     package var onHello: @Sendable (_ node: String, Hello) -> Void = { _, _ in }
-    /// Called on an event loop after each batch of answers, with the load in the last answer (0…65535). The balancer
-    /// uses it.
+    /// Called on an event loop after each batch of responses, with the load that the server reported in the last one
+    /// (0…65535). The load balancer uses it.
     package var onLoad: (@Sendable (_ node: String, UInt16) -> Void)?
 
     package init() {}
@@ -41,8 +41,8 @@ package struct TLSOptions: Sendable {
     package enum ServerName: Sendable, Hashable {
         /// The host name or IP address that is connected to.
         case address
-        /// Like `address`, but behind a gateway the name of the answering node is accepted too. The peer chooses that
-        /// name, so this needs the cluster's own CA.
+        /// Like `address`, but at a gateway the node name in the server's HELLO is accepted too. The server chooses
+        /// that name itself, so this is safe only with the cluster's own CA.
         case addressOrAnsweringNode
         /// The node's name in the shard map. Servers identify each other by it.
         case node

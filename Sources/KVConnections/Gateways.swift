@@ -1,7 +1,7 @@
 package import KVWire
 
-/// The addresses that the user gave, such as a forwarded port or a load balancer. Any node may answer there, and it
-/// routes the requests for nodes whose own addresses cannot be reached.
+/// The bootstrap addresses that the user gave, such as a forwarded port or a load balancer. Any node may answer at such
+/// an address. That node routes the requests for nodes whose own addresses cannot be reached.
 package struct Gateways: Sendable {
     /// The gateways' endpoints, keyed by their `host:port` text.
     package var addresses: [String: NodeEndpoint]
@@ -14,7 +14,7 @@ package struct Gateways: Sendable {
     }
 }
 
-/// A request about one particular node. A gateway relays it to the node that it names.
+/// A request about one particular node. The request names that node, so that a gateway can relay it.
 package protocol RelayedRequest: RequestMessage {
     mutating func address(to name: String)
 }

@@ -1,6 +1,6 @@
 internal import Synchronization
 
-/// A call whose task continued before the answer arrived. It keeps the outcome until the caller asks for it.
+/// A call whose task stopped waiting before the response arrived. It keeps the outcome until the caller asks for it.
 final class LateCall: Sendable {
     typealias Completion = @Sendable (NodeConnection.Outcome) -> Void
 

@@ -4,7 +4,7 @@ internal import Synchronization
 
 /// Begins calls, on the threads of their callers.
 extension NodeConnection {
-    /// Longer requests are written from the memory they were encoded to, without a copy.
+    /// A request above this size is queued in its own buffer, instead of being copied into the shared one.
     private static let largeBytes = 64 << 10
     /// `maxEncodedBytes` of a request with one key exceeds its exact size by less than this.
     private static let boundSlackBytes = 1024
@@ -40,11 +40,12 @@ extension NodeConnection {
         }
     }
 
-    /// Sends a request and waits for its answer until `deadline`, but at most about `lateAfter` milliseconds.
+    /// Like `call`, but returns `late` if there is no response after about `lateAfter` milliseconds, and `tooEarly` if
+    /// the server's HELLO has not arrived. A late request stays pending until `deadline`.
     @inline(__always)
     func attempt(_ request: some RequestMessage, now: Int64, deadline: Int64, lateAfter: Int64) async -> Outcome {
-        // Round up, so that many waits end together and need few scans of the table of pending calls. The result is
-        // later than `now`, which is rounded down.
+        // Round the end of the wait up, so that many waits end together and need few scans of the table of pending
+        // calls. Always add a grain, because `now` was rounded down and the wait must not end early.
         let grain = max(1, lateAfter / 8)
         let leavesAt = ((now + lateAfter) / grain + 1) * grain
         return await suspend { send(request, now: now, deadline: deadline, leavesAt: leavesAt, .task($0)) }
@@ -116,8 +117,8 @@ extension NodeConnection {
         }
     }
 
-    /// Makes new requests wait for `resumeFlushes`.
-    /// - Returns: false if a flush is scheduled already, and `resumeFlushes` must not follow.
+    /// Holds back the writing of new requests until `resumeFlushes` is called.
+    /// - Returns: false if a flush is already scheduled. The caller must then not call `resumeFlushes`.
     func pauseFlushes() -> Bool { state.withLock { !exchange(&$0.isFlushScheduled, with: true) } }
 
     func resumeFlushes() {
@@ -133,6 +134,7 @@ extension NodeConnection {
         await suspend { waitForHello(deadline: deadline, .task($0)) }
     }
 
+    /// Calls `completion` when the server's HELLO has arrived, or the wait has failed.
     /// - Returns: the wait's number for `cancel`, or nil if the wait has already completed.
     private func waitForHello(deadline: Int64, _ completion: Completion) -> UInt32? {
         let call = Call(completion: completion, deadline: deadline, leavesAt: Call.never, position: Call.notAppended)
@@ -272,8 +274,8 @@ extension NodeConnection.State {
         appended += UInt64(count)
     }
 
-    /// Notes that a caller has given up a request. If no other answer is due, or the server has long been silent, it
-    /// sends a PING to learn whether the server is alive.
+    /// Called when a request is cancelled or times out. Queues a PING to check that the server is alive, if no other
+    /// call is pending or the server has been silent for `pingAfterMilliseconds`.
     mutating func givenUp(now: Int64, pingAfterMilliseconds: Int64) {
         guard case .open = phase, pingedAt == nil else { return }
         guard calls.count == 0 || now - (silentSince ?? now) >= pingAfterMilliseconds else { return }

@@ -8,7 +8,8 @@ extension NodeConnection {
     /// Begins to connect. Call once.
     func start() {
         let timeout = TimeAmount.milliseconds(options.connectTimeoutMilliseconds)
-        // A strong reference: a weak one would make all later reference counting of this object slower.
+        // Capture `self` strongly, because a weak reference would make all later reference counting of this object
+        // slower.
         eventLoop.scheduleTask(in: timeout) { self.helloIsOverdue() }
         ClientBootstrap(group: eventLoop)
             .connectTimeout(timeout)
@@ -42,8 +43,8 @@ extension NodeConnection {
         return handler
     }
 
-    /// Checks the certificate of a gateway, an address that may lead to any node, now that the node has named itself.
-    /// No token or request has been sent yet.
+    /// Checks that a gateway's certificate is for its host, or for the node named in its HELLO. A gateway is an address
+    /// that may lead to any node, so this check has to wait for the HELLO. No token or request has been sent yet.
     func checkCertificate(of hello: Hello) throws(RPCError) {
         guard checksNameAtHello else { return }
         let certificate = state.withLock { $0.certificate }
@@ -52,7 +53,8 @@ extension NodeConnection {
         throw RPCError(.unavailable, message, reason: .wrongPeer)
     }
 
-    /// Ends the connection, and returns when its socket is closed. A socket that is connecting closes afterwards.
+    /// Ends the connection, and returns when its socket is closed. A socket that is still connecting is not awaited: it
+    /// is closed once it has connected.
     func close(_ error: RPCError) async {
         let channel = state.withLock { $0.channel }
         end(error)

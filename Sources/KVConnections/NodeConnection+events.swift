@@ -6,9 +6,10 @@ internal import Synchronization
 /// Handles the flushes, answers, deadlines and end of a connection. All functions but `cancel`, `retire` and `end` run
 /// on the event loop.
 extension NodeConnection {
-    /// The precision of deadlines, in milliseconds. Many timeouts then need few scans of the table of pending calls.
+    /// The granularity of timeouts, in milliseconds. Calls that expire close together share one scan of the table of
+    /// pending calls.
     private static let timerGrainMilliseconds: Int64 = 5
-    /// If a caller gives up after a silence of this length, a PING checks that the server is alive.
+    /// If a call is cancelled or times out after the server has been silent this long, a PING checks that it is alive.
     private static let pingMilliseconds: Int64 = 1000
 
     /// Writes all queued requests to the channel, and sets the timer for their deadlines.
@@ -37,13 +38,14 @@ extension NodeConnection {
         channel.writeAndFlush(last, promise: promise)
     }
 
-    /// A call, and the index of its answer. A tuple would wrap the closure once more, which is slower.
+    /// A call's completion, and the index of its response frame. This is a struct because a tuple would wrap the
+    /// completion's closure in another one, which is slower.
     private struct Answered {
         let completion: Completion
         let index: Int
     }
 
-    /// Hands the answers of one read to their callers.
+    /// Handles the frames from one socket read, and completes the calls whose responses are among them.
     func received(_ frames: [ResponseReader.Frame]) {
         var answered: [Answered] = []
         answered.reserveCapacity(frames.count)
@@ -163,7 +165,8 @@ extension NodeConnection {
         drain(RPCError(.unavailable, "the node has left \(endpoint)", reason: .draining), drops: false)
     }
 
-    /// - Parameter drops: the server reads no more requests, so the unsent ones are dropped.
+    /// Stops accepting calls, and ends the connection once no call is pending.
+    /// - Parameter drops: whether to fail the requests that have not been sent yet, because the server reads no more.
     private func drain(_ error: RPCError, drops: Bool) {
         let (unsent, hadHello, isDone) = state.withLock { state in
             let hadHello: Bool
@@ -189,7 +192,7 @@ extension NodeConnection {
         if case .draining = state.phase { state.calls.count == 0 } else { false }
     }
 
-    /// Closes the connection, and fails its calls. Only the first error counts.
+    /// Closes the connection, and fails its calls. Calling it again has no effect.
     func end(_ error: RPCError) {
         let (ended, flushed, channel, isUsable, hadHello) = state.withLock { state in
             var (isUsable, hadHello) = (true, true)
@@ -247,8 +250,8 @@ extension NodeConnection {
         former?.cancel()
     }
 
-    /// Fails the calls that have timed out. A task that wanted to wait only until an earlier time (`leavesAt`) is
-    /// resumed then, but its call stays pending.
+    /// Fails the calls that have timed out. Also resumes, with `late`, each task whose `leavesAt` has passed; its call
+    /// stays pending.
     private func expire() {
         let now = Self.now
         let (expired, left, timerAt, isSilent, mustFlush, isDone) = state.withLock { state in
@@ -301,7 +304,7 @@ extension NodeConnection: NIOScheduledCallbackHandler {
 }
 
 extension NodeConnection {
-    /// Takes out the calls for which `predicate` holds.
+    /// Removes and returns the calls for which `predicate` holds.
     private func take(
         _ state: inout State,
         where predicate: (_ number: UInt32, inout Call) -> Bool

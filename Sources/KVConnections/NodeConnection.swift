@@ -5,14 +5,15 @@ internal import Synchronization
 /// One TCP connection to a node, shared by all callers.
 ///
 /// Callers append their requests to one buffer under a lock. The first caller schedules one write of the whole buffer
-/// on the event loop. The event loop parses all answers of a read, and then resumes their callers. So a call needs no
-/// promise, and no task on the event loop.
+/// on the event loop. The event loop parses all responses from one socket read, and then resumes their callers. So a
+/// call needs no promise, and no task on the event loop.
 ///
 /// ```
 /// connecting ──HELLO──▶ open ──GOAWAY or `retire`──▶ draining ──last answer──▶ ended
 ///      └───────────────────┴──── failure, `end` ────────┴──────────────────────▶ ended
 /// ```
-/// Requests leave only in the phase `open`. So a node that has sent no HELLO has executed no request.
+/// HELLO is the server's handshake frame. Requests are accepted only in the phase `open`, so a node that has sent no
+/// HELLO has executed no request.
 final class NodeConnection: Sendable {
     /// The errors are boxed, so that the usual outcome is small.
     enum Outcome: Sendable {
@@ -32,7 +33,7 @@ final class NodeConnection: Sendable {
         /// the thread that ends a call first removes it from the table.
         case task(UnsafeContinuation<Outcome, Never>)
         case handler(@Sendable (Outcome) -> Void)
-        /// The task has continued without the answer.
+        /// The task has stopped waiting. The `LateCall` keeps the outcome until the caller asks for it.
         case late(LateCall)
 
         func callAsFunction(_ outcome: Outcome) {
@@ -44,7 +45,7 @@ final class NodeConnection: Sendable {
         }
     }
 
-    /// A call that waits, for its answer or for HELLO.
+    /// A pending call, which waits for its response or for the server's HELLO.
     struct Call {
         var completion: Completion
         let deadline: Int64
@@ -69,7 +70,7 @@ final class NodeConnection: Sendable {
     /// The events that the connection reports to its owner. Each comes at most once.
     enum Notice {
         case reached(Hello)
-        /// The connection takes no more calls.
+        /// The connection accepts no new calls.
         case unusable(hadHello: Bool, RPCError)
         case ended
     }
@@ -81,9 +82,9 @@ final class NodeConnection: Sendable {
         /// The unwritten bytes are `queue`, and then `output`. Callers append to `output`.
         var queue: [ByteBuffer] = []
         var output = ByteBuffer()
-        /// A flush will follow, which writes `output` and sets the timer.
+        /// Whether a flush is scheduled or paused. A flush writes the unwritten bytes and sets the timer.
         var isFlushScheduled = false
-        /// The total bytes that callers have appended, that the channel has received, and that the socket has taken.
+        /// The total number of bytes appended by callers, passed to the channel, and written to the socket.
         var appended: UInt64 = 0
         var flushed: UInt64 = 0
         var written: UInt64 = 0
@@ -96,7 +97,8 @@ final class NodeConnection: Sendable {
         var silentSince: Int64?
         /// When the last PING was sent, or nil if data has arrived since.
         var pingedAt: Int64?
-        /// The names in the server's certificate, where `checksNameAtHello` is true.
+        /// Whether the server's certificate is valid for the host, and the names in it. It is set only if
+        /// `checksNameAtHello` is true.
         var certificate: (isForHost: Bool, names: [String]) = (false, [])
     }
 
@@ -105,9 +107,10 @@ final class NodeConnection: Sendable {
     let options: ConnectionOptions
     let eventLoop: any EventLoop
     let state = Mutex(State())
-    /// The server's HELLO was accepted.
+    /// Whether the server's HELLO has been accepted.
     let hasHello = Atomic(false)
-    /// A node other than `node` has answered at a gateway, so it must route the requests.
+    /// Whether the connection goes through a gateway (such as a load balancer) and has reached a node other than
+    /// `node`. That node must then route the requests.
     let isRouted = Atomic(false)
     let notify: @Sendable (NodeConnection, Notice) -> Void
 
@@ -125,7 +128,8 @@ final class NodeConnection: Sendable {
         self.notify = notify
     }
 
-    /// The server's HELLO has arrived, so requests may leave.
+    /// Whether the connection has left the phase `connecting`, so that a call need not wait for HELLO. It is also true
+    /// when the connection is draining or has ended.
     var isOpen: Bool {
         state.withLock { if case .connecting = $0.phase { false } else { true } }
     }
@@ -136,7 +140,7 @@ final class NodeConnection: Sendable {
             && (options.via != nil || options.gateways.addresses[node] != nil)
     }
 
-    /// The refusal of a request that only the node itself can answer.
+    /// The error for a request that must reach `node` itself, on a connection that has reached another node.
     var notRoutable: RPCError {
         let message = "only \(node) itself can answer this, but another node answers at \(endpoint): connect to \(node)"
         return RPCError(.failedPrecondition, message)

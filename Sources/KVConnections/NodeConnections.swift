@@ -8,8 +8,9 @@ internal import Synchronization
 /// After a failed attempt to connect to a node, calls to it fail immediately with the same error until the backoff has
 /// elapsed.
 ///
-/// With `Gateways`, the requests for such a node go through a gateway instead, while its own address is retried in the
-/// background. Each node gets its own connection there, so failing over from a hung node also avoids a hung gateway
+/// If gateways are configured (addresses such as a load balancer, at which any node may answer), the requests for an
+/// unreachable node go through a gateway instead, while the node's own address is retried in the background. Each node
+/// gets a separate connection to the gateway, so a caller that fails over to another node also escapes a hung gateway
 /// connection.
 package final class NodeConnections: RequestSender {
     private struct Node {
@@ -30,19 +31,19 @@ package final class NodeConnections: RequestSender {
         /// The addresses of nodes that are not among `endpoints`.
         var learned: [String: NodeEndpoint] = [:]
         var nodes: [String: Node] = [:]
-        /// All connections that have not ended, also those that take no more calls.
+        /// All connections that have not ended, including draining ones.
         var alive: [ObjectIdentifier: NodeConnection] = [:]
         var isClosed = false
     }
 
     private static let maxLearned = 1024
-    /// How long an address may take to send its handshake frame (HELLO) before the next one is tried too.
+    /// How long to wait for the server's handshake frame (HELLO) at one address before the next address is tried too.
     private static let headStartMilliseconds: Int64 = 250
 
     private let eventLoopGroup: any EventLoopGroup
     private let options: ConnectionOptions
     private let state: Mutex<State>
-    /// The connections through each gateway.
+    /// One pool of connections for each gateway.
     private let gateways: [NodeConnections]
 
     package init(
@@ -66,7 +67,7 @@ package final class NodeConnections: RequestSender {
 
     /// Sends a request to this specific node. A Get fails if a gateway would let another node answer it.
     ///
-    /// The requests of the hot path are specialized; others cost about half a microsecond more.
+    /// The method is specialized for Get, Set and Delete. Other requests cost about half a microsecond more.
     @specialized(where Request == GetRequest)
     @specialized(where Request == SetRequest)
     @specialized(where Request == DeleteRequest)
@@ -197,7 +198,7 @@ package final class NodeConnections: RequestSender {
         for connection in gone { connection.retire() }
     }
 
-    /// The errors of recent attempts to connect, by node, where the wrong peer answered or TLS failed.
+    /// The error message of each node whose recent connection attempt reached the wrong peer or failed in TLS.
     package var wrongPeers: [String: String] {
         let recently = NodeConnection.now - 3 * ConnectBackoff.lastMilliseconds
         return state.withLock { $0.nodes }.compactMapValues {
@@ -220,7 +221,7 @@ package final class NodeConnections: RequestSender {
 
     // MARK: The fallback to a gateway
 
-    /// Whether another node gets this node's requests at present.
+    /// Whether the node's requests currently go through a gateway to another node, which routes them.
     package func isRouted(_ node: String) -> Bool {
         (try? knownPath(to: node))?.isRouted.load(ordering: .relaxed) ?? false
     }
@@ -238,9 +239,9 @@ package final class NodeConnections: RequestSender {
         return nil
     }
 
-    /// Whether an unreachable node may be tried through a gateway. It may not if its address is known to be right: then
-    /// the node itself has failed, and the caller fails over. The address is right if the user gave it, or if it has
-    /// worked and other nodes' addresses still do.
+    /// Whether an unreachable node may be tried through a gateway. That is not allowed if the node's address is known
+    /// to be right, because then the node itself has failed and the caller should fail over. An address counts as right
+    /// if it is one of the gateways, or if it has worked before and some node is still connected directly.
     private func mayFallBack(_ name: String) -> Bool {
         let given = options.gateways.addresses
         if options.gateways.isForced { return true }
@@ -256,9 +257,10 @@ package final class NodeConnections: RequestSender {
         return gateways[first...] + gateways[..<first]
     }
 
-    /// Tries the node's own address, and then the gateways, in turns until one has sent its HELLO or all have failed.
+    /// Returns an open connection for a node. Tries the node's own address and the gateways in rotation, until one has
+    /// sent its HELLO or all have failed.
     private func findPath(to name: String, deadline: Int64) async throws(RPCError) -> NodeConnection {
-        // The shard map is fetched from a gateway under the gateway's own name.
+        // A request for the shard map passes a gateway's `host:port` as the node name. Try only that gateway then.
         let isGateway = options.gateways.addresses[name] != nil
         let pools = isGateway ? [self] : (options.gateways.isForced ? [] : [self]) + Array(orderedGateways(for: name))
         var candidates = pools.map { (pool: $0, wasSilent: false, isRedial: false) }
@@ -272,9 +274,10 @@ package final class NodeConnections: RequestSender {
                 if error.code == .deadlineExceeded {
                     candidates.append((pool, true, isRedial))
                 } else if isGateway ? wasSilent && !isRedial : isAtGateway && (wasSilent || isRedial) {
-                    // A load balancer may have picked a hung backend, so reconnect after the backoff. A fetch of the
-                    // map does so once, as it has other addresses to try. A call keeps trying, so that its own node is
-                    // not blamed.
+                    // The gateway was silent before it failed, so a load balancer may have picked a hung backend:
+                    // reconnect after the backoff. A fetch of the shard map reconnects only once, because it has other
+                    // addresses to try. Any other call keeps reconnecting, so that its node is not blamed for the
+                    // gateway's failure.
                     try? await Task.sleep(for: .milliseconds(2 * ConnectBackoff.firstMilliseconds))
                     candidates.append((pool, false, true))
                 } else {
@@ -299,7 +302,7 @@ package final class NodeConnections: RequestSender {
         }
     }
 
-    /// The connection that a call goes to: an open one, or one that is being made.
+    /// Returns the node's next connection in round-robin order, and creates it if necessary. It may not be open yet.
     private func connection(to name: String) throws(RPCError) -> NodeConnection {
         let (connection, isNew) = try state.withLock { state throws(RPCError) in
             guard let index = state.nodes.index(forKey: name) else {

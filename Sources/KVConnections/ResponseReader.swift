@@ -1,10 +1,10 @@
 internal import KVWire
 internal import NIOCore
 
-/// Splits the bytes from a server into frames, without I/O. A frame's payload shares the memory of the read that
-/// brought it.
+/// Splits the bytes from a server into frames, without I/O. A frame's payload is a slice of the received buffer, not a
+/// copy.
 ///
-/// A frame longer than allowed is the server's fault: its payload is skipped, not stored.
+/// A payload longer than `maxPayloadBytes` is skipped without being buffered.
 struct ResponseReader {
     struct Frame {
         var header: FrameHeader

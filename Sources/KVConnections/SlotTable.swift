@@ -50,7 +50,8 @@ struct SlotTable<Element: ~Copyable>: ~Copyable {
         return take(index)
     }
 
-    /// Removes the elements for which `predicate` holds, and passes each to `body`. `predicate` may change the others.
+    /// Removes the elements for which `predicate` holds, and passes each to `body`. `predicate` may modify the elements
+    /// that it keeps.
     mutating func removeAll(
         where predicate: (_ number: UInt32, inout Element) -> Bool,
         _ body: (consuming Element) -> Void

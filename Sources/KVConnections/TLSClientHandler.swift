@@ -37,7 +37,7 @@ package final class TLSClientHandler: ChannelDuplexHandler {
         let wasEstablished = session.isEstablished
         var plain = context.channel.allocator.buffer(capacity: session.heldBytes + arrived.readableBytes)
         let succeeded = attempt(context) { () throws(TLSError) in
-            // The buffer's own functions rethrow untyped errors only.
+            // Pass the error out in a `Result`, because `ByteBuffer`'s methods rethrow only untyped errors.
             var result = Result<Int, TLSError>.success(0)
             plain.writeWithUnsafeMutableBytes(minimumWritableBytes: session.heldBytes + arrived.readableBytes) { room in
                 result = arrived.withUnsafeReadableBytes { bytes in
@@ -90,7 +90,7 @@ package final class TLSClientHandler: ChannelDuplexHandler {
         }
     }
 
-    /// Runs `body`, and sends the handshake messages or alerts that it has made.
+    /// Runs `body`, and sends the handshake messages or alerts that it has produced. Returns false if `body` threw.
     @discardableResult
     private func attempt(_ context: ChannelHandlerContext, _ body: () throws(TLSError) -> Void) -> Bool {
         var failure: TLSError?

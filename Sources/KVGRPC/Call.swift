@@ -21,7 +21,7 @@ final class Call {
     @exclusivity(unchecked) var headerBytes = 0
     @exclusivity(unchecked) var isPost = false
     @exclusivity(unchecked) var isGRPC = false
-    /// The headers name gzip as the compression of its messages.
+    /// Whether the request's `grpc-encoding` header is `gzip`.
     @exclusivity(unchecked) var isGzip = false
     /// When the call times out.
     @exclusivity(unchecked) var deadline: MonotonicTime
@@ -41,7 +41,7 @@ final class Call {
     @exclusivity(unchecked) var isWaitingForOutput = false
     /// Whether the call is notified of each change of the server's health.
     @exclusivity(unchecked) var isWatching = false
-    /// Bytes were transferred since the last check for stalled calls.
+    /// Whether bytes were transferred since the last check for stalled calls.
     @exclusivity(unchecked) var hasMoved = true
     /// Whether the call had bytes to receive or to send at the last check for stalled calls.
     @exclusivity(unchecked) var wasMidway = false

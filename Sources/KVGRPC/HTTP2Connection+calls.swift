@@ -16,8 +16,9 @@ extension HTTP2Connection {
             } else if count > 0 {
                 break
             } else if call.ending == nil, call.isNextMessageCompressed, call.nextMessage != nil {
-                // Only the first call is inflated, so a connection holds one such message at a time. After a large
-                // message, or a failure that may have taken as long, yield to other connections.
+                // Decompress only the call at the head of the queue, so that a connection holds one decompressed
+                // message at a time. After a large message, or a failure that may have taken as long, yield to other
+                // connections.
                 inflateNextMessage(of: call)
                 if call.ending != nil || call.input.count > Self.smallInflatedBytes { break }
             } else {
@@ -50,7 +51,7 @@ extension HTTP2Connection {
                 continue
             }
             var error = RPCError(header: header, payload: payload)
-            // A gRPC caller knows no nodes, so report a shard without a reachable host as not ready.
+            // A gRPC client cannot follow a redirect to another node, so report routing errors as `notReady`.
             if error.reason == .notHosted || error.reason == .wrongView {
                 (error.code, error.reason) = (.unavailable, .notReady)
             }
@@ -58,7 +59,7 @@ extension HTTP2Connection {
         }
     }
 
-    /// Sends one answer of a WatchStream, and gives the call's request that answer's cursor.
+    /// Sends one response of a WatchStream, and stores its cursor in the call's request for the next Watch.
     private func continueWatch(_ call: Call, after payload: UnsafeRawBufferPointer) {
         guard let message = call.onlyMessage, var request = try? WatchRequest(decoding: message),
             let answer = try? WatchResponse(decoding: payload)
@@ -87,7 +88,8 @@ extension HTTP2Connection {
             connection: number
         )
         request.isRouted = true
-        // With a timeout, a stream would get ever shorter waits as its deadline comes near.
+        // Send a WatchStream's requests without a timeout. With one, their waits would get ever shorter as the stream's
+        // deadline approaches.
         if call.endpoint == .watchStream { request.timeoutMilliseconds = 0 }
         return request
     }

@@ -4,7 +4,8 @@ internal import KVWire
 
 /// Requests may be compressed with gzip. Answers never are.
 extension HTTP2Connection {
-    /// A connection may inflate many messages up to this size in a row, but yields to others after a larger one.
+    /// A connection may decompress many messages of up to this size in a row. After a larger one, it yields to other
+    /// connections.
     static let smallInflatedBytes = 16 << 10
 
     /// Decompresses a call's next message in place, or fails the call. The message must have arrived completely.

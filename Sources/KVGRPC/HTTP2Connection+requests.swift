@@ -20,7 +20,7 @@ extension HTTP2Connection {
                 settings_id: Int32(NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE.rawValue),
                 value: UInt32(Self.windowBytes)
             ),
-            // Calls are answered in arrival order, so a priority tree would be pure overhead.
+            // Disable stream priorities. Calls are executed in arrival order, so a priority tree would be overhead.
             nghttp2_settings_entry(settings_id: Int32(NGHTTP2_SETTINGS_NO_RFC7540_PRIORITIES.rawValue), value: 1),
         ]
         let user = Unmanaged.passUnretained(self).toOpaque()
@@ -45,6 +45,7 @@ extension HTTP2Connection {
         opening = call
     }
 
+    /// Handles one header field of the call that is being opened.
     /// - Returns: false if the headers are too large.
     func header(_ name: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) -> Bool {
         guard let call = opening else { return true }

@@ -3,7 +3,8 @@ internal import KVCore
 internal import KVEventLoop
 internal import KVWire
 
-/// The server's side of one HTTP/2 connection without I/O: bytes in → calls → bytes out. Owned by one thread.
+/// The server's side of one HTTP/2 connection. It turns received bytes into calls and responses into bytes, and does no
+/// I/O. Only one thread may use it.
 ///
 /// nghttp2 handles framing, header compression, flow control and floods of control frames. This class limits the number
 /// of concurrent calls and the sizes of headers and messages. It reports its memory use to its owner in `heldBytes`.
@@ -42,7 +43,7 @@ final class HTTP2Connection: PortSession {
     @exclusivity(unchecked) var ready: [Call] = []
     /// The ids of streams that were closed while the node was executing their requests.
     @exclusivity(unchecked) private var cancelled: [UInt32] = []
-    /// The memory of all calls.
+    /// The memory that all calls hold, in bytes.
     @exclusivity(unchecked) var heldBytes = 0
     /// The total size of the messages that have not been sent yet.
     @exclusivity(unchecked) var outputBytes = 0
@@ -66,9 +67,9 @@ final class HTTP2Connection: PortSession {
     private(set) var lastStream = Int32.max
     /// Whether any message bytes were transferred since the last call of `takeProgress`.
     @exclusivity(unchecked) var hasMoved = false
-    /// The client has broken the protocol.
+    /// Whether the client has violated the protocol.
     @exclusivity(unchecked) private var isBroken = false
-    /// The client has shown that it speaks HTTP/2.
+    /// Whether the client's first SETTINGS frame has arrived.
     @exclusivity(unchecked) var isEstablished = false
     /// The latest authenticated call. It is reset when its token or certificate is revoked.
     @exclusivity(unchecked) var knownCall: Call?
@@ -96,7 +97,8 @@ final class HTTP2Connection: PortSession {
     func receive(_ bytes: UnsafeRawBufferPointer, now: MonotonicTime) {
         self.now = now
         let start = bytes.baseAddress?.assumingMemoryBound(to: UInt8.self)
-        // Headers that are only a little too large end their call, and not the connection.
+        // Close the connection only for a header block of over 1.5 times the limit. A smaller excess resets only its
+        // call.
         if headerBlocks.follow(bytes, limit: limits.maxHeaderBytes * 3 / 2),
             nghttp2_session_mem_recv(session, start, bytes.count) == bytes.count
         {
@@ -127,8 +129,9 @@ final class HTTP2Connection: PortSession {
 
     func abort() { nghttp2_session_terminate_session(session, NGHTTP2_ENHANCE_YOUR_CALM.rawValue) }
 
-    /// Ends a call with pending bytes if none were transferred since the last check. On a slow connection, also ends a
-    /// call that had pending bytes at the last check too.
+    /// Resets stalled calls, and returns the time of the next check. A call that has bytes left to receive or send is
+    /// stalled if it has transferred none since the last check. On a slow connection, it is also stalled if it already
+    /// had bytes left at the last check, unless it is a reflection call.
     func endStalledCalls(now: MonotonicTime) -> MonotonicTime {
         let isSlow = exchange(&movedBytes, with: 0) < limits.leastMovedBytes
         for call in calls.values {
@@ -138,7 +141,8 @@ final class HTTP2Connection: PortSession {
             }
             (call.hasMoved, call.wasMidway) = (false, isMidway)
         }
-        // Align the checks of all connections, with most of a period before the next one.
+        // Round up to a multiple of the period, so that all connections are checked together. The next check is at
+        // least three quarters of a period away.
         let period = limits.stallMilliseconds
         return MonotonicTime(milliseconds: ((now.milliseconds + period * 3 / 4) / period + 1) * period)
     }

@@ -1,5 +1,6 @@
-/// Measures each header block in a client's HTTP/2 frames, so that its size can be limited. nghttp2 buffers a header
-/// field until it is complete, even in blocks that it ignores without a callback.
+/// Measures each header block in a client's HTTP/2 frames, so that its size can be limited. nghttp2's callbacks are not
+/// enough for that: it buffers a header field until the field is complete, even in blocks for which it makes no
+/// callback.
 struct HeaderBlockMeter {
     private static let prefaceBytes = 24
     /// The two parts of a frame header: 4 bytes of length and type, and 5 bytes of flags and stream id.
@@ -11,6 +12,7 @@ struct HeaderBlockMeter {
     private var start = (bits: 0, count: 0)
     private var blockBytes = 0
 
+    /// Scans the next bytes from the client.
     /// - Returns: false if a block has more than `limit` bytes.
     mutating func follow(_ bytes: UnsafeRawBufferPointer, limit: Int) -> Bool {
         var place = skippedBytes

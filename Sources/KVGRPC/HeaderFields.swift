@@ -1,6 +1,6 @@
 internal import CNghttp2
 
-/// Header fields that are the same in all responses: in memory that is never freed, so that sessions need no copies.
+/// Constant header fields. Their memory is never freed, so nghttp2 need not copy them.
 struct FixedFields: @unchecked Sendable {
     let fields: UnsafeBufferPointer<nghttp2_nv>
 

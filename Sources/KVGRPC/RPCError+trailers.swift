@@ -8,9 +8,10 @@ internal import KVWire
     internal import Foundation
 #endif
 
-/// How an error of proto/PROTOCOL.md looks to a gRPC client.
+/// Converts an error of the native protocol (proto/PROTOCOL.md) into gRPC trailers.
 extension RPCError {
-    /// The size limit of the error message, in bytes. Clients accept 8 KiB of headers, and the message is sent twice.
+    /// The size limit of the error message, in bytes. Clients accept only 8 KiB of headers, and two of the trailers
+    /// contain the message.
     private static let longestMessage = 1000
 
     /// The gRPC trailers: the status code, the message, a `google.rpc.Status` with the reason, and the retry delay.
@@ -34,7 +35,8 @@ extension RPCError {
             ? message : String(decoding: message.utf8.prefix(Self.longestMessage), as: UTF8.self) + "…"
     }
 
-    /// `google.rpc.Status` with an `ErrorInfo` if there is a reason, and a `RetryInfo` if the server names a time.
+    /// The encoded `google.rpc.Status`, with an `ErrorInfo` if there is a reason, and a `RetryInfo` if there is a retry
+    /// delay.
     private var details: [UInt8] {
         let builder = MessageBuilder()
         var details: [(type: String, message: [UInt8])] = []

@@ -2,7 +2,8 @@ internal import CProtobufC
 
 /// A bump allocator for the C structs that protobuf-c unpacks and packs.
 ///
-/// An unpack that does not fit returns nil and leaves `isOverflown` set, which bounds what hostile input can allocate.
+/// The arena's size is limited, which bounds the memory that hostile input can allocate. An unpack that does not fit
+/// returns nil and sets `isOverflown`.
 struct Arena {
     /// The start of the free space in the current block.
     private var next: UnsafeMutableRawPointer
@@ -16,7 +17,7 @@ struct Arena {
 
     private static var alignment: Int { 8 }
 
-    /// The caller owns `block`, and calls `freeHeapBlocks` in the end unless `spareBytes` is 0.
+    /// The caller owns `block`, and must call `freeHeapBlocks` afterwards unless `spareBytes` is 0.
     init(block: UnsafeMutableRawBufferPointer, spareBytes: Int = 0) {
         next = block.baseAddress!
         end = next + block.count
@@ -32,14 +33,16 @@ struct Arena {
         )
     }
 
-    /// Lends an allocator for one payload. A small message is unpacked on the stack.
+    /// Calls `body` with an allocator whose limit suits a payload of this size. A small message is unpacked on the
+    /// stack.
     @inline(__always)
     static func withAllocator<Result>(
         payloadBytes: Int,
         _ body: (UnsafeMutablePointer<ProtobufCAllocator>) -> Result
     ) -> Result {
         withUnsafeTemporaryAllocation(byteCount: 1024, alignment: alignment) { block in
-            // Nested empty messages cost the most: about 64 bytes of structs for each byte of input.
+            // Scale the limit with the payload. The worst case is nested empty messages, which need about 64 bytes of
+            // structs for each byte of input.
             var arena = Arena(block: block, spareBytes: 16384 + min(256 * payloadBytes, payloadBytes + (128 << 20)))
             defer { arena.freeHeapBlocks() }
             return withUnsafeMutablePointer(to: &arena) { arena in

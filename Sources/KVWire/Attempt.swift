@@ -6,6 +6,6 @@ package enum Attempt<Response: Message>: Sendable {
         @Sendable (_ completion: @escaping @Sendable (Result<Response, RPCError>) -> Void) -> @Sendable () -> Void
 
     case answered(Response)
-    /// The answer is still due.
+    /// The response has not arrived yet.
     case late(Late)
 }

@@ -6,9 +6,10 @@ package protocol Authenticator: AnyObject {
     /// - Parameter token: the caller's token, or nil to identify the caller by its certificate.
     func present(token: [UInt8]?, on connection: UInt64)
 
-    /// Whether the server knows the connection's present token or certificate.
+    /// Whether the connection's current token or certificate is valid.
     func isKnown(_ connection: UInt64) -> Bool
 
-    /// Counts and logs a call that the port refuses without reading it, because its caller is not known.
+    /// Counts and logs a call that the port refuses without reading it, because its caller is not authenticated.
+    /// Returns the error to send.
     func refuse(_ method: Method, on connection: UInt64) -> RPCError
 }

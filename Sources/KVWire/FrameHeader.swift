@@ -69,7 +69,7 @@ package enum FrameType: UInt8, Sendable {
 
 /// The bits of `FrameHeader.flags`. Unknown bits are ignored.
 package enum FrameFlags {
-    /// On a PING: this is the answer to one.
+    /// On a PING: the frame is the reply to a PING.
     package static let acknowledgement: UInt8 = 1
     /// On a REQUEST: the node forwards the request to a replica of its shard, and retries it through a failover.
     package static let routed: UInt8 = 2

@@ -3,13 +3,14 @@ package enum FrameParser {
     package enum Step {
         /// `payload` points into the input.
         case frame(FrameHeader, payload: UnsafeRawBufferPointer)
-        /// The frame at the start of the input takes this many bytes in all, as far as is known yet.
+        /// The input ends within a frame. `bytesNeeded` is the frame's total size, or the header's size if the header
+        /// is incomplete too.
         case incomplete(bytesNeeded: Int)
         /// The payload exceeds the limit. Only the header was read.
         case tooLarge(FrameHeader)
     }
 
-    /// Looks at the frame at the start of `input`. The length is checked before anything is sliced.
+    /// Parses the frame at the start of `input`. An oversized frame is reported as soon as its header has arrived.
     @inlinable @inline(__always)
     package static func next(_ input: UnsafeRawBufferPointer, maxPayloadBytes: Int) -> Step {
         guard input.count >= FrameHeader.byteCount, let start = input.baseAddress else {

@@ -11,7 +11,7 @@ package protocol Message: Sendable {
     init(decoding bytes: UnsafeRawBufferPointer) throws(RPCError)
 }
 
-/// A message that asks for something; its answer is a `Response`.
+/// A request, which a server answers with a `Response`.
 package protocol RequestMessage: Message {
     associatedtype Response: Message
     static var method: Method { get }
@@ -38,7 +38,7 @@ extension Message {
     }
 }
 
-/// A message that scripts/generate-swift.py has written: it converts itself from and to its C struct.
+/// A message type that scripts/generate-swift.py has generated. It converts to and from its protobuf-c struct.
 protocol GeneratedMessage: Message {
     associatedtype CMessage
     static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { get }
@@ -62,7 +62,8 @@ extension GeneratedMessage {
 
     package func encode(to bytes: UnsafeMutableRawPointer) -> Int { pack(to: bytes) }
 
-    /// The C structs of a usual message are on the stack, and its bytes are copied once: into the output.
+    /// Encodes the message with protobuf-c. The C structs of a small message are on the stack, and byte fields are
+    /// copied only once, into the output.
     @inline(__always)
     func pack(to bytes: UnsafeMutableRawPointer) -> Int {
         defer { withExtendedLifetime(self) {} }
@@ -75,7 +76,7 @@ extension GeneratedMessage {
         }
     }
 
-    /// The message as a field of another one.
+    /// Stores the C struct in the arena, for use as a field of another message.
     func stored(in arena: inout Arena) -> UnsafeMutablePointer<CMessage> {
         let message = cMessage(in: &arena)
         return arena.store(message)
@@ -83,7 +84,7 @@ extension GeneratedMessage {
 }
 
 extension [UInt8] {
-    /// A field that points at the array's storage, which stays in its place while the array lives unchanged.
+    /// A bytes field that points into the array. It is valid only while the array is alive and unmodified.
     @inline(__always)
     var viewed: ProtobufCBinaryData { withUnsafeBytes { ProtobufCBinaryData(viewing: $0) } }
 }

@@ -4,7 +4,7 @@ package import CProtobufC
 /// Owns the memory that one outgoing C message points to. It is used for gRPC's standard messages, which have no
 /// generated Swift types.
 package final class MessageBuilder {
-    /// Small parts share a block of this size.
+    /// Small allocations share a block of this size.
     private static let blockBytes = 1000
     private var blocks: [UnsafeMutableRawPointer] = []
     /// The large arrays that the message points at.
@@ -32,7 +32,8 @@ package final class MessageBuilder {
         return copy
     }
 
-    /// Large bytes are not copied: an array's storage stays where it is for as long as `viewed` holds it.
+    /// Returns a bytes field. A small array is copied. A large one is retained in `viewed`, and the field points into
+    /// it.
     package func bytes(_ bytes: [UInt8]) -> ProtobufCBinaryData {
         if bytes.count >= Self.blockBytes / 4 {
             viewed.append(bytes)

@@ -69,7 +69,7 @@ extension WriteCondition {
     /// The key has this value.
     package static func value(_ value: [UInt8]) -> WriteCondition { WriteCondition(test: .value(value)) }
 
-    /// Whether the condition holds for a key with this value and version. A key without a value has nil.
+    /// Whether the condition holds for a key with this value and version. Pass nil for a key without a value.
     package func holds(value: [UInt8]?, version: Version) -> Bool {
         switch test {
         case .absent: value == nil
@@ -90,7 +90,7 @@ extension MutationResponse {
     }
 }
 
-/// The token is a secret, so the request prints no field.
+/// An empty mirror, so that printing the request does not reveal the token.
 extension AuthenticateRequest: CustomReflectable {
     package var customMirror: Mirror { Mirror(self, children: []) }
 }

@@ -61,20 +61,20 @@ extension GeneratedMessage {
 }
 
 extension SetRequest {
-    /// Lends the request as protobuf-c would have unpacked it.
+    /// Calls `body` with the request as a protobuf-c struct, which is valid only during the call.
     package func withUnpacked<Result>(_ body: (UnsafePointer<Kv__SetRequest>) -> Result) -> Result {
         withCMessage(body)
     }
 }
 
 extension LockRequest {
-    /// Lends the request as protobuf-c would have unpacked it.
+    /// Calls `body` with the request as a protobuf-c struct, which is valid only during the call.
     package func withUnpacked<Result>(_ body: (UnsafePointer<Kv__LockRequest>) -> Result) -> Result {
         withCMessage(body)
     }
 }
 
-/// A SetRequest that travels under another method.
+/// A request with the payload of a SetRequest, but its own method.
 package protocol WrappedSetRequest: RequestMessage {
     var set: SetRequest { get }
     init(_ set: SetRequest)
@@ -125,7 +125,7 @@ extension CallID {
 
     var maxEncodedBytes: Int { 49 }
 
-    /// The field of a request; nil if there is no id.
+    /// Stores the id in the arena as a request's field. Returns nil if there is no id.
     @inline(__always)
     func stored(in arena: inout Arena) -> UnsafeMutablePointer<Kv__CallId>? {
         if isNone { return nil }

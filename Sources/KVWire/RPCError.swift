@@ -7,9 +7,10 @@ package struct RPCError: Error, Sendable, Hashable, CustomStringConvertible {
     package var retryAfterMilliseconds: UInt16
     /// The server's clock when it answered, or 0 if it is unknown.
     package var serverTimeMilliseconds: UInt64
-    /// The shard's owners as the server knows them.
+    /// The shard's current replicas, according to the server.
     package var view: View?
-    /// With `tooOld`: the shard takes only calls that began after this time, in milliseconds since 1970.
+    /// Set if the reason is `tooOld`: the shard accepts only calls that began after this time, in milliseconds since
+    /// 1970.
     package var callFloorMilliseconds: UInt64
 
     package init(

@@ -8,7 +8,8 @@ package struct RedisPartition: Sendable, Hashable {
     package static var slotCount: Int { 16384 }
 
     package let database: Int
-    /// The value of `RunRequest.partition`.
+    /// The value of `RunRequest.partition`: 0 for an ordinary database, and 1 + the hash slot for a sharded one.
+    /// Commands without keys use `slotCount + 1`.
     package let number: Int
 
     /// Returns nil if either number is out of range.

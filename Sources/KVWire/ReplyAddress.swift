@@ -1,6 +1,6 @@
 package import KVCore
 
-/// Is told the status of each deferred response, for metrics.
+/// Observes the status of each deferred response, for metrics.
 package protocol ReplyObserver: Sendable {
     /// - Parameter start: the time at which the request began, from `ReplyAddress.observer`.
     func replied(to method: Method, code: StatusCode, since start: StopwatchTime)

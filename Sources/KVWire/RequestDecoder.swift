@@ -4,7 +4,7 @@ internal import CProtobufC
 /// Unpacks the requests of one batch at a time into an arena. They stay valid until the next `reset`. Owned by one
 /// thread.
 ///
-/// Each call returns nil if the payload is not such a request, or if there is no room (`isFull`).
+/// Each unpacking method returns nil if the payload is malformed, or if the arena is full (`isFull`).
 package final class RequestDecoder {
     /// The block, the arena and the allocator live in raw memory, which gives protobuf-c stable addresses and avoids
     /// Swift's run-time exclusivity checks.
@@ -27,8 +27,8 @@ package final class RequestDecoder {
         allocator.deallocate()
     }
 
-    /// Starts a batch whose first payload has this many bytes. That request has room, unless it is a flood of tiny
-    /// fields: then it counts as malformed.
+    /// Starts a new batch, and sizes the arena so that the first request fits. A first request that still does not fit,
+    /// because it has very many tiny fields, counts as malformed.
     package func reset(firstPayloadBytes: Int) {
         // Allow for overhead: protobuf-c keeps a record of each field, and allocates a struct for each nested message.
         let wanted = max(usualBytes, firstPayloadBytes + min(2 * firstPayloadBytes, 4 << 20) + (64 << 10))
@@ -87,7 +87,7 @@ package final class RequestDecoder {
 }
 
 extension Kv__WriteResponse {
-    /// Shows `body` an unpacked response, which is on the stack if it is small.
+    /// Calls `body` with the unpacked response, which is on the stack if it is small.
     /// - Returns: false if the payload is malformed.
     package static func withUnpacked(_ payload: UnsafeRawBufferPointer, _ body: (Self) -> Void) -> Bool {
         Arena.withAllocator(payloadBytes: payload.count) { allocator in

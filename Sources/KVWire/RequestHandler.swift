@@ -13,7 +13,7 @@ public struct RequestFrame {
     // Storing the payload as a 32-bit count and a pointer keeps this struct at 32 bytes, so a batch fits on the stack.
     @usableFromInline let payloadCount: UInt32
     @usableFromInline let payloadStart: UnsafeRawPointer?
-    /// The connection's number, for an answer that comes later.
+    /// The connection's number, by which a deferred response is addressed.
     package var connection: UInt64
 
     /// The encoded request.
@@ -55,7 +55,7 @@ public struct RequestFrame {
     }
 }
 
-/// An answer that was not ready when its request's batch was over.
+/// A deferred response: one that was not ready when the handler returned from its request's batch.
 package struct LateAnswer: Sendable {
     /// The number of the request's connection, which may have ended meanwhile.
     package var connection: UInt64
@@ -68,15 +68,15 @@ package struct LateAnswer: Sendable {
     }
 }
 
-/// Takes late answers to the connections of one handler, from any thread.
+/// Delivers deferred responses to the connections of one handler. Any thread may call `send` and `wake`.
 package protocol LateAnswers: Sendable {
     func send(_ answer: LateAnswer)
 
     /// Wakes the handler's event loop, so that it runs a pass (one iteration).
     func wake()
 
-    /// Sends one whole RESPONSE without a lock or a wake-up. Only the loop's own thread calls it, inside `endPass`.
-    /// All frames of a pass for one connection leave in one write.
+    /// Sends one whole RESPONSE without a lock or a wake-up. Only the loop's own thread calls it, inside `endPass`. All
+    /// frames of a pass for one connection are sent in one write.
     func sendFromLoop(_ frame: UnsafeRawBufferPointer, to connection: UInt64)
 }
 
@@ -93,11 +93,12 @@ package protocol RequestHandler: AnyObject, SendableMetatype {
     /// same time.
     func beginPass()
 
-    /// The next requests have waited unusually long, up to this time, because the loop had other work.
+    /// Called when the loop's previous pass took unusually long. The requests that follow may have waited for up to
+    /// `milliseconds`.
     func loopWasBusy(milliseconds: UInt64)
 
-    /// The loop has handled all events of this pass, and all answers of other nodes. It now writes the late answers and
-    /// the requests to other nodes, and then waits.
+    /// Called when the loop has handled all events of a pass, including responses from other nodes. Afterwards the loop
+    /// writes the deferred responses and the requests to other nodes, and waits for new events.
     /// - Returns: the longest time that the loop may sleep before its next pass, in milliseconds.
     func endPass(now: MonotonicTime) -> Int
 
@@ -123,8 +124,8 @@ package protocol RequestHandler: AnyObject, SendableMetatype {
     ///   deferred, in which case `lateCount` has risen.
     func begin(_ request: RequestFrame, now: MonotonicTime, output: OutputBuffer) -> (any LongAnswer)?
 
-    /// Answers `requests` in order, each of which came alone on a connection of its own. `answered` is called after
-    /// each request with its index and its `lateBytes`, and takes its RESPONSE frame out of `output`.
+    /// Answers `requests` in order, each of which is the only request from its connection. `answered` is called after
+    /// each request with its index and its `lateBytes`, and must remove its RESPONSE frame from `output`.
     func handleEach(
         _ requests: UnsafeBufferPointer<RequestFrame>,
         now: MonotonicTime,
@@ -138,25 +139,25 @@ package protocol RequestHandler: AnyObject, SendableMetatype {
     /// Called when a connection is accepted.
     /// - Parameter host: the numeric address of the peer.
     func accepted(connection: UInt64, from host: String)
-    /// The other side of a connection has proved a certificate with these DNS names.
+    /// Called when a connection's peer has presented a valid certificate with these DNS names.
     func identified(connection: UInt64, names: [String])
     /// Whether another server, or an operator, has proved on this connection that it belongs to the cluster.
     func isMember(connection: UInt64) -> Bool
     /// Whether the server requires a token or a certificate, and this connection has not presented a valid one.
     func isAnonymous(connection: UInt64) -> Bool
-    /// Changes when a connection may have become anonymous again.
+    /// A number that changes whenever credentials may have been revoked, so that connections must be checked again.
     var accessRevision: UInt64 { get }
     /// The authenticator for ports whose calls each carry a token, or nil if the server requires no authentication.
     var authenticator: (any Authenticator)? { get }
 
-    /// The caller has given up a request. A Watch or a Lock that waits is answered at once.
+    /// Called when a client cancels a request. A waiting Watch or Lock is answered at once.
     func cancel(_ requestID: UInt32, of connection: UInt64)
     /// Called when a client half-closes its connection with responses outstanding. Its Watches and Locks stop waiting.
     func stoppedSending(connection: UInt64)
     /// Called when the server starts draining before a shutdown. From then on, no Watch or Lock waits.
     func beginDraining()
 
-    /// A connection is gone, and its number is not used again.
+    /// Called when a connection has closed. Its number is never reused.
     func ended(connection: UInt64)
 
     /// Does one slice of the thread's background work, lasting well under a millisecond.
@@ -165,7 +166,7 @@ package protocol RequestHandler: AnyObject, SendableMetatype {
     func maintain(now: MonotonicTime) -> Int
 }
 
-/// An answer that is written in steps of a fraction of a millisecond. Between two steps its thread serves others.
+/// An answer that is written in steps of a fraction of a millisecond. Between steps, its thread serves other requests.
 package protocol LongAnswer: AnyObject {
     /// Appends the next part of the response to `output`, and returns true after the last part. If `output` is empty at
     /// that point, the response was deferred and `lateCount` has risen.

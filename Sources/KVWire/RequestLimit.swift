@@ -1,6 +1,6 @@
 import Synchronization
 
-/// The largest payload that a server takes from a client, in bytes. All connections share it, and it may change while
+/// The largest payload that a server accepts from a client, in bytes. All connections share it, and it may change while
 /// they are open.
 package final class RequestLimit: Sendable {
     private let storage: Atomic<Int>

@@ -15,7 +15,7 @@ package final class ResponseFrames {
         return load
     }
 
-    /// The answer to a Get. The value is copied once, from where it is into the output.
+    /// Writes the response to a Get. The value is copied only once, directly into the output.
     package func get(
         _ requestID: UInt32,
         value: UnsafeRawBufferPointer?,
@@ -39,7 +39,7 @@ package final class ResponseFrames {
         finish(requestID, frame, payloadBytes: packed, output)
     }
 
-    /// An answer that protobuf-c has packed before, such as a write's result.
+    /// Writes a response whose payload is already encoded, such as a write's result.
     package func response(_ requestID: UInt32, encoded payload: UnsafeRawBufferPointer, to output: OutputBuffer) {
         let frame = output.reserve(FrameHeader.byteCount + payload.count)
         if let source = payload.baseAddress {
@@ -62,6 +62,7 @@ package final class ResponseFrames {
         output.commit(FrameHeader.byteCount)
     }
 
+    /// Completes a RESPONSE from `beginFrame` by filling in its header.
     /// - Parameter start: where the RESPONSE begins in `output`.
     package func endFrame(_ requestID: UInt32, from start: Int, in output: OutputBuffer) {
         let payloadLength = output.count - start - FrameHeader.byteCount

@@ -1,18 +1,20 @@
 package import KVCore
 
-/// The server's side of one connection, without I/O: bytes in → batch → bytes out.
+/// The server's side of one connection. It parses received bytes into batches of requests for a handler, and does no
+/// I/O.
 ///
-/// A wrong preface, or a frame that only a server sends, is the peer's fault: it gets GOAWAY and the connection ends. A
-/// REQUEST that is too large gets RESOURCE_EXHAUSTED. A malformed payload is the handler's to answer. Only payloads of
-/// requests are looked at: those of refused requests and of all other frames are skipped as they arrive, not stored.
+/// A client begins with fixed bytes, the preface. A wrong preface, or a frame that only servers send, is answered with
+/// GOAWAY and closes the connection. A REQUEST that is too large gets RESOURCE_EXHAUSTED, and the handler reports
+/// malformed payloads. The payloads of oversized requests and of other frame types are skipped as they arrive, without
+/// being buffered.
 ///
-/// The preface is the fixed bytes with which a client begins. Short requests are answered in batches as they arrive. A
-/// long-running one waits for its turn: the event loop decides when to begin it.
+/// Short requests are answered in batches as they arrive. A long-running one waits for its turn: the event loop decides
+/// when to begin it.
 package struct ServerConnection: ~Copyable {
     private enum Phase {
         case preface
         case open
-        /// Skipping a payload that nobody looks at.
+        /// Discarding the payload of an oversized request, or of a frame that is not a request.
         case skipping(bytesLeft: Int)
         case closed
     }
@@ -30,11 +32,12 @@ package struct ServerConnection: ~Copyable {
         package var awaitsTurn = false
     }
 
-    /// The most requests in a batch: enough to hide the memory's latency, few enough to stay in the nearest cache.
+    /// The maximum number of requests in a batch: enough to hide memory latency, and few enough to fit into the L1
+    /// cache.
     package static let batchLimit = 32
-    /// The largest request of a client that has not shown the token that the server wants.
+    /// The payload limit of a client that has not authenticated, if the server requires authentication.
     private static let anonymousPayloadBytes = 2048
-    /// A payload longer than this is not worth skipping: the connection ends.
+    /// A payload longer than this closes the connection instead of being skipped.
     private static let longestSkip = 1 << 30
 
     /// Requests with a timeout up to this many milliseconds are shed. The event loop sets it: 0 sheds nothing, and
@@ -79,8 +82,8 @@ package struct ServerConnection: ~Copyable {
         return RequestFrame(header, payload: payload, connection: number)
     }
 
-    /// Handles all frames that `input` holds whole, until `requestLimit` requests are answered, `output` holds
-    /// `outputLimit` bytes or more, or a request comes that is not short.
+    /// Handles the complete frames in `input`. It stops early when `requestLimit` requests have been handled, when
+    /// `output` holds at least `outputLimit` bytes, or at a long-running request.
     package mutating func receive(
         _ input: UnsafeRawBufferPointer,
         handler: some RequestHandler,
@@ -143,7 +146,7 @@ package struct ServerConnection: ~Copyable {
         }
     }
 
-    /// The beginning of the answer to a request that waited for its turn.
+    /// The result of starting a long-running request with `begin`.
     package struct Begun {
         /// How many bytes of the input were consumed.
         package var consumed: Int
@@ -172,7 +175,8 @@ package struct ServerConnection: ~Copyable {
         return begun
     }
 
-    /// Whether a CANCEL follows its request, with nothing but requests and others' CANCELs between them.
+    /// Whether the next `batchLimit` frames of `input` include a CANCEL for the request. The search stops at any frame
+    /// that is neither a REQUEST nor a CANCEL.
     private func isCancelled(_ requestID: UInt32, in input: UnsafeRawBufferPointer) -> Bool {
         var rest = input
         for _ in 0..<Self.batchLimit {
@@ -188,7 +192,7 @@ package struct ServerConnection: ~Copyable {
         return false
     }
 
-    /// Tells the client that this server takes no more requests on this connection.
+    /// Appends a GOAWAY, which tells the client that the server accepts no more requests on this connection.
     package static func goAway(_ error: RPCError, to output: OutputBuffer) {
         let bytes = output.reserve(FrameHeader.byteCount + error.maxEncodedBytes)
         let packed = error.encode(to: bytes + FrameHeader.byteCount)
@@ -291,7 +295,8 @@ package struct ServerConnection: ~Copyable {
         handler.isMember(connection: number) ? Limits.largestPayloadBytes : limit.bytes
     }
 
-    /// Raises the limit, if that lets this request in and the client is not anonymous.
+    /// Raises `maxPayloadBytes` to `limitBytes` if the frame is a request within that limit, and the client has any
+    /// required credentials. Returns whether it did.
     @inline(never)
     private mutating func mayGrow(for header: FrameHeader, to limitBytes: Int, _ handler: some RequestHandler) -> Bool {
         guard header.type == FrameType.request.rawValue, header.payloadLength <= limitBytes,
@@ -301,8 +306,8 @@ package struct ServerConnection: ~Copyable {
         return true
     }
 
-    /// Takes a request out of a batch, if it is there.
-    /// - Returns: how many are left.
+    /// Removes a request from a batch, if it is there.
+    /// - Returns: the number of remaining requests.
     private static func leaveOut(
         _ requestID: UInt32,
         of requests: UnsafeMutableBufferPointer<RequestFrame>,

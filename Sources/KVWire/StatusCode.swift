@@ -50,8 +50,9 @@ package enum Reason: UInt8, Sendable, CaseIterable {
     case wrongView = 1
     /// UNAVAILABLE: this node cannot serve the shard now. Try another node, or retry after the suggested delay.
     case notReady = 2
-    /// FAILED_PRECONDITION: the shard has no record of this call, and its number or start time is too old to accept.
-    /// For a request id the code is UNKNOWN, because the shard may have executed and forgotten it.
+    /// FAILED_PRECONDITION: the shard has no record of this call, and its number or start time is too old to accept. If
+    /// the call is identified by `request_id`, the code is UNKNOWN, because the shard may have executed and forgotten
+    /// it.
     case tooOld = 3
     /// UNKNOWN or UNAVAILABLE: a write that may or may not have happened.
     case indeterminate = 5
@@ -61,15 +62,17 @@ package enum Reason: UInt8, Sendable, CaseIterable {
     case memoryFull = 8
     /// UNAVAILABLE: the server is shutting down.
     case draining = 9
-    /// RESOURCE_EXHAUSTED: a frame, or what would be its answer, is larger than the server's limit.
+    /// RESOURCE_EXHAUSTED: a request, or its response, is larger than the server's limit.
     case tooLarge = 10
     /// RESOURCE_EXHAUSTED: the server is shedding load. Retry after the suggested delay.
     case overloaded = 11
-    /// FAILED_PRECONDITION: the page token is from an earlier process of the server; begin again.
+    /// FAILED_PRECONDITION: the page token is no longer valid, as after a restart. Start again from the first page.
     case stalePage = 12
-    /// UNAVAILABLE: no process listens at the node's address. A server only relays it.
+    /// UNAVAILABLE: no process listens at the node's address. The connecting side reports this; a server only relays
+    /// it.
     case refused = 13
-    /// UNAVAILABLE: the address leads to another node or cluster, or TLS fails. A server only relays it.
+    /// UNAVAILABLE: the address leads to another node or cluster, or TLS fails. The connecting side reports this; a
+    /// server only relays it.
     case wrongPeer = 14
     /// FAILED_PRECONDITION: the time in the request id is ahead of the server's clock. Nothing was written.
     case wrongClock = 15

@@ -36,6 +36,6 @@ extension Data: ByteRepresentable {
 }
 
 extension ByteBuffer: ByteRepresentable {
-    /// A copy of the readable bytes. The reader index stays.
+    /// A copy of the readable bytes. The reader index is unchanged.
     public var bytes: [UInt8] { Array(buffer: self) }
 }

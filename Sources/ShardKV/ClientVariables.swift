@@ -22,7 +22,7 @@ package struct ClientVariables: Sendable {
         return self["SHARDKV_SHARDMAP"].map { .file(path: $0) }
     }
 
-    /// Fills in the files that `given` lacks.
+    /// Returns the TLS settings, with the paths that `given` lacks taken from the environment.
     /// - Returns: nil if neither `given` nor the environment enables TLS.
     package func tls(completing given: ShardKVClient.TLS?) -> ShardKVClient.TLS? {
         var tls = given ?? ShardKVClient.TLS()

@@ -18,8 +18,9 @@ public final class HeldLock: Sendable {
 
     deinit { renewals.cancel() }
 
-    /// The fencing token. Each later holder of the lock has a greater one. Send it with every protected write, and let
-    /// the receiver refuse a lesser token than it has seen. It exceeds 2^53, so put it into JSON as a string.
+    /// The fencing token. Each later holder of the lock has a greater one. Send it with every protected write, and have
+    /// the receiver reject any token lower than the highest it has seen. It exceeds 2^53, so put it into JSON as a
+    /// string.
     public var token: Entry.Version { lease.token }
 
     /// The value of the lock's key: the owner's name and a slash, if a name was given, and then a random suffix.
@@ -28,7 +29,7 @@ public final class HeldLock: Sendable {
     /// Whether the lock is still held. Once it is lost or released, this never becomes true again.
     public var isHeld: Bool { lease.isHeld }
 
-    /// Releases the lock, also in a cancelled task. If the cluster cannot be reached, the lock expires. Further calls
+    /// Releases the lock, even in a cancelled task. If the cluster cannot be reached, the lock expires. Further calls
     /// do nothing.
     /// - Throws: ABORTED if the lock was lost before.
     public func release() async throws(ShardKVError) {
@@ -66,7 +67,8 @@ private final class LockLease: Sendable {
 extension KeyValueStore {
     /// Waits for a lock, and returns a handle to release later. The parameters are those of `withLock`.
     ///
-    /// Prefer `withLock` where the work fits into a closure: a handle cancels nothing when its lock is lost.
+    /// Prefer `withLock` where the work fits into a closure: `withLock` cancels the work if the lock is lost, and a
+    /// handle does not.
     /// - Throws: DEADLINE_EXCEEDED if another owner kept the lock for the whole wait; otherwise the same errors as
     ///   `set`.
     public func acquireLock(
@@ -83,15 +85,15 @@ extension KeyValueStore {
         return HeldLock(try await holder.acquire(wait: wait), holder: holder)
     }
 
-    /// Waits for a lock, runs `body` while it renews the lock, and releases it.
+    /// Waits for a lock, runs `body` while renewing the lock in the background, and then releases the lock.
     /// ```swift
     /// try await store.withLock("lock:report") { lock in
     ///     try await database.save(report, fence: lock.token)
     /// }
     /// ```
-    /// Waiters get the lock in the order in which they came. If the lock is lost, the task of `body` is cancelled.
-    /// While the cluster is away, that happens a tenth of `ttl` before another caller can get the lock. The lock is not
-    /// reentrant.
+    /// Waiters get the lock in the order in which they came. If the lock is lost, the task of `body` is cancelled. If
+    /// the cluster is unreachable, the cancellation comes a tenth of `ttl` before another caller can get the lock. The
+    /// lock is not reentrant.
     /// - Parameters:
     ///   - key: the lock's key. Its value names the owner.
     ///   - owner: a human-readable name, such as the host name. A random suffix is added, so callers with the same name
@@ -102,7 +104,7 @@ extension KeyValueStore {
     ///   - body: runs in a child task.
     /// - Returns: what `body` returns.
     /// - Throws: DEADLINE_EXCEEDED if another owner kept the lock for the whole wait; ABORTED if the lock was lost
-    ///   before `body` ended; otherwise what `body` throws, or as `set`.
+    ///   before `body` ended; otherwise the error of `body`, or the same errors as `set`.
     public func withLock<Output: Sendable>(
         _ key: some ByteRepresentable,
         owner: String? = nil,
@@ -189,7 +191,8 @@ private struct LockHolder: Sendable {
         }
     }
 
-    /// After a long wait the holder cannot know when the lock became its own, so it renews the lock first.
+    /// Returns the lease of a lock that was just granted. After a long wait the holder cannot tell when the time to
+    /// live started, so it renews the lock first.
     /// - Returns: nil if the caller must ask for the lock again.
     private func confirm(_ token: Entry.Version, sent: ContinuousClock.Instant) async throws(ShardKVError) -> LockLease?
     {

@@ -4,7 +4,7 @@
     internal import Foundation
 #endif
 
-/// A `Codable` value that is stored as JSON. Every call that takes a value takes this.
+/// A `Codable` value that is stored as JSON. It can be passed to any call that takes a value.
 /// ```swift
 /// try await store.setIfAbsent("user:17", JSONCoded(user))
 /// let session = try await store.getAndTouch(id, as: JSONCoded<Session>.self, ttl: .seconds(1800))?.value
@@ -15,7 +15,8 @@ public struct JSONCoded<Value: Codable & Sendable>: ByteRepresentable {
     /// The value's JSON encoding, in UTF-8.
     public let bytes: [UInt8]
 
-    /// Encodes a value with the defaults of `JSONEncoder`, but with sorted keys, so that conditions can compare it.
+    /// Encodes a value with the defaults of `JSONEncoder`, but with sorted keys, so that equal values have equal bytes
+    /// and can be compared by write conditions.
     /// - Throws: INVALID_ARGUMENT if the value cannot be encoded, such as a `Double` that is not finite.
     public init(_ value: Value) throws(ShardKVError) {
         let encoder = JSONEncoder()

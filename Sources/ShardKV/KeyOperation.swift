@@ -3,7 +3,7 @@ public struct KeyOperation: Hashable, Sendable {
     /// The kind of operation. A `ttl` must be positive, and is rounded up to whole milliseconds. With a nil `ttl` the
     /// value never expires.
     public enum Action: Hashable, Sendable {
-        /// Reads the key. Only in a transaction.
+        /// Reads the key. It is allowed only in a transaction.
         case get
         /// Stores a value. With `keepsTTL`, `ttl` applies only to a key without a value.
         case set([UInt8], ttl: Duration?, keepsTTL: Bool)
@@ -23,7 +23,8 @@ public struct KeyOperation: Hashable, Sendable {
     public var condition = WriteOptions.Condition.none
     /// Whether the outcome includes the key's previous value, which is limited to 1 MiB. An increment returns no value.
     public var returnsValue = false
-    /// Whether the outcome of a set includes the new version. `replicatesSets` applies only if this is false.
+    /// Whether the outcome of a set includes the new version. A client configured with `replicatesSets` sends a set
+    /// directly to all replicas only if this is false.
     public var returnsVersion = true
 
     /// Reads a key in a transaction.
@@ -53,8 +54,8 @@ public struct KeyOperation: Hashable, Sendable {
         KeyOperation(key: key.bytes, action: .delete, condition: condition, returnsValue: returnsValue)
     }
 
-    /// Adds to a counter. With a `limit`, the counter stays as it is if the sum would be above the limit; with a
-    /// negative amount, below it.
+    /// Adds to a counter. With a `limit`, the counter is left unchanged if the sum would be above the limit (or below
+    /// it, for a negative amount).
     public static func increment(
         _ key: some ByteRepresentable,
         by amount: Int64 = 1,
@@ -64,7 +65,7 @@ public struct KeyOperation: Hashable, Sendable {
         KeyOperation(key: key.bytes, action: .increment(by: amount, limit: limit, ttl: ttl))
     }
 
-    /// Gives a key's value a new time to live. A key without a value stays without one.
+    /// Gives a key's value a new time to live. It does nothing if the key has no value.
     public static func touch(
         _ key: some ByteRepresentable,
         ttl: Duration?,
@@ -118,9 +119,9 @@ extension KeyOperation {
         public var isRefused: Bool
         /// Whether the key had a value before. A set reports this only with `returnsValue`.
         public var wasFound: Bool
-        /// The value that the key had before. Nil if it had none, or without `returnsValue`.
+        /// The value that the key had before. Nil if it had none, or if `returnsValue` is false.
         public var value: [UInt8]?
-        /// The version of the key's value afterwards. Nil if it has none, or without `returnsVersion`.
+        /// The version of the key's value afterwards. Nil if it has none, or if `returnsVersion` is false.
         public var version: Entry.Version?
         /// The counter's value after an increment.
         public var counter: Int64

@@ -129,8 +129,8 @@ extension KeyValueStore {
     }
 
     /// Removes a key's value, and returns it. Of concurrent callers, only one gets it.
-    /// - Throws: RESOURCE_EXHAUSTED if the value has more than 1 MiB, and then it stays; otherwise the same errors as
-    ///   `delete`.
+    /// - Throws: RESOURCE_EXHAUSTED if the value exceeds 1 MiB, in which case it is not removed; otherwise the same
+    ///   errors as `delete`.
     public func getAndDelete(
         _ key: some ByteRepresentable,
         durability: WriteOptions.Durability? = nil,
@@ -139,7 +139,7 @@ extension KeyValueStore {
         try await perform(.delete(key, returnsValue: true), durability, timeout).value
     }
 
-    /// Gives a key's value a new time to live, and so a new version. It never revives a key.
+    /// Gives a key's value a new time to live, and so a new version. It never restores a deleted or expired key.
     /// - Returns: false if the key has no value, or the condition did not hold.
     /// - Throws: the same errors as `set`.
     @discardableResult
@@ -186,8 +186,8 @@ extension KeyValueStore {
     ///
     /// `ttl` applies only to a new counter. An existing counter keeps its time to live.
     /// - Returns: the sum.
-    /// - Throws: FAILED_PRECONDITION if the value is not such a number, OUT_OF_RANGE if the sum is not; otherwise the
-    ///   same errors as `set`.
+    /// - Throws: FAILED_PRECONDITION if the value is not such a number; OUT_OF_RANGE if the sum overflows; otherwise
+    ///   the same errors as `set`.
     @discardableResult
     public func increment(
         _ key: some ByteRepresentable,
@@ -199,7 +199,7 @@ extension KeyValueStore {
         try await perform(.increment(key, by: amount, ttl: ttl), durability, timeout).counter
     }
 
-    /// Adds to a counter, unless the sum would be above `limit`; with a negative amount, below it.
+    /// Adds to a counter, unless the sum would be above `limit` (or below it, for a negative amount).
     /// ```swift
     /// let quota = try await store.increment("calls:eve", limit: 100, ttl: .seconds(60))
     /// if quota.isRefused { return tooManyRequests(retryAfter: quota.ttl) }

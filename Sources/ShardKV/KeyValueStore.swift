@@ -24,16 +24,16 @@ public protocol KeyValueStore: Sendable {
     ///   otherwise the same errors as `perform`.
     func commit(_ transaction: Transaction, options: CallOptions) async throws(ShardKVError) -> Transaction.Outcome
 
-    /// Asks for a lock once. The timeout counts from the end of the claim's wait.
+    /// Asks for a lock once. The timeout is in addition to the claim's `wait`.
     /// - Throws: INVALID_ARGUMENT for an empty key or owner, or a TTL that is not above zero.
     func claim(_ claim: LockClaim, options: CallOptions) async throws(ShardKVError) -> LockClaim.Outcome
 
     /// Reads one page of a scan.
-    /// - Throws: INVALID_ARGUMENT for a position that this store has not made.
+    /// - Throws: INVALID_ARGUMENT for a position that did not come from this store.
     func page(of scan: Scan.Position, timeout: Duration?) async throws(ShardKVError) -> Scan.Page
 
     /// Waits for the next changes of a watch. It may return none. With an empty cursor it does not wait.
-    /// - Throws: INVALID_ARGUMENT for an empty key, or a position that this store has not made.
+    /// - Throws: INVALID_ARGUMENT for an empty key, or a position that did not come from this store.
     func changes(of watch: Watch.Position) async throws(ShardKVError) -> Watch.Batch
 
     /// The values of many keys, each with its own outcome. The default calls `get` for each.

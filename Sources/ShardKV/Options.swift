@@ -6,7 +6,8 @@ public struct ReadOptions: Hashable, Sendable {
     public var isHedged: Bool?
     /// The timeout of the whole call, or nil for the store's default.
     public var timeout: Duration?
-    /// Returns an empty value in place of the key's. Use it to read only the version and the time to live.
+    /// Whether to return an empty value instead of the stored one. Use it to read only the version and the time to
+    /// live.
     public var omitsValue: Bool
 
     /// Creates read options.

@@ -2,8 +2,8 @@ internal import KVWire
 
 /// A client that sends every call to one node, without routing, failover or retries. Use it to inspect a cluster.
 ///
-/// The node answers as it does for every client: a read finds the newest value, and a write reaches all replicas. To
-/// see the node's local copy of a key, read with `staleAllowed`.
+/// The usual guarantees apply: a read returns the newest value, and a write reaches all replicas. To see the node's
+/// local copy of a key, read with `staleAllowed`.
 public struct ReplicaClient: KeyValueStore {
     let client: ShardKVClient
     /// The node's name in the shard map.

@@ -2,7 +2,8 @@
 struct Retries {
     private var count = 0
 
-    /// Sleeps for a random time, but not beyond `end`. The upper limit doubles with each retry, from 20 ms to 1.3 s.
+    /// Sleeps for a random time, but not beyond `end`. The longest possible sleep doubles with each retry, from 20 ms
+    /// to 1.3 s.
     /// - Throws: `error` if it is not temporary, or if `end` has passed; CANCELLED if the task is cancelled.
     mutating func pause(after error: ShardKVError, until end: ContinuousClock.Instant?) async throws(ShardKVError) {
         guard error.isTemporary, end.map({ .now < $0 }) ?? true else { throw error }

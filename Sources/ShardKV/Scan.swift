@@ -48,7 +48,7 @@ public struct Scan: AsyncSequence, Sendable {
 
     /// Iterates over the keys of a scan.
     public struct AsyncIterator: AsyncIteratorProtocol {
-        /// How long a scan retries each page after the first.
+        /// How long a failing page is retried. The first page is not retried.
         private static let retryTimeout = Duration.seconds(30)
 
         fileprivate let scan: Scan
@@ -56,8 +56,8 @@ public struct Scan: AsyncSequence, Sendable {
         fileprivate var items: ArraySlice<Item> = []
 
         /// The next key, or nil if the scan is complete.
-        /// - Throws: a read error, see ``ShardKVError``. After the first page, errors that are temporary are retried
-        ///   for 30 s first.
+        /// - Throws: a read error, see ``ShardKVError``. Except on the first page, temporary errors are thrown only
+        ///   after 30 s of retries.
         public mutating func next(isolation actor: isolated (any Actor)?) async throws(ShardKVError) -> Item? {
             while items.isEmpty, let position {
                 let page = try await read(position)

@@ -2,7 +2,7 @@ internal import KVWire
 internal import Synchronization
 
 /// Checks the identity of servers (rule R1 in docs/replication.md). Each must be the node that was dialled, and belong
-/// to the cluster that the client met first.
+/// to the same cluster as the first server that the client connected to.
 final class ServerVerifier: Sendable {
     private let cluster = Mutex("")
     /// The bootstrap addresses. Any node may answer at these, so its name is not checked.
@@ -10,6 +10,7 @@ final class ServerVerifier: Sendable {
 
     init(seeds: Set<String>) { self.seeds = seeds }
 
+    /// Checks the handshake frame (HELLO) of the server at the address of `node`.
     /// - Throws: UNAVAILABLE with the reason `wrongPeer`.
     func check(_ hello: Hello, of node: String) throws(RPCError) {
         if hello.node != node, !seeds.contains(node) {

@@ -36,23 +36,24 @@ extension ShardKVClient {
         public var shardMap: ShardMapSource
         /// The total timeout of a call, including retries. Each call can override it.
         public var timeout = Self.defaultTimeout
-        /// How long a call waits for one node before it looks for another one.
+        /// How long a call waits for one node before it tries to fail over.
         public var attemptTimeout: Duration = .milliseconds(250)
         /// The default durability level of writes, or nil for the cluster's level.
         public var durability: WriteOptions.Durability?
         /// How reads are spread over the replicas.
         public var balancing: Balancing = .leastCost
-        /// Whether a read asks a second replica while the first takes unusually long, unless the call says otherwise.
+        /// Whether a read asks a second replica if the first is unusually slow. Each call can override it.
         public var hedging: Bool = false
         /// The longest that a hedged read waits before it asks a second replica. Below this limit, it waits for the
         /// 95th percentile of read latency.
         public var hedgeDelay: Duration = .milliseconds(50)
         /// Whether concurrent reads of one key share a request. Such a read may miss a write that was acknowledged
-        /// after the request left.
+        /// after the shared request was sent.
         public var sharesReads: Bool = false
         /// Whether the client sends a plain Set to all replicas at once, which saves one of its two round trips. It
-        /// costs more CPU, so it helps only where the replicas are in different zones. Writes with a condition or a
-        /// version in the answer go through the primary. So do durable writes, which the client logs once.
+        /// costs more CPU, so it helps only where the replicas are in different zones. Writes that have a condition or
+        /// return a version still go through the primary. So do durable writes, and the client logs a warning at the
+        /// first one.
         public var replicatesSets: Bool = false
         /// The backend for the client's metrics, such as `MetricsSystem.factory`, or nil to record no metrics.
         public var metricsFactory: (any MetricsFactory)?

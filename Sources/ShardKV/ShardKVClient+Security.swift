@@ -11,9 +11,9 @@ extension ShardKVClient {
         public var certificate: String?
         /// The certificate's private key, or nil if it is in the certificate's file.
         public var key: String?
-        /// The name that is in every server's certificate. If it is nil, each server must have the host name or IP
-        /// address by which it is reached. With `authorities`, a server at an address of the URL may have its node's
-        /// name instead.
+        /// The name that every server's certificate must have. If it is nil, each certificate must have the host name
+        /// or IP address by which its server is reached. If `authorities` is set, a bootstrap server's certificate may
+        /// have the server's node name instead.
         public var serverName: String?
 
         /// Creates TLS settings. Without arguments, servers are verified against the system's trust store.

@@ -8,7 +8,7 @@ extension ShardKVClient {
     /// - Parameters:
     ///   - key: 1 byte to 64 KiB.
     ///   - staleAllowed: whether to accept the replica's local value, which may be stale.
-    ///   - isHedged: ask a second replica while the first takes unusually long, or nil for the configured default.
+    ///   - isHedged: whether to ask a second replica if the first is unusually slow, or nil for the configured default.
     ///   - timeout: the timeout of the whole call, or nil for the configured default.
     /// - Throws: INVALID_ARGUMENT for an empty or too large key; otherwise a read error, see `ShardKVError`.
     public func get(

@@ -8,7 +8,7 @@ extension ShardKVClient {
     /// The maximum number of calls of a batch that are in flight at once.
     private static let window = 1024
 
-    /// See `KeyValueStore`. The reads are not shared with other callers.
+    /// See `KeyValueStore`. `Configuration.sharesReads` does not apply to these reads.
     public func getMany(_ keys: [[UInt8]], options: ReadOptions) async -> [Result<[UInt8]?, ShardKVError>] {
         let isHedged = options.isHedged ?? configuration.hedging
         let milliseconds = options.timeout?.milliseconds ?? timeoutMilliseconds
@@ -38,6 +38,7 @@ extension ShardKVClient {
         }
     }
 
+    /// Makes one call for each element, `window` calls at a time, and returns the results in order.
     /// - Parameter start: begins one call, and returns a closure that cancels it.
     private func many<Element, Output: Sendable>(
         _ elements: [Element],
@@ -61,7 +62,7 @@ extension ShardKVClient {
     }
 }
 
-/// Collects a known number of values from any threads, for one task.
+/// Collects a fixed number of values, which any thread may deliver, for one task that awaits them all.
 private final class Gathering<Value: Sendable>: Sendable {
     private struct State {
         var values: [Value?]

@@ -29,11 +29,12 @@ public final class ShardKVClient: Sendable {
     let configuration: Configuration
     let timeoutMilliseconds: UInt64
 
-    /// Reads the shard map; connects to nothing yet.
+    /// Creates a client. It loads the shard map if its source is a file or JSON, and opens no connection yet.
     /// - Parameters:
     ///   - configuration: where the cluster is, and how to call it.
     ///   - eventLoopGroup: performs the I/O. The client never shuts it down.
-    ///   - logger: is told of changes to the shard map, and when a replicating client meets durable Sets.
+    ///   - logger: logs reloads of the shard map and the certificates, and warns once if `replicatesSets` cannot apply
+    ///     because Sets are durable.
     /// - Throws: INVALID_ARGUMENT if the shard map, or a file for TLS, cannot be read or is not valid.
     public init(
         configuration: Configuration,
@@ -103,7 +104,7 @@ public final class ShardKVClient: Sendable {
 
     /// Watches the files of the shard map and the certificates until its task is cancelled. Then closes the
     /// connections.
-    /// - Throws: nothing. The signature is that of a service.
+    /// - Throws: nothing. The signature matches `Service.run` of swift-service-lifecycle.
     public func run() async throws {
         while (try? await Task.sleep(for: .milliseconds(Int64(ShardMapFile.pollIntervalMilliseconds)))) != nil {
             await refreshShardMap()
@@ -120,7 +121,7 @@ public final class ShardKVClient: Sendable {
     /// The current shard map, or nil if it has not been fetched yet.
     package var shardMap: ShardMap? { cluster.shardMap }
 
-    /// Whether another node gets this node's requests, because its own address cannot be reached.
+    /// Whether the node's requests currently go through a bootstrap address to another node, which routes them.
     package func isRouted(_ node: String) -> Bool { connections.isRouted(node) }
 
     /// The number of finished requests, by node.
@@ -180,7 +181,7 @@ public final class ShardKVClient: Sendable {
 }
 
 extension ShardMapSource {
-    /// The servers that return the map, and route requests. There are none for a file.
+    /// The bootstrap servers, which return the shard map and route requests. There are none for a file or JSON.
     package var gateways: Gateways {
         get throws(ShardKVError) {
             guard case .servers(let servers, let routed) = self else { return Gateways() }

@@ -38,13 +38,14 @@ public struct ShardKVError: Error, Hashable, Sendable, CustomStringConvertible {
         public static let permissionDenied = Code(status: .permissionDenied)
         /// The server's memory limit is reached, too much is waiting to be sent, or an answer is too large.
         public static let resourceExhausted = Code(status: .resourceExhausted)
-        /// The value is not what the call needs, such as a number, or the server is not in the right state.
+        /// The stored value has the wrong form, as when a counter is not a number, or the server's state does not allow
+        /// the call.
         public static let failedPrecondition = Code(status: .failedPrecondition)
         /// A lock was lost, or the shard's replicas changed at every attempt.
         public static let aborted = Code(status: .aborted)
         /// An increment would overflow a 64-bit integer.
         public static let outOfRange = Code(status: .outOfRange)
-        /// The server does not know the call.
+        /// The server does not implement the call.
         public static let unimplemented = Code(status: .unimplemented)
         /// A bug in the client or the server.
         public static let `internal` = Code(status: .internal)
@@ -87,15 +88,15 @@ public struct ShardKVError: Error, Hashable, Sendable, CustomStringConvertible {
     public let code: Code
     /// A human-readable line that includes the replicas' failures.
     public let message: String
-    /// The node that failed last, if any.
+    /// The node whose failure determined the error, if any. It is usually the one that failed last.
     public let node: String?
     /// Whether the call is a write that may or may not have taken effect. It is false for reads.
     public let isIndeterminate: Bool
-    /// Whether a retry was skipped because so many calls fail that it would only add load. The client retries a tenth
-    /// of its calls, or ten a second if that is more. The code is RESOURCE_EXHAUSTED, or UNKNOWN for a write that may
-    /// have happened.
+    /// Whether a retry was skipped because so many calls fail that it would only add load. The client limits its
+    /// retries to a tenth of its calls, or ten a second if that is more. The code is RESOURCE_EXHAUSTED, or UNKNOWN for
+    /// a write that may have happened.
     public let isRetryBudgetExhausted: Bool
-    /// Each failed replica, in the order in which they failed; empty if the call did not get that far.
+    /// Each failed replica, in the order in which they failed; empty if no replica was asked.
     public let replicaFailures: [ReplicaFailure]
 
     /// Creates an error, for use in tests or in a custom ``KeyValueStore``.

@@ -54,8 +54,9 @@ final class SharedReads: Sendable {
         }
     }
 
-    /// Waits for the read that is in flight, or for a new one.
-    /// - Returns: the read's outcome and deadline. If the caller timed out first, the deadline is the caller's own.
+    /// Waits for the key's read that is in flight, and starts one if there is none.
+    /// - Returns: the outcome, and the earlier of the read's and the caller's deadline (`.max` if the caller was
+    ///   cancelled).
     private func join(_ key: Key, _ request: GetRequest, deadline: UInt64) async -> (Outcome, UInt64) {
         let place = state.withLock { state in
             state.lastNumber += 1

@@ -89,10 +89,10 @@ extension KeyValueStore {
     ///     otherwise: [.get("{eve}:order:17")]
     /// )
     /// ```
-    /// An operation that its own condition or limit refuses does not stop the others. If one is an error, nothing is
-    /// written.
-    /// - Throws: INVALID_ARGUMENT, which shows the tags, for keys of different shards; RESOURCE_EXHAUSTED if the
-    ///   results have more than 1 MiB of values; otherwise as the operations do alone.
+    /// An operation that is refused by its own condition or limit does not stop the others. If an operation fails with
+    /// an error, nothing is written.
+    /// - Throws: INVALID_ARGUMENT if the keys belong to different shards; RESOURCE_EXHAUSTED if the results have more
+    ///   than 1 MiB of values; otherwise the same errors as the individual operations.
     @discardableResult
     public func transact(
         if checks: [Transaction.Check] = [],

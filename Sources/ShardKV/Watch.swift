@@ -10,8 +10,8 @@ public struct Watch: AsyncSequence, Sendable {
         case now
         /// Report the existing values first, and then their changes.
         case existing
-        /// Report the changes after this version, which must not be 0. Versions are per shard, so a prefix needs a
-        /// `{tag}`.
+        /// Report the changes after this version, which must not be 0. Versions are per shard, so a watched prefix must
+        /// contain a `{tag}` that puts all of its keys into one shard.
         case after(Entry.Version)
     }
 
@@ -44,7 +44,7 @@ public struct Watch: AsyncSequence, Sendable {
         public var events: [Event]
         /// The cursor with which to request the next batch.
         public var cursor: [UInt8]
-        /// This batch and those before it have all the values that `Start.existing` asks for.
+        /// Whether all values that `Start.existing` asks for have been reported, in this batch or earlier ones.
         public var isExistingComplete: Bool
 
         /// Creates a batch.
@@ -62,9 +62,9 @@ public struct Watch: AsyncSequence, Sendable {
         fileprivate var events: ArraySlice<Event> = []
         fileprivate var isExistingComplete = false
 
-        /// Waits for the next event. It is never nil.
+        /// Waits for the next event. It never returns nil.
         /// - Throws: CANCELLED if the task is cancelled or the client is closed; UNAUTHENTICATED or PERMISSION_DENIED;
-        ///   UNAVAILABLE if only servers of another cluster answer, or servers with which TLS fails.
+        ///   UNAVAILABLE if no node is reachable and some address leads to the wrong server or fails in TLS.
         public mutating func next(isolation actor: isolated (any Actor)?) async throws(ShardKVError) -> Event? {
             try await next(endsWithExisting: false)
         }
@@ -97,7 +97,7 @@ public struct Watch: AsyncSequence, Sendable {
 
     private var beginning: AsyncIterator
 
-    /// Asks for the first cursor, so that no later write is missed.
+    /// Fetches the first cursor immediately, so that the watch misses no write made after this returns.
     fileprivate init(_ position: Position, in store: any KeyValueStore) async throws(ShardKVError) {
         if position.key.isEmpty, !position.isPrefix { throw ShardKVError(.invalidArgument, "the key is empty") }
         if position.start == .after(0) {
@@ -125,7 +125,7 @@ extension KeyValueStore {
     }
 
     /// Follows all keys that begin with a prefix; an empty one means all keys. See ``Watch``.
-    /// - Throws: INVALID_ARGUMENT for a start after a version, if the keys may be of several shards; otherwise the same
+    /// - Throws: INVALID_ARGUMENT if `start` is `.after` and the prefix may span several shards; otherwise the same
     ///   errors as `watch` of one key.
     public func watch(prefix: some ByteRepresentable, from start: Watch.Start = .now) async throws(ShardKVError)
         -> Watch

@@ -1,11 +1,10 @@
 public import ShardKV
 internal import Synchronization
 
-/// A store in the memory of this process: takes the place of a `ShardKVClient` in tests of programs that use one.
+/// An in-memory `KeyValueStore` that replaces a `ShardKVClient` in an application's tests.
 ///
 /// The store's clock advances only with `advance(by:)`, and `failNext` injects errors. The keys of a transaction need
-/// the same `{tag}`, as they do in a cluster. Only `withLock` follows the real clock: for its wait, and for its
-/// renewals.
+/// the same `{tag}`, as they do in a cluster. Waits for locks and renewals of locks use the real clock.
 /// ```swift
 /// let store = InMemoryStore()
 /// let sessions = Sessions(store: store)               // takes `any KeyValueStore`
@@ -25,7 +24,7 @@ public final class InMemoryStore: KeyValueStore {
         var lastNumber: UInt64 = 0
         /// The calls that wait for a change.
         var waiters: [UInt64: AsyncStream<Void>.Continuation] = [:]
-        /// The tickets of the claims that wait, by their locks.
+        /// The tickets of the waiting claims, by the lock's key.
         var queues: [[UInt8]: Set<UInt64>] = [:]
 
         mutating func nextNumber() -> UInt64 {

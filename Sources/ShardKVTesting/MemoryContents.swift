@@ -108,7 +108,7 @@ struct MemoryContents {
         }
     }
 
-    /// The bytes that choose a key's shard.
+    /// The part of a key that determines its shard: the text in its `{tag}`, or else the whole key.
     private static func tag(of key: [UInt8]) -> ArraySlice<UInt8> {
         guard let open = key.firstIndex(of: UInt8(ascii: "{")),
             let close = key[open...].firstIndex(of: UInt8(ascii: "}")), close > open + 1
