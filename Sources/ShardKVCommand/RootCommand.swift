@@ -66,7 +66,7 @@ struct RootCommand: AsyncParsableCommand {
 
     static func main() async {
         StandardStream.fillClosed()
-        // A write to a closed pipe then returns an error, which is handled separately from other errors.
+        // Ignore SIGPIPE, so that a write to a closed pipe fails with EPIPE instead of killing the process.
         signal(SIGPIPE, SIG_IGN)
         var words = RawArgument.words
         if words.first == ScriptWorker.command, let bytes = words.last.flatMap({ UInt32($0) }) {

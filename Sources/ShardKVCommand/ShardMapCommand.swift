@@ -20,7 +20,7 @@ struct ShardMapCommand: ParsableCommand {
         ]
     )
 
-    /// The map that a subcommand was given.
+    /// The argument that names a subcommand's shard map file.
     struct File: ParsableArguments {
         @Argument(help: "The shard map's file; - for standard input.", completion: .file(extensions: ["json"]))
         var file: String

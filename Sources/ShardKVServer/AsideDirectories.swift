@@ -1,7 +1,8 @@
 import KVDiskLog
 import KVNode
 
-/// Subdirectories of the data directory in which a node saves replicas that their shards have continued without.
+/// The subdirectories of the data directory in which a node saves its copy of a shard if a recovery has discarded
+/// writes that the copy holds. `shardkv restore` can read them.
 struct AsideDirectories: AsideFolder {
     let path: String
     let disk: FileDisk

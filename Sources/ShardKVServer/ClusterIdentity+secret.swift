@@ -5,7 +5,8 @@ package import KVSharding
 extension ClusterIdentity {
     private static let filePrefix = "file:"
 
-    /// Creates the identity of a new cluster, for the registry. Of a secret from a file, it stores only a fingerprint.
+    /// Creates the identity of a new cluster, to be stored in the registry. If the secret comes from a file, the
+    /// identity holds only its fingerprint.
     init(routing: KeyRouting, fileSecret: String?) {
         self.init(
             name: String(ClusterSecret.random().prefix(16)),

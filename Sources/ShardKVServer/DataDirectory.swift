@@ -18,10 +18,10 @@ struct DataDirectory: Sendable {
     let found: FoundRecords
     let asideFolder: AsideDirectories
 
-    /// The longest time until a flush, if no write waits for it.
+    /// The interval between flushes of the log while no write waits for one, and between rounds of checkpoint work.
     private static let flushMilliseconds = 500
-    /// The time slice of both threads. It is shorter than that of the event loops, so the loops need not wait for a
-    /// core.
+    /// The scheduler time slice of the flush thread and the checkpoint thread. It is short, so that neither keeps an
+    /// event loop waiting long for a core.
     private static let timeSliceMicroseconds: UInt32 = 500
 
     /// Reads the directory. Creates it if it is missing.
@@ -98,7 +98,8 @@ struct DataDirectory: Sendable {
         try? await threads.shutdownGracefully()
     }
 
-    /// Yields the core between two steps, so that the system does not preempt the thread while it holds a lock.
+    /// Repeats `step` until it returns false. It regularly yields the core between steps, so that the kernel is
+    /// unlikely to preempt the thread during a step, while it holds a lock.
     private static func repeatWithPauses(_ step: () -> Bool) {
         var began = ContinuousClock.now
         while step() {
@@ -133,7 +134,7 @@ private final class FlushWakeup: Sendable {
         semaphore.signal()
     }
 
-    /// - Returns: false if it was stopped.
+    /// Blocks until `ring`, `stop` or the deadline. Returns false once `stop` has been called.
     func wait(until deadline: DispatchTime) -> Bool {
         _ = semaphore.wait(timeout: deadline)
         isRinging.store(false, ordering: .sequentiallyConsistent)

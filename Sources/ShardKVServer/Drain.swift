@@ -2,8 +2,8 @@ import KVEventLoop
 import KVNode
 import Logging
 
-/// The graceful shutdown of a node. It first hands its shards over to other nodes, and only then sends its clients
-/// away, so that they find every shard served elsewhere.
+/// The graceful shutdown of a node, in two phases. It first hands its shards over to other nodes. Only then does it
+/// tell its clients to disconnect, so that they find every shard served elsewhere.
 struct Drain {
     /// How long clients have to read their responses, after GOAWAY and after the last pending response.
     private static let gracePeriod = Duration.milliseconds(500)
@@ -22,7 +22,7 @@ struct Drain {
         self.logger = logger
     }
 
-    /// - Returns: the shards with records that no other node has taken over.
+    /// Drains the node. Returns the non-empty shards that no other node has taken over.
     func run(hasDisk: Bool) async -> [Int] {
         await handOverShards()
         logger.reportLastHolder(of: node.lastHeldShards, node: node.name, hasDisk: hasDisk)

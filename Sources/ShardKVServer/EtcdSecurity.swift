@@ -10,7 +10,7 @@ package final class EtcdSecurity: Sendable {
     private static let keptTime = Duration.seconds(600)
 
     private struct State {
-        /// Why the changed files are refused.
+        /// The error that prevented the last reload of the files, or nil if the reload succeeded.
         var fault: String?
         var shown: [String: (certificates: [Certificate], at: ContinuousClock.Instant)] = [:]
     }
@@ -36,7 +36,7 @@ package final class EtcdSecurity: Sendable {
     func forgetFiles() { credentials.forgetFiles() }
 
     /// Loads the files if they have changed.
-    /// - Returns: why they are refused, or nil if they are in force.
+    /// - Returns: the reason why the current files are rejected, or nil if they are in use.
     @discardableResult
     func refresh() -> String? {
         state.withLock { state in

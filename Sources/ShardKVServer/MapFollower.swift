@@ -64,7 +64,8 @@ final class MapFollower: Sendable {
     func poll(for node: Node, with publisher: MapPublisher) async {
         let isPlanned = node.policy != nil
         if isPlanned {
-            // The planner writes the maps now, so the file's next version need not be a successor of its last one.
+            // Forget the file's last map. The planner writes the maps now, so the file's next version need not be a
+            // valid successor of that map.
             file.withLock { $0?.follower.forgetMap() }
             node.setMapError("")
         }
@@ -79,7 +80,7 @@ final class MapFollower: Sendable {
         }
     }
 
-    /// Retries for as long as the registry fails.
+    /// Publishes a changed map, and retries for as long as the registry fails.
     private func publish(_ map: ShardMap, for node: Node, with publisher: MapPublisher) async {
         while !Task.isCancelled {
             do throws(RegistryError) {

@@ -10,7 +10,8 @@ package actor MapPublisher {
     package enum Outcome: Equatable {
         /// The map is now the cluster's map, or already was.
         case inForce
-        /// The map is stale, or differs only in its addresses. It is ignored, which is not an error.
+        /// The map is ignored, which is not an error: it is stale, it differs only in addresses or zones, or the
+        /// planner writes this cluster's maps.
         case isOld(String)
         case refused(String)
     }
@@ -26,7 +27,9 @@ package actor MapPublisher {
 
     package init(_ membership: Membership) { self.membership = membership }
 
-    /// - Parameter isChange: the file was changed while this server followed it.
+    /// Makes `map` the cluster's map, unless it is stale or invalid for this cluster.
+    /// - Parameter isChange: true for a deliberate change, such as an edit of a watched file. False for the file that a
+    ///   server finds at startup, which may be stale.
     package func publish(_ map: ShardMap, isChange: Bool, routing: KeyRouting) async throws(RegistryError) -> Outcome {
         while true {
             let snapshot = try await membership.registry.read()
@@ -53,7 +56,7 @@ package actor MapPublisher {
                 ) {
                     return outcome
                 }
-                // The current map may come from the planner, which does not record fingerprints.
+                // Record the current map's fingerprint too. That map may come from the planner, which records none.
                 let last = String(current.fingerprint, radix: 16)
                 if !earlier.contains(last) { earlier.append(last) }
             }

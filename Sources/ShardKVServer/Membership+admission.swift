@@ -7,7 +7,7 @@ import NIOPosix
 import Synchronization
 
 extension Membership {
-    /// How long a start waits for nodes that hang or are cut off.
+    /// The timeout for connecting to each other node, so that a hung or unreachable one cannot block the startup.
     private static let helloMilliseconds: UInt32 = 500
 
     /// Checks with the running servers that this process may join, before it writes anything.
@@ -16,7 +16,8 @@ extension Membership {
         var addresses = map?.nodes ?? [:]
         let record = try await ClusterRecord(reading: registry)
         let inUse = record.nodesInUse.union([node])
-        // The address of a removed node may belong to another program now, whatever an old file says.
+        // Skip removed nodes even if a stale map file lists them, because their addresses may belong to other programs
+        // now.
         for (name, registration) in record.registrations {
             addresses[name] = inUse.contains(name) ? registration.node.address : nil
         }

@@ -51,7 +51,8 @@ package struct Membership: Sendable {
         } catch { throw RegistryError(.unusable, "\(node) can't join its cluster: \(error.message)") }
     }
 
-    /// The cluster's identity, which its first server writes.
+    /// Returns the cluster's identity from the registry. If there is none yet, it creates one with `routing`, or throws
+    /// if `routing` is nil.
     package func identity(routing: KeyRouting?, fileSecret: String? = nil) async throws(RegistryError)
         -> ClusterIdentity
     {

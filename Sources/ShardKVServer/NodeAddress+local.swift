@@ -2,7 +2,8 @@ import Glibc
 import KVSharding
 
 extension NodeAddress {
-    /// Whether a socket can be bound to the address: it belongs to this machine, or that cannot be determined.
+    /// Whether the address belongs to this machine, as tested by binding a socket to it. It is also true if the test is
+    /// inconclusive.
     var isLocal: Bool {
         var hints = addrinfo()
         hints.ai_socktype = Int32(SOCK_STREAM.rawValue)

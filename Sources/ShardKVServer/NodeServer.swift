@@ -35,14 +35,14 @@ package final class NodeServer: Sendable {
         package var maxCollectionBytes = 64 << 10
         /// The secret from `--cluster-secret-file`, or nil if the registry stores the secret.
         package var fileSecret: String?
-        /// The loops' threads and limits. The listeners follow from the shard map and from `security`, and the sizes
-        /// from `memory` and the cluster's settings.
+        /// The event loops' thread count and limits. `Startup` adds the listeners, from the shard map and `security`,
+        /// and the size limits, from `memory` and the cluster's settings.
         package var loops = ServerConfiguration(listeners: [])
         package var memory = MemoryLimits()
         /// The settings to use if this server bootstraps a new cluster.
         package var settings = SettingsChange()
-        /// Whether each start decides the cluster's settings again, because nothing of the cluster outlives this
-        /// process.
+        /// Whether to ignore the stored settings and choose them again at each start. It is set for a single-node
+        /// cluster without a data directory, whose records do not outlive the process.
         package var beginsAnew = false
         package var drainTimeout = Duration.zero
         package var copyOptions = Node.CopyOptions()
@@ -67,9 +67,9 @@ package final class NodeServer: Sendable {
 
     /// How often the node's replication timers run.
     private static let tickMilliseconds = 50
-    /// How often the node asks whether the registry takes writes.
+    /// How often the node checks that the registry accepts writes.
     private static let registryMilliseconds = 1000
-    /// How often a ready node checks that it still is.
+    /// How often readiness is recomputed while the node is ready.
     private static let readinessMilliseconds = 500
 
     private let configuration: Configuration
@@ -257,7 +257,8 @@ package final class NodeServer: Sendable {
         }
     }
 
-    /// Returns when a shutdown signal arrives, another process has replaced this node, or it cannot meet new settings.
+    /// Returns when a shutdown signal arrives, another process has replaced this node, or the node lacks the disk or
+    /// the memory that changed settings require.
     private func waitForEnd(_ signals: ServerSignals) async {
         await withTaskGroup(of: Void.self) { group in
             group.addTask { for await _ in signals.ends { return } }
@@ -279,7 +280,7 @@ package final class NodeServer: Sendable {
     /// - Returns: the non-empty shards of which this node still has the last copy.
     private func drain() async -> [Int] {
         logger.info("draining")
-        // A map that was changed just now may give the node's shards to others.
+        // Load the latest shard map first, because a very recent change may assign this node's shards to other nodes.
         await followFile()
         if let snapshot = try? await membership.registry.read() { take(snapshot) }
         return await Drain(node, server, timeout: configuration.drainTimeout, logger).run(hasDisk: data != nil)

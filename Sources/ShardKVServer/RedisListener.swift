@@ -14,7 +14,7 @@ package struct RedisListener: Sendable {
         self.advertised = advertised
     }
 
-    /// Why a cluster with this routing cannot have the port; nil if it can.
+    /// Returns why a cluster with this key routing cannot serve Redis, or nil if it can.
     func objection(to routing: KeyRouting) -> String? {
         if routing.hashTags || routing.shardCount == 1 { return nil }
         return "--redis-listen needs a cluster with hash tags: create it with shardkv init, or from a map with "

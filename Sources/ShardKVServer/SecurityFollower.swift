@@ -10,10 +10,10 @@ import Synchronization
 final class SecurityFollower: Sendable {
     /// The facts about the cluster against which the certificates are checked.
     struct Neighbours {
-        /// Where clients find this node.
+        /// The host name or IP address at which clients reach this node.
         var host: String?
         var hasOtherNodes: Bool
-        /// Why no connection to a node is possible although its address answers, by the node's name.
+        /// For each node whose address is reachable but fails the handshake, the reason for the failure.
         var wrongPeers: [String: String]
     }
 
@@ -23,9 +23,9 @@ final class SecurityFollower: Sendable {
 
     private struct State {
         var rules: FollowedRules?
-        /// Why a changed file is refused, by the kind of file.
+        /// The error for each kind of file (certificates, tokens) whose last reload failed.
         var faults: [String: String] = [:]
-        /// The problems that the last call found.
+        /// The problems that the last `refresh` found, which have already been logged.
         var problems: [Problem] = []
         var refreshCount = 0
     }
@@ -49,7 +49,7 @@ final class SecurityFollower: Sendable {
 
     /// Reloads changed files, logs new problems, and returns all current ones. Call it once a second.
     func refresh(_ neighbours: Neighbours) -> [Problem] {
-        // These credentials use the same files, so their errors are reported only once.
+        // Ignore errors here. `credentials` loads the same files, and its errors are reported below.
         _ = security.peerCredentials?.refresh(host: neighbours.host)
         return state.withLock { state in
             switch security.credentials?.refresh(host: neighbours.host) ?? .none {
@@ -90,7 +90,7 @@ final class SecurityFollower: Sendable {
         if fault == nil { logger.info("the changed \(what) are in force") }
     }
 
-    /// Logs the administrative and the refused calls since the last time.
+    /// Logs the administrative calls and the refused requests since the previous call.
     func writeAuditLog(endsPeriod: Bool) {
         for event in security.rules?.rules.audit.take(endsPeriod: endsPeriod) ?? [] {
             var caller: Logger.Metadata = ["token": "\(event.name)"]

@@ -31,7 +31,8 @@ package struct ServerSecurity: Sendable {
     var isInsecure = false
     var mode = TLSMode.require
 
-    /// - Parameter files: nil if the server speaks no TLS.
+    /// Loads the certificates and the tokens file.
+    /// - Parameter files: the TLS files, or nil if the server does not use TLS.
     package init(
         node: String,
         plain: PlainListener?,
@@ -83,7 +84,7 @@ package struct ServerSecurity: Sendable {
         }
     }
 
-    /// The address that an option sets for the node's main listener, if any.
+    /// The address that `--listen` or `--tls-listen` sets for the listener that other nodes connect to, if any.
     var listenerOfAddress: ListenAddress? {
         if credentials != nil, tlsListen == nil || plain == PlainListener.none { return tlsListen }
         if case .at(let address)? = plain { return address }

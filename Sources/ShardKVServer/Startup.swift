@@ -40,7 +40,7 @@ struct Startup {
 
     /// - Throws: `StartFailure` or `RegistryError`.
     func run() async throws -> NodeServer {
-        // After a power cut, or on a busy host, etcd may need longer to start than this server.
+        // Retry while etcd is unavailable. After a power cut, or on a busy host, it may start later than this server.
         let etcd = registry as? EtcdRegistry
         etcd?.waitWhileUnavailable { [logger] in logger.warning("the start waits for the registry: \($0.message)") }
         defer { etcd?.waitWhileUnavailable(nil) }
@@ -93,7 +93,8 @@ struct Startup {
         return configuration.security.peerCredentials.map { TLSOptions(credentials: $0, serverName: .node) }
     }
 
-    /// A server without a map file cannot bootstrap a cluster. It waits for `shardkv init`, or for a server with one.
+    /// Returns the cluster's metadata. A server without a map file cannot bootstrap a cluster, so it waits until
+    /// `shardkv init`, or a server with a map file, has done so.
     private func awaitCluster() async throws(RegistryError) -> ClusterRecord {
         var hasLogged = false
         while true {
@@ -267,7 +268,7 @@ struct Startup {
         }
     }
 
-    /// - Returns: the Redis port, if there is one.
+    /// Opens all ports. Returns the bound address of the Redis port, if there is one.
     private func listen(_ server: EpollServer) throws(StartFailure) -> BoundAddress? {
         do throws(ServerError) {
             var bound = try server.start()

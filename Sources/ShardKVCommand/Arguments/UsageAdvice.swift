@@ -45,7 +45,7 @@ enum UsageAdvice {
         return isMeant ? "A key or value that begins with a dash goes after --: \(example)" : nil
     }
 
-    /// The candidate that `word` may be a misspelling of, or the beginning of.
+    /// Returns the candidate that `word` probably misspells or abbreviates, or nil if none is close.
     static func nearest(to word: String, in candidates: [String]) -> String? {
         let limit = word.count < 5 ? 1 : 2
         if candidates.contains(String(word.dropLast())) { return String(word.dropLast()) }

@@ -84,7 +84,8 @@ struct BackupCommand: AsyncParsableCommand {
                 return count
             } catch {
                 guard hasBegun, !backup.hasFailed else { throw error }
-                // The node failed midway, so it has lost the shard or its snapshot. Discard the part, and retry.
+                // The node failed midway, so it may have lost the shard or its snapshot. Discard the partial copy, and
+                // retry.
                 backup.erase(shard)
                 var failure = error
                 failure.isTransient = true

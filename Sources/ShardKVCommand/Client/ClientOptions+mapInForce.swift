@@ -20,7 +20,7 @@ extension ClientOptions {
         return follow(inForce, client) ? inForce.map : known
     }
 
-    /// The map that the client has, from its file or from a server.
+    /// Returns the client's map, from its file or from a server. The map may be stale.
     func knownMap(of client: ShardKVClient) async throws(CommandFailure) -> ShardMap {
         do throws(ShardKVError) { return try await client.fetchShardMap(timeout: plainTimeout) } catch {
             guard error.code == .deadlineExceeded else { throw CommandFailure(error) }
@@ -29,8 +29,8 @@ extension ClientOptions {
         }
     }
 
-    /// Makes the client use the servers' map. A map file that places the shards identically is kept, because this host
-    /// may reach the nodes at other addresses.
+    /// Makes the client use the servers' map. If the client's map comes from a file and places the shards identically,
+    /// the client keeps it, because this host may reach the nodes at other addresses.
     /// - Returns: whether the client's map was replaced.
     @discardableResult
     func follow(_ inForce: (map: ShardMap, epoch: UInt64), _ client: ShardKVClient) -> Bool {
@@ -40,7 +40,7 @@ extension ClientOptions {
         return true
     }
 
-    /// The newest map that the servers have.
+    /// Asks the nodes for their shard maps, and returns the one with the highest epoch (version number).
     /// - Parameter nodes: the nodes to ask, or nil for all nodes.
     func mapInForce(
         _ client: ShardKVClient,
@@ -91,11 +91,12 @@ struct StatusReader {
     private let options: ClientOptions
     private let awaitsFile: Bool
     private let first: ShardMap
-    /// The client's map when it was last compared with the servers' map, and the version of theirs.
+    /// The client's map, and the epoch of the servers' map, when the two were last compared.
     private var checked: (map: ShardMap, epoch: UInt64)?
 
-    /// - Parameter deadline: how long to wait for a new cluster's first map. With a deadline, the reader also gives
-    ///   servers time to activate a map file that has just changed. With nil, it waits for neither.
+    /// - Parameter deadline: the time until which to wait for a new cluster's first map. If it is set, the reader also
+    ///   keeps using a recently changed map file, to give the servers time to activate it. If it is nil, the reader
+    ///   does neither.
     init(
         _ client: ShardKVClient,
         _ options: ClientOptions,

@@ -104,7 +104,8 @@ struct ClientOptions: ParsableArguments {
             configuration.tls = security.tlsOptions
             configuration.token = token
             configuration.note = { StandardStream.note("note: \($0)") }
-            // Keep the user's addresses as gateways even if `configure` replaces the source of the shard map.
+            // Keep the user's addresses as gateways, which forward requests to nodes that cannot be reached directly,
+            // even if `configure` replaces the source of the shard map.
             if let named = try? namedSource { configuration.connections.gateways = try named.gateways }
             configure(&configuration)
             return try ShardKVClient(configuration: configuration, logger: logger)
@@ -127,7 +128,8 @@ struct ClientOptions: ParsableArguments {
         }
     }
 
-    /// The addresses that route requests, for a command that makes its own connections.
+    /// The user's server addresses, which forward requests to nodes that cannot be reached directly. Commands that open
+    /// their own connections need them.
     var gateways: Gateways { (try? source.gateways) ?? Gateways() }
 
     private var source: ShardMapSource {

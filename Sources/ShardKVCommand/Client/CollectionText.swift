@@ -1,8 +1,8 @@
 import KVRedis
 
-/// Prints the hashes, sets, lists and sorted sets of the Redis port.
+/// Formats Redis hashes, sets, lists and sorted sets as text.
 enum CollectionText {
-    /// A heading, and then a line for each item. Returns nil unless the record is a collection in a Redis database.
+    /// Returns a heading followed by one line per item, or nil if the record is not a collection in a Redis database.
     static func lines(key: [UInt8], value: [UInt8]) -> [UInt8]? {
         guard key.withUnsafeBytes(RecordSpace.aclKey) != nil else { return nil }
         return value.withUnsafeBytes { value in

@@ -20,7 +20,7 @@ struct ExplainCommand: AsyncParsableCommand {
             """
     )
 
-    /// How often each replica is asked.
+    /// The number of reads sent to each replica to measure its latency.
     private static let samples = 5
 
     @Argument(help: "The key.")
@@ -43,7 +43,7 @@ struct ExplainCommand: AsyncParsableCommand {
         }
     }
 
-    /// - Returns: the text to print, and whether any replica answered.
+    /// Queries the key's replicas, and returns the report and whether any replica responded.
     private func explain(_ client: ShardKVClient, _ key: [UInt8]) async throws(ShardKVError) -> (String, Bool) {
         let replicas = try await client.explain(key, timeout: options.plainTimeout).replicas
         var records: [String: Result<GetResponse, ShardKVError>] = [:]

@@ -6,7 +6,7 @@ struct KeyValueAccess: Sendable {
     private let options: ClientOptions
     private let staleAllowed: Bool
 
-    /// - Parameter staleAllowed: see `ReadOptions`. --node implies it, because the user wants that node's local value.
+    /// - Parameter staleAllowed: whether reads may return a replica's local, possibly stale value. --node implies it.
     init(_ client: ShardKVClient, _ options: ClientOptions, staleAllowed: Bool = false) {
         self.client = client
         self.options = options
@@ -35,7 +35,7 @@ struct KeyValueAccess: Sendable {
         try await store.set(key, value, ttl: ttl, timeout: options.writeTimeout(valueBytes: value.count))
     }
 
-    /// - Returns: the version, or nil if the condition did not hold.
+    /// Stores a value if the condition holds. Returns the new version, or nil if the condition did not hold.
     func set(
         _ key: [UInt8],
         _ value: [UInt8],
@@ -47,7 +47,7 @@ struct KeyValueAccess: Sendable {
         return try await store.set(key, value, options: write)
     }
 
-    /// - Returns: nil if the key has no value.
+    /// Returns the key's remaining TTL, or nil if the key has no value.
     func ttl(of key: [UInt8]) async throws(ShardKVError) -> TTLArgument? {
         var options = readOptions
         options.omitsValue = true

@@ -39,7 +39,7 @@ extension RecordArchive {
     private struct FinalState {
         var version: Version
         var deadline: UInt64
-        /// The number of the value's record in its directory.
+        /// The position of the value's record among the records of its directory, counted from 0.
         var number: Int
         var directory: Int32
         var isLive: Bool
@@ -50,8 +50,9 @@ extension RecordArchive {
 
     private static let batchBytes = 1 << 20
 
-    /// - Parameter indexLimit: the most records whose versions are in memory at a time. The default takes about 100
-    ///   MiB.
+    /// Starts reading the archive in the background.
+    /// - Parameter indexLimit: the approximate limit on the number of keys in the in-memory index. The default needs
+    ///   about 100 MiB.
     func batches(_ survey: Survey, indexLimit: Int = 1_500_000) -> Batches {
         let (stream, continuation) = AsyncStream.makeStream(of: Result<Batch, CommandFailure>.self)
         let demand = DispatchSemaphore(value: 0)
@@ -107,7 +108,8 @@ extension RecordArchive {
         }
     }
 
-    /// Within a directory the last record of a key wins, and between directories the greatest version.
+    /// Returns the final state of each key that `isChosen` accepts. Within a directory, a key's last record wins.
+    /// Between directories, the greatest version wins.
     private func finalStates(_ survey: Survey, where isChosen: (UnsafeRawBufferPointer) -> Bool) throws(CommandFailure)
         -> [KeyDigest: FinalState]
     {

@@ -21,7 +21,7 @@ struct RecordArchive: Sendable {
         var greatestVersion = Version.none
         /// Whether each key is known to appear only once, as in a single finished backup.
         var hasDistinctKeys = false
-        /// Descriptions of any damage through which records are missing.
+        /// Descriptions of any damage that has caused records to be missing.
         var faults: [String] = []
 
         /// The number of records, including tombstones, TTL renewals and overwritten versions.
@@ -49,7 +49,8 @@ struct RecordArchive: Sendable {
     /// Opens the directories, including the subdirectories in which a node has set aside older copies of shards.
     init(_ directories: [String]) throws(CommandFailure) {
         var disks: [(path: String, disk: FileDisk)] = []
-        // Strip trailing slashes so that equal paths compare equal. A directory can be opened only once.
+        // Strip a trailing slash, so that a subdirectory that the user also named is recognized below. A directory can
+        // be opened only once.
         let named = directories.map { $0.count > 1 && $0.hasSuffix("/") ? String($0.dropLast()) : $0 }
         var paths = named[...]
         while let path = paths.popFirst() {

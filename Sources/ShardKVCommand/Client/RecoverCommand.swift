@@ -183,8 +183,8 @@ struct RecoverCommand: AsyncParsableCommand {
         }
     }
 
-    /// Throws if any node's status contradicts the loss. A partitioned node sees the other nodes as lost. Only a caller
-    /// that asks all nodes can detect this.
+    /// Throws if any node's status contradicts the claim that the data is lost. This command must check that, because
+    /// it asks all nodes: a single partitioned node sees healthy nodes as lost.
     private func requireLost(_ shard: Int, _ status: ClusterStatus) throws(CommandFailure) {
         guard let objection = status.objection(toRecovering: shard, without: without ?? "") else { return }
         throw CommandFailure("nothing was changed: \(objection); see shardkv status")
@@ -216,7 +216,7 @@ struct RecoverCommand: AsyncParsableCommand {
         return Self.connections(to: map, operatorOptions)
     }
 
-    /// Connections that servers accept as those of a cluster member.
+    /// Opens connections that authenticate with the cluster's secret, as a server's connections do.
     static func connect(
         to map: ShardMap,
         path: String,

@@ -1,7 +1,7 @@
 import KVSharding
 import KVWire
 
-/// What `shardkv recover` will do to each shard, and to which shards it has done that.
+/// The report of `shardkv recover`: the planned outcome for each shard, and the shards to which it has been applied.
 struct RecoverOutput {
     private var answers: [(shard: Int, answer: RecoverResponse)] = []
     private(set) var applied: Set<Int> = []
@@ -23,6 +23,7 @@ struct RecoverOutput {
         return shown.map { $0 + "\n" }.joined()
     }
 
+    /// The report for `--json`:
     /// `{"shards": [{"shard": 1, "outcome": "older_copy", "message": "…", "applied": true}]}`.
     var document: some Encodable {
         let shards = answers.map { shard, answer in

@@ -50,8 +50,9 @@ struct RedisCommand: ParsableCommand {
             try StandardStream.output.write(Array("database \(database) is sharded\n".utf8))
         }
 
-        /// The layout record first blocks the database, so no write can slip in after the check that it is empty. If
-        /// this command dies meanwhile, the record expires.
+        /// Marks the database as sharded in its layout record. The record is first set to `changing`, which blocks the
+        /// database, so that no write can follow the check that it is empty. That value has a TTL, in case this command
+        /// dies.
         private func shard(using access: KeyValueAccess) async throws {
             let (client, partition) = (access.client, RedisPartition(whole: database))
             let (key, sharded) = (RecordSpace.layout.prefix(in: partition), Array(DatabaseLayout.sharded.rawValue.utf8))
@@ -86,7 +87,7 @@ struct RedisCommand: ParsableCommand {
 /// Keeps a restore from mixing the records of an ordinary and a sharded Redis database, which would hide keys.
 struct RedisLayoutCheck {
     private let access: KeyValueAccess
-    /// The key prefixes that the restore has not met yet.
+    /// The key prefixes that no restored record has had yet. Only the first record with each prefix is checked.
     private var unchecked = (0..<RedisPartition.databaseCount).map(RedisPartition.init(whole:)).flatMap {
         [
             (prefix: RecordSpace.key.prefix(in: $0), partition: $0, isSharded: false),
@@ -97,7 +98,8 @@ struct RedisLayoutCheck {
 
     init(_ access: KeyValueAccess) { self.access = access }
 
-    /// - Throws: if the record belongs to a database that has the other layout in the cluster.
+    /// Checks a key before it is restored. Throws if its database is sharded in the backup but has ordinary keys in the
+    /// cluster, or has ordinary keys in the backup but is sharded in the cluster.
     mutating func admit(_ key: [UInt8]) async throws {
         guard key.starts(with: "{db".utf8), let index = unchecked.firstIndex(where: { key.starts(with: $0.prefix) })
         else { return }

@@ -144,7 +144,7 @@ struct RestoreCommand: AsyncParsableCommand {
         return Outcome(isSet: isSet, bytes: record.bytes, time: began.duration(to: .now))
     }
 
-    /// - Returns: false if the record has expired, or the condition did not hold.
+    /// Writes a record with its remaining TTL. Returns false if it has expired, or if the condition did not hold.
     private static func set(
         _ record: RecordArchive.Record,
         _ access: KeyValueAccess,

@@ -45,7 +45,7 @@ struct ShardReader {
     }
 
     /// Returns the nodes to try, in order. The shard's last known replicas come first, because during a move the nodes
-    /// in the map may not have it yet. Nodes that did not answer lately come last.
+    /// in the map may not have the shard yet. Nodes that have recently failed come last.
     private func nodes(of shard: Int) -> [String] {
         let wanted = map.members(of: shard)
         if wanted.isEmpty { return [] }

@@ -37,7 +37,8 @@ struct ShellCommand: AsyncParsableCommand {
     @OptionGroup var options: ClientOptions
 
     func run() async throws {
-        // Start the editor before the client. Until then, the terminal truncates long lines that are typed ahead.
+        // Start the editor before the client, because the terminal truncates long typed-ahead lines until the editor
+        // controls it.
         let editor = LineEditor()
         defer { editor?.close() }
         let input: any LineSource = editor ?? LineReader()
@@ -55,7 +56,7 @@ struct ShellCommand: AsyncParsableCommand {
                     break reading
                 }
             }
-            // On a terminal, the user has already seen the failures.
+            // Fail only if the input is not interactive. On a terminal, the user has already seen the failures.
             if editor == nil, failures > 0 { throw CommandFailure("commands that failed: \(failures)") }
         }
     }

@@ -61,7 +61,8 @@ struct StatusCommand: AsyncParsableCommand {
         }
     }
 
-    /// The pause before replicas are compared again. It is longer than a write takes to reach all of them.
+    /// The pause before the replicas' content hashes are compared again. It is longer than a write needs to reach all
+    /// replicas, so a difference that persists is real.
     private static let settlingTime = Duration.seconds(1)
 
     /// Polls until the cluster is ready or the deadline passes. Only the latest status decides, because a node may seem

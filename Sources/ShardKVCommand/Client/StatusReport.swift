@@ -2,7 +2,7 @@ import KVSharding
 import KVStatus
 import KVWire
 
-/// What `shardkv status` prints, and how it exits.
+/// The output and exit code of `shardkv status`.
 struct StatusReport {
     static let criticalExitCode: Int32 = 3
 
@@ -15,7 +15,7 @@ struct StatusReport {
     private let problems: [Problem]
     private let screen: Screen
 
-    /// - Parameter showsAll: the text may be longer than a screen.
+    /// - Parameter showsAll: if true, the report is not shortened to fit the screen.
     init(_ status: ClusterStatus, showsAll: Bool = false) {
         self.status = status
         problems = status.problems
@@ -58,7 +58,8 @@ struct StatusReport {
 
     private var headline: [String] {
         let survival = status.faultTolerance.map { [$0.summary] } ?? []
-        // The problems already explain why the cluster is not ready, except if shards do not accept request ids yet.
+        // Omit the obstacles to readiness if there are problems, which already explain them. The exception is shards
+        // that do not accept request ids yet.
         if problems.contains(where: { $0.severity != .notice }) {
             return problemLines + lines(ofObstacles: status.requestIDObstacles) + survival
         }
@@ -89,7 +90,7 @@ struct StatusReport {
 
     // MARK: Nodes
 
-    /// If not all nodes fit, the healthy ones are left out first.
+    /// Formats the table of nodes. If it needs more than `rows` rows, healthy nodes are omitted first.
     private func table(rows: Int) -> [String] {
         var table = TextTable(header: [
             "NODE", "ADDRESS", "ZONE", "VERSION", "STATE", "SHARDS", "KEYS", "MEMORY", "EPOCH", "MOVES",

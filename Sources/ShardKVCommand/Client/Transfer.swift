@@ -37,7 +37,7 @@ final class Transfer: Sendable {
         return try result.get()
     }
 
-    /// Counts records that have arrived.
+    /// Adds transferred records to the totals, and restarts the timeout for a stalled transfer.
     func advance(records: Int = 0, bytes: Int = 0) {
         state.withLock { state in
             state.recordCount += records
@@ -114,7 +114,8 @@ struct TransferWindow {
 
     init(mostBytes: Int) { self.mostBytes = mostBytes }
 
-    /// A window full of quick calls doubles the size, and one of slow calls halves it.
+    /// Adjusts the window after a call. A window's worth of quick calls doubles it, and a window's worth of slow calls
+    /// halves it.
     mutating func note(_ callBytes: Int, took time: Duration) {
         if time < Self.quick { bytes = min(bytes + callBytes, mostBytes) }
         if time > Self.slow { bytes = max(bytes - callBytes / 2, Self.leastBytes) }

@@ -50,7 +50,8 @@ struct LockCommand: AsyncParsableCommand {
     }
 
     func run() async throws {
-        // The lock is reported as lost a tenth of the TTL before it expires. The program must be dead by its expiry.
+        // Allow a twentieth of the TTL between SIGTERM and SIGKILL. The lock is reported as lost a tenth of the TTL
+        // before it expires, so the program is dead before anybody else can acquire it.
         let program = LockedProgram(command.map(RawArgument.bytes), grace: ttl / 20)
         let work = Task { [self] in try await hold(for: program) }
         let interruption = Atomic<Int32>(0)
@@ -73,7 +74,7 @@ struct LockCommand: AsyncParsableCommand {
         if exitCode != 0 { throw CommandFailure("", exitCode: exitCode) }
     }
 
-    /// - Returns: the program's exit code.
+    /// Runs the program while holding the lock, and returns its exit code.
     private func hold(for program: LockedProgram) async throws -> Int32 {
         let configure = { (configuration: inout ShardKVClient.Configuration) in
             durability.apply(to: &configuration)

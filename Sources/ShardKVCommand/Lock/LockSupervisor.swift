@@ -13,10 +13,11 @@ enum LockSupervisor {
     /// The order to send SIGTERM, and to kill the remaining descendants once the program has exited.
     static let terminate: UInt8 = 0
 
-    /// Locked while signals are sent, so that the supervisor does not exit halfway through the tree.
+    /// Whether the order `terminate` has arrived. The mutex is held while signals are sent, so that the supervisor
+    /// cannot exit after signalling only some of the descendants.
     private static let isTerminating = Mutex(false)
 
-    /// Exits with the program's exit code.
+    /// Runs the program, and exits with its exit code.
     /// - Parameter words: the pipe's descriptor, the program's process group, the program and its arguments.
     static func run(_ words: [String]) throws(CommandFailure) -> Never {
         guard words.count > 2, let orders = Int32(words[0]), let group = pid_t(words[1]),

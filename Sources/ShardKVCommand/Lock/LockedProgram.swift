@@ -8,7 +8,8 @@ final class LockedProgram: Sendable {
     private let arguments: [[UInt8]]
     /// The time between SIGTERM and SIGKILL.
     private let grace: Duration
-    /// Only the foreground process group may read a terminal, so there the program stays in this process's group.
+    /// Whether the program gets its own process group. If standard input is a terminal, it stays in this process's
+    /// group, because only the foreground group may read the terminal.
     private let hasOwnGroup = !StandardStream.input.isTerminal
     /// The pipe to the `LockSupervisor`, while the program runs.
     private let orders = Mutex<Int32?>(nil)
@@ -21,7 +22,7 @@ final class LockedProgram: Sendable {
     /// Forwards a signal to the program and its descendants.
     /// - Returns: false if the program is not running.
     func forward(_ number: Int32) -> Bool {
-        // A program in this process group has already received the terminal's SIGINT.
+        // Do not forward SIGINT to a program in this process group, which has already received it from the terminal.
         if hasOwnGroup || number != SIGINT { send(UInt8(number)) }
         return orders.withLock { $0 != nil }
     }
@@ -31,7 +32,7 @@ final class LockedProgram: Sendable {
     func run(environment: [String: String]) async throws(CommandFailure) -> Int32 {
         if Task.isCancelled { throw CommandFailure("the command was not started") }
         try ProcessTree.adoptOrphans()
-        // Ctrl-Z would stop the renewals, and leave a program in another group running.
+        // Ignore Ctrl-Z. It would suspend the lock's renewals while the program, in its own group, kept running.
         if hasOwnGroup { for number in ProcessTree.stopSignals { signal(number, SIG_IGN) } }
         let supervisor = try startSupervisor(environment)
         defer { orders.withLock { if let pipe = $0.take() { close(pipe) } } }
@@ -39,7 +40,7 @@ final class LockedProgram: Sendable {
             await withCheckedContinuation { continuation in
                 DispatchQueue.global().async {
                     let end = ProcessTree.wait(for: supervisor)
-                    // Somebody has killed the supervisor, so this process has inherited the program.
+                    // If the supervisor was killed, this process has inherited the program and must kill it.
                     if end.isSignalled { ProcessTree.killAll() }
                     continuation.resume(returning: end.exitCode)
                 }

@@ -11,9 +11,9 @@ struct MapDestination {
     let registry: (publisher: MapPublisher, routing: KeyRouting)?
 
     /// - Parameters:
-    ///   - isInForce: whether the file holds the servers' current map. If not, it may be that no server watches the
-    ///     file, so the registry is needed.
-    ///   - dryRun: nothing will be written.
+    ///   - isInForce: whether the file holds the servers' current map. If not, perhaps no server watches the file, so
+    ///     the map is also written to the registry if that is accessible.
+    ///   - dryRun: if true, nothing will be written, so it is no error if there is neither a file nor a registry.
     /// - Throws: if the registry is needed but unusable, or if the planner manages this cluster's map.
     static func open(
         _ path: String,

@@ -2,7 +2,8 @@ import KVStatus
 
 /// An error that makes the command print one line on standard error and exit.
 struct CommandFailure: Error, CustomStringConvertible {
-    /// The exit code: 0 for success, 1 for "not found" (or a wrong answer in `stress`), and 2 or more for an error.
+    /// The exit code: 0 for success, 1 for a negative result (such as "not found" or a failed condition), and 2 or more
+    /// for an error.
     let exitCode: Int32
     /// The message without the `error:` prefix. If it is empty, nothing is printed.
     let message: String

@@ -26,7 +26,7 @@ enum FollowedFile {
 
     /// Runs `body` under a lock that excludes other commands that change the same file.
     static func withLock(_ path: String, _ body: () throws -> Void) throws {
-        // Each change replaces the file, so the file itself cannot hold the lock.
+        // Lock the folder. Each change replaces the file, which would discard a lock on the file itself.
         let folder = try openFolder(of: resolve(path))
         defer { close(folder) }
         for _ in 0..<1000 {

@@ -6,7 +6,7 @@ import ShardKV
     import Foundation
 #endif
 
-/// What `--json` prints about one key: docs/client.md lists the fields.
+/// The `--json` output for one key. docs/client.md lists the fields.
 ///
 /// Versions and counters are strings, because many JSON parsers round numbers above 2^53.
 struct KeyDocument: Encodable {

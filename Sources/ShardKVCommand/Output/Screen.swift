@@ -12,7 +12,8 @@ struct Screen {
     /// Returns the number of terminal rows that the lines occupy after wrapping.
     static func height(of lines: [String]) -> Int { lines.reduce(0) { $0 + $1.count / columns + 1 } }
 
-    /// The text on one line. If it is too long, whole words are left out in its middle.
+    /// Returns the text as one line. If it needs more than `rows` rows, words in its middle are replaced by an
+    /// ellipsis.
     func shortened(_ text: String, toRows rows: Int = 2) -> String {
         // This leaves room for a prefix such as `error: `.
         let (text, limit) = (text.onOneLine, rows * Self.columns - 12)
@@ -38,7 +39,8 @@ struct Screen {
 }
 
 extension Sequence where Element: Hashable {
-    /// For each element, how many equal ones precede it. As a rank, it keeps one line of each kind before a second one.
+    /// For each element, the number of equal elements before it. As the rank for `Screen.fit`, it keeps one line of
+    /// each kind before a second line of any kind.
     var repetitions: [Int] {
         var counts: [Element: Int] = [:]
         return map { element in

@@ -21,8 +21,8 @@ enum StandardStream: Int32 {
         try Self.write(bytes, to: rawValue)
     }
 
-    /// As `write`, for a command that does more than print. If the reader is gone, work is left undone, so the exit
-    /// code is that of SIGPIPE and not 0.
+    /// Like `write`, for a command with side effects. If the pipe is closed, such a command leaves work undone, so it
+    /// exits with the code for SIGPIPE instead of 0.
     func writeReply(_ bytes: [UInt8]) throws(CommandFailure) {
         do throws(CommandFailure) { try write(bytes) } catch {
             throw error.exitCode == 0 ? CommandFailure("", exitCode: 128 + SIGPIPE) : error

@@ -119,8 +119,8 @@ struct NodeCommand: ParsableCommand {
             try json.print(Document(nodes: names, mayStop: true), or: "removed: \(names.listed) can be stopped\n")
         }
 
-        /// Fetches the plan for the removal. It retries briefly while the removal is blocked, a shard has no in-sync
-        /// replica, or no node answers.
+        /// Fetches the plan for the removal. It retries for up to `obstacleTime` while the removal is blocked, a shard
+        /// has no in-sync replica, or the request fails transiently.
         private func look() async throws(CommandFailure) -> (GetPlanResponse, RemovalReport) {
             let deadline = ContinuousClock.now + Self.obstacleTime
             while true {

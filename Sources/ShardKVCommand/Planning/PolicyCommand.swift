@@ -70,7 +70,8 @@ struct InitCommand: AsyncParsableCommand {
 
     func run() async throws { try StandardStream.output.write(await bootstrap()) }
 
-    /// - Returns: the text to print: the outcome, followed by the policy.
+    /// Writes the cluster's settings and policy to the registry. Returns the text to print: the outcome, followed by
+    /// the policy.
     func bootstrap() async throws(CommandFailure) -> String {
         let cluster = try OperatedCluster(registry)
         // Store the settings first, because waiting servers start as soon as the policy exists.

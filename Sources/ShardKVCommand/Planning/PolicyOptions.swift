@@ -11,7 +11,7 @@ struct PolicyOptions: ParsableArguments {
     @OptionGroup(title: "For a stopped cluster") var registry: RegistryOptions
     @OptionGroup var client: ClientOptions
 
-    /// - Returns: the policy after the change. An empty change only reads the policy.
+    /// Applies a change, and returns the resulting policy. An empty change only reads the policy.
     @discardableResult
     func change(_ change: ChangePolicyRequest) async throws(CommandFailure) -> PolicyReport {
         guard registry.location != nil else {
@@ -43,7 +43,8 @@ struct PolicyOptions: ParsableArguments {
         return try await client.withClient {
             $0.shardMap = .json(Array(map.json().utf8))
         } _: { connection throws(CommandFailure) in
-            // Prefer a running node's answer, because the planner knows more than the nodes' statuses show.
+            // Prefer a plan from a running node, whose planner tracks the nodes' health over time. The fallback has
+            // only their current statuses.
             if let plan = try? await askAnyNode(request, connection) { return plan }
             return try forecast(await ClusterStatus.ask(connection, map, timeout: client.plainTimeout).statuses)
         }

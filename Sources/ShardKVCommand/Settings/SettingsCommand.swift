@@ -82,7 +82,7 @@ struct SettingsCommand: AsyncParsableCommand {
 }
 
 extension SettingsReport {
-    /// Each setting under the name of its option.
+    /// One row per setting: the name of its option, and its value.
     var rows: [[String]] {
         [
             ["durability", levelName],

@@ -3,7 +3,7 @@ import KVCore
 import KVSharding
 import ShardKV
 
-/// The cluster's settings, as `server`, `init` and `settings` take them.
+/// The options for the cluster's settings, which `shardkv server`, `init` and `settings` share.
 struct SettingsOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp(

@@ -1,6 +1,7 @@
 import COpenSSL
 
-/// A CA in a folder, as NAME.pem and NAME.key. It issues P-256 certificates by RFC 5280, and never replaces a key.
+/// A certificate authority (CA), stored in a folder as NAME.pem and NAME.key. It issues RFC 5280 certificates for P-256
+/// keys, and never replaces an existing key.
 struct CertificateAuthority {
     static let lifetimeDays = 3650
 
@@ -44,7 +45,8 @@ struct CertificateAuthority {
         }
     }
 
-    /// Writes FILE.pem, and FILE.key unless it exists. So a renewal changes only one file, which is atomic.
+    /// Issues a certificate as FILE.pem, and generates FILE.key unless it exists. A renewal therefore replaces only one
+    /// file, and is atomic.
     /// - Parameter hosts: the addresses at which clients reach the holder. If it is empty, the certificate is valid
     ///   only for a client.
     func issue(_ file: String, in folder: PrivateFolder, to name: String, hosts: [HostName] = [], days: Int)
@@ -78,6 +80,7 @@ struct CertificateAuthority {
         return key
     }
 
+    /// Creates and signs a certificate for `key`.
     /// - Parameter issuer: the signing CA, or nil for a self-signed certificate.
     /// - Returns: the certificate as PEM.
     private static func sign(
@@ -107,7 +110,7 @@ struct CertificateAuthority {
             defer { X509_EXTENSION_free(field) }
             guard X509_add_ext(new, field, -1) == 1 else { throw failure }
         }
-        // Without a digest, OpenSSL takes the one that suits the key.
+        // Pass no digest algorithm, so that OpenSSL selects the default for the key.
         guard X509_sign(new, (issuer?.key ?? key).pointer, nil) > 0 else { throw failure }
         return try text { PEM_write_bio_X509($0, new) }
     }

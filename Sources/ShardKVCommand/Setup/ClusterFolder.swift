@@ -116,7 +116,8 @@ final class ClusterFolder {
     }
 
     private func createSecrets() throws {
-        // etcd admits every certificate of its CA, so the clients' certificates must come from another one.
+        // Create two CAs. etcd accepts every certificate from its CA, so that CA must not issue the certificates of
+        // ShardKV's clients.
         for name in ["ca", "etcd-ca"] { _ = try CertificateAuthority(name, in: own, creates: true) }
         if !own.has("secret") { try own.write("secret", ClusterSecret.random() + "\n") }
         let holders: [(String, Permissions)] = [("admin", [.read, .write, .administer]), ("app", [.read, .write])]
@@ -180,7 +181,8 @@ final class ClusterFolder {
     }
 
     private func etcdSettings(of host: Inventory.Host, _ name: String, _ number: Int) -> String {
-        // Later members join one at a time, and each must list exactly the members that etcd has by then.
+        // The founding members list each other. Later members join one at a time, and each must list exactly the
+        // members that etcd has once it is added.
         let isFounder = number <= inventory.members.count
         let peers = inventory.members.filter { isFounder || $0.member! <= number }
         return """

@@ -47,7 +47,8 @@ struct Inventory: Codable, Equatable {
     var retired: [Host] = []
     /// The etcd members up to this number have started. It is 0 if the cluster is not bootstrapped yet.
     var startedMembers = 0
-    /// The number of the newest node. No name is used twice, so a retired host that returns does no harm.
+    /// The number of the newest node. Numbers are never reused, so a retired host that comes back cannot be mistaken
+    /// for a new node.
     private var lastNode: Int
 
     /// Creates the inventory of a new cluster, and spreads etcd's members over the zones.

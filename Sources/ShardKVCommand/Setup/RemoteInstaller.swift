@@ -13,7 +13,8 @@ struct RemoteInstaller {
     /// A shell command that takes a host and a remote command, as ssh does.
     let ssh: String
 
-    /// - Returns: whether the host's node runs with older options than those installed.
+    /// Copies `folder` to the host, and runs one step there.
+    /// - Returns: whether the host's node needs a restart, because it runs with older options than those installed.
     @discardableResult
     func run(_ step: Step, on host: Inventory.Host, folder: String) throws(CommandFailure) -> Bool {
         let remote = """

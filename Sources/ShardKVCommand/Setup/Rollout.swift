@@ -81,8 +81,9 @@ struct Rollout {
         try folder.update { $0.startedMembers = $0.members.count }
     }
 
-    /// Replaces etcd members. It removes before it adds, as etcd's manual advises: a dead member and an unstarted one
-    /// would be half of four. etcd itself refuses a change that would cost its quorum.
+    /// Replaces etcd members. It removes the old member before it adds the new one, as etcd's manual advises. Otherwise
+    /// a cluster of three could have four members with only two running, which is no quorum. etcd itself refuses a
+    /// change that would lose its quorum.
     /// - Returns: the hosts whose nodes need a restart.
     private func replaceMembers() async throws -> [Inventory.Host] {
         guard !inventory.joiners.isEmpty else { return [] }
@@ -147,8 +148,8 @@ struct Rollout {
             try await NodeCommand.Remove.parse(names + ["--wait", timeoutArgument] + clientArguments).run()
         }
         for host in leaving {
-            // A node that the planner has already replaced must get no shards if it returns. One that never started is
-            // unknown to the cluster, which refuses the name.
+            // Mark the node as removed even if the planner has already replaced it, so that it gets no shards if it
+            // returns. Ignore a refusal: the cluster rejects the name of a node that never started.
             do throws(CommandFailure) { try await cluster.change(ChangePolicyRequest(remove: [host.node])) } catch {
                 if error.isTransient { throw error }
             }

@@ -84,7 +84,8 @@ final class LineEditor: LineSource, @unchecked Sendable {
                 ?? getenv("HOME").map({ String(cString: $0) + "/.shardkv_history" })
         else { return nil }
         var status = stat()
-        // libedit sets the file's permissions, which must not happen to a device such as /dev/null.
+        // Do not save to anything but a regular file. libedit changes the file's permissions, which must not happen to
+        // a device such as /dev/null.
         let isThere = stat(path, &status) == 0
         return path.isEmpty || isThere && status.st_mode & S_IFMT != S_IFREG ? nil : path
     }

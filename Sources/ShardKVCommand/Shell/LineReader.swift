@@ -1,8 +1,8 @@
 import Dispatch
 import Glibc
 
-/// Where the shell's commands come from. Both sources read on a thread of their own: a read that waits must not hold
-/// one of the few threads that run the client.
+/// A source of the shell's input lines. Implementations read on their own dispatch queue, so that a blocking read does
+/// not occupy one of the few threads that run the client.
 protocol LineSource {
     /// Returns the next line, or nil at the end of the input.
     func next() async throws(CommandFailure) -> LineSplitter.Line?

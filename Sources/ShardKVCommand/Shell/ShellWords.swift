@@ -23,7 +23,7 @@ struct ShellWords {
         return word
     }
 
-    /// - Throws: if a word is left.
+    /// Throws if any word has not been consumed.
     func end() throws(ShellSyntaxError) {
         if let upcoming { throw usage("unexpected '\(upcoming)'") }
     }
@@ -40,7 +40,7 @@ struct ShellWords {
         return transaction
     }
 
-    /// Reads what follows the name of a command that works on one key.
+    /// Parses the arguments of a single-key command, whose name has already been consumed.
     mutating func operation(_ command: String) throws(ShellSyntaxError) -> KeyOperation {
         let returnsValue = command.hasPrefix("get")
         var operation: KeyOperation

@@ -1,7 +1,7 @@
 import Dispatch
 import Glibc
 
-/// Calls back on Ctrl-C or SIGTERM, once; the second signal ends the process as usual.
+/// Calls a handler on SIGINT (Ctrl-C) or SIGTERM. A second signal of the same kind terminates the process as usual.
 struct EarlyEnd {
     private let sources: [any DispatchSourceSignal]
 

@@ -73,6 +73,7 @@ struct KeyHistory {
         begunGets.append(now)
     }
 
+    /// Records the end of a Get, and checks its answer.
     /// - Parameter answer: the Get's answer, or nil if the Get failed.
     /// - Returns: the violation, or nil if the answer is correct.
     mutating func endGet(began: UInt64, answer: Answer?, at now: UInt64, rules: Rules) -> WrongAnswer? {

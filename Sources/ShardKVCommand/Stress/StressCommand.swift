@@ -146,7 +146,7 @@ struct StressCommand: AsyncParsableCommand {
             configuration.limitsRetries = !unlimitedRetries
         }
         try await options.withClient(configure) { client throws(CommandFailure) in
-            // This runs beside the load, so that a hung server cannot delay the start.
+            // Check for debug builds concurrently with the load, so that a hung server cannot delay the start.
             let warning = Task { [options] in await Self.warnOfDebugServers(client, options) }
             let log = StressLog(isVerbose: StandardStream.error.isTerminal, write: StandardStream.note)
             let access = KeyValueAccess(client, options)

@@ -63,7 +63,7 @@ final class StressRecorder: Sendable {
         }
     }
 
-    /// - Returns: the latency in microseconds, and the violation if the answer is wrong.
+    /// Records the end of a Get. Returns its latency in microseconds, and the violation if the answer is wrong.
     func endGet(
         _ ticket: Ticket,
         _ result: Result<KeyHistory.Answer, StressFailure>
@@ -85,7 +85,7 @@ final class StressRecorder: Sendable {
         }
     }
 
-    /// - Returns: the latency in microseconds.
+    /// Records the end of a Set, and returns its latency in microseconds.
     func endSet(_ ticket: Ticket, _ result: Result<Void, StressFailure>) -> UInt64 {
         let ended = now()
         let latency = (ended - ticket.began) / 1000

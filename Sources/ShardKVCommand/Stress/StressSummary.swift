@@ -21,13 +21,13 @@ struct OperationResult {
     }
 }
 
-/// What a run of the stress tester found.
+/// The results of a stress test.
 struct StressSummary {
     var gets = OperationResult()
     var sets = OperationResult()
     /// The number of wrong answers, or nil if checking was off.
     var wrongAnswers: Int?
-    /// Requests that had to wait because too many were in flight: the rate was not kept.
+    /// The number of requests that were delayed because too many were already in flight.
     var heldBack = 0
     /// The time during which requests were sent.
     var elapsedSeconds = 0.0

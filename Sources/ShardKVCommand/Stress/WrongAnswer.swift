@@ -1,6 +1,6 @@
 /// Why a Get's answer cannot be right.
 enum WrongAnswer: Sendable, Hashable, CustomStringConvertible {
-    /// "Not found", though a value that cannot have expired was acknowledged before.
+    /// The Get found no value, although an earlier Set was acknowledged and its value cannot have expired.
     case missing
     /// A value that was overwritten before the Get began. `newer` is the overwriting Set, if that is still known.
     case stale(sequence: UInt64, newer: UInt64?)

@@ -35,7 +35,8 @@ final class AdminHandler: ChannelInboundHandler {
         if isDone { return }
         switch unwrapInboundIn(data) {
         case .head(let head): request = head
-        // No request here has a body, and one in tiny chunks takes long to parse.
+        // Close the connection if the request has a body. No path needs one, and a body in tiny chunks is expensive to
+        // parse.
         case .body:
             isDone = true
             context.close(promise: nil)
@@ -81,7 +82,8 @@ final class AdminHandler: ChannelInboundHandler {
         }
     }
 
-    /// A client may half-close the connection after its request, and still wait for the response.
+    /// Closes a half-closed connection only if its request is incomplete. A client may half-close after its request,
+    /// and still wait for the response.
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
         if event as? ChannelEvent == .inputClosed && !isDone { context.close(promise: nil) }
     }

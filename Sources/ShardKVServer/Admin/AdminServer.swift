@@ -33,13 +33,13 @@ package final class AdminServer: Sendable {
         contentType: "text/html; charset=utf-8"
     )
 
-    /// The time limit for a request and its answer, beyond the wait that it asks for. Then the connection is closed.
+    /// The time after which a connection is closed. A request with `?wait=SECONDS` gets that time in addition.
     static let connectionTime = TimeAmount.seconds(10)
 
     /// Above this limit the oldest connection is closed, so that this port cannot use up the file descriptors.
     private static let maxConnections = 64
 
-    /// A thread of its own: the connections to other nodes must not wait for this port.
+    /// The admin port has its own thread, so that it cannot delay the connections to other nodes.
     private static let eventLoopGroup = MultiThreadedEventLoopGroup(numberOfThreads: 1)
 
     /// The queue on which each slow path computes its response. With separate queues, a flood of requests cannot delay
@@ -55,7 +55,7 @@ package final class AdminServer: Sendable {
     private let channels = Mutex<[any Channel]>([])
     private let source = Mutex<Source?>(nil)
 
-    /// Binds the address and answers from then on.
+    /// Binds the address, and starts serving requests.
     package static func start(at address: ListenAddress, logger: Logger) async throws(StartFailure) -> AdminServer {
         let admin = AdminServer()
         do {
@@ -88,7 +88,7 @@ package final class AdminServer: Sendable {
         channel.closeFuture.whenComplete { _ in self.channels.withLock { $0.removeAll { $0 === channel } } }
     }
 
-    /// Starts reporting on this server, once it has started.
+    /// Makes `server` the source of the responses. Until then, the paths that need its data return 503.
     package func show(_ server: NodeServer) {
         let survey = server.makeSurvey()
         show(Source(reading: { server.reading }, cluster: survey.status))

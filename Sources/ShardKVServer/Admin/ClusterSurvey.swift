@@ -23,9 +23,10 @@ final class ClusterSurvey: Sendable {
         self.environment = environment
     }
 
-    /// Returns nil if the node has no shard map yet. Blocks the thread, for seconds if a node has just become
-    /// unreachable.
-    /// - Parameter isFresh: bypasses the cache. The call sleeps briefly instead, which also limits its rate.
+    /// Returns the cluster's status, or nil if the node has no shard map yet. It blocks the thread, for seconds if a
+    /// node has just become unreachable.
+    /// - Parameter isFresh: if true, the cache is bypassed. The call then sleeps briefly, which limits the rate of such
+    ///   queries.
     @Sendable func status(isFresh: Bool) -> ClusterStatus? {
         if isFresh { usleep(Self.pauseMilliseconds * 1000) }
         return last.withLock { last in

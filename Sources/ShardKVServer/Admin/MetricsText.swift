@@ -8,13 +8,13 @@ struct MetricsText {
 
     private(set) var text = ""
 
-    /// A gauge without labels.
+    /// Adds a metric with a single sample and no labels.
     mutating func add(_ name: String, _ help: String, _ value: Double, kind: Kind = .gauge) {
         describe(name, help, kind)
         sample(name, value: value)
     }
 
-    /// One sample for each value of a label.
+    /// Adds a metric with one sample for each value of a label.
     mutating func add(
         _ name: String,
         _ help: String,
@@ -39,7 +39,7 @@ struct MetricsText {
         Int64(exactly: value).map(String.init) ?? "\(value)"
     }
 
-    /// The format knows these three escapes and no other.
+    /// Escapes a label value. The format defines only these three escapes.
     private static func escaped(_ text: String) -> String {
         text.unicodeScalars.reduce(into: "") { result, scalar in
             switch scalar {

@@ -21,7 +21,7 @@ struct NodeReading: Sendable {
     var shedRequests = 0
     /// The open connections of clients and of other nodes.
     var connectionCount: Int
-    /// Connections that ended because they were too slow, since the start.
+    /// The number of connections that the server has closed for being too slow, since it started.
     var slowConnectionCount = 0
     /// All certificates that the node depends on.
     var certificates: [Certificate] = []

@@ -2,7 +2,7 @@ import Glibc
 
 /// The limits that a container or a systemd unit sets for this process, by cgroups of version 1 or 2.
 package enum ControlGroup {
-    /// The least memory limit of the process's group and those above it, in bytes. Nil if there is none.
+    /// The lowest memory limit among the process's cgroup and its ancestors, in bytes, or nil if there is none.
     package static var memoryLimitBytes: Int? { memoryLimitBytes(reading: read) }
 
     /// Version 1 writes "no limit" as a number near 2^63.
@@ -17,7 +17,8 @@ package enum ControlGroup {
             let (root, file) =
                 fields[1].isEmpty
                 ? ("/sys/fs/cgroup", "memory.max") : ("/sys/fs/cgroup/memory", "memory.limit_in_bytes")
-            // A container may see its own group at the root, whatever the path says.
+            // Check each level from the root down. In a container, the process's own cgroup may be mounted at the root,
+            // regardless of its path.
             let steps = fields[2].split(separator: "/").map(String.init)
             for depth in 0...steps.count {
                 let text = read(([root] + steps.prefix(depth) + [file]).joined(separator: "/")) ?? ""

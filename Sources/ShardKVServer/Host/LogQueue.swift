@@ -10,7 +10,7 @@ package final class LogQueue: TextOutputStream, Sendable {
     package static let standardError = LogQueue(descriptor: STDERR_FILENO)
 
     private struct State {
-        /// The memory of the lines that wait.
+        /// The memory that the queued lines use.
         var bytes = 0
         var droppedCount = 0
         /// The part of `droppedCount` that has already been reported in the log.
@@ -33,7 +33,7 @@ package final class LogQueue: TextOutputStream, Sendable {
     /// How many lines were dropped since the process started.
     var droppedCount: Int { state.withLock { $0.droppedCount } }
 
-    /// - Parameter line: ends with a line break.
+    /// Queues a line, which must end with a newline.
     package func write(_ line: String) {
         let bytes = line.utf8.count + Self.overheadBytes
         let fits = state.withLock { state in

@@ -7,7 +7,7 @@ import Synchronization
 package final class ServerSignals: Sendable {
     /// Yields an element for each shutdown signal after `beginServing`.
     let ends: AsyncStream<Void>
-    /// Gets an element for each request to reload.
+    /// Yields an element for each SIGHUP.
     let reloads: AsyncStream<Void>
 
     private let isServing = Atomic(false)

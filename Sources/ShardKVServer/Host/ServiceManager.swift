@@ -5,7 +5,7 @@ import KVStatus
 struct ServiceManager: Sendable {
     private let path: [UInt8]
 
-    /// Nil if no service manager waits for this process.
+    /// Returns nil if the process was not started by a service manager that expects notifications.
     init?() {
         guard let variable = getenv("NOTIFY_SOCKET") else { return nil }
         var path = Array(String(cString: variable).utf8)
@@ -15,7 +15,8 @@ struct ServiceManager: Sendable {
         self.path = path
     }
 
-    /// Reports why the node is not ready, until it is. So `systemctl restart` returns when the node serves its shards.
+    /// Reports the node's first obstacle as its status until the node is ready, and then reports READY. `systemctl
+    /// restart` therefore returns only when the node serves its shards.
     /// - Parameter obstacles: returns an empty list once the node is ready.
     func announceReadiness(_ obstacles: () -> [String]) async {
         var told = ""

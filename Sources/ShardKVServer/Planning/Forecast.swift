@@ -18,6 +18,7 @@ package struct Forecast {
         self.observation = observation
     }
 
+    /// Computes the moves that the planner would make, as if the nodes in `request.without` were removed.
     /// - Throws: INVALID_ARGUMENT for an unknown node; FAILED_PRECONDITION if there is no cluster, or no valid map.
     package func answer(_ request: GetPlanRequest) throws(RPCError) -> GetPlanResponse {
         let policy: ClusterPolicy
@@ -45,7 +46,7 @@ package struct Forecast {
         return answer
     }
 
-    /// A planner for which each node that answers is fit, unless it drains or its disk fails.
+    /// Creates a planner that treats each node with a status as healthy, unless it is draining or its disk is failing.
     private func planner(_ policy: ClusterPolicy, _ map: ShardMap) -> Planner {
         var conditions = map.nodes.mapValues { _ in Planner.Condition.silent }
         for status in statuses {

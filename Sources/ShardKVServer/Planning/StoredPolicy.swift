@@ -13,14 +13,14 @@ package struct StoredPolicy: Sendable {
 
     package init(_ registry: any Registry) { self.registry = registry }
 
-    /// - Throws: UNAVAILABLE if the registry fails.
+    /// Reads the cluster's metadata. Throws UNAVAILABLE if the registry fails.
     package func record() async throws(RPCError) -> ClusterRecord {
         do throws(RegistryError) { return try await ClusterRecord(reading: registry) } catch {
             throw RPCError(.unavailable, error.message)
         }
     }
 
-    /// Applies a change, unless the cluster cannot meet it.
+    /// Applies a change, unless it is invalid or would leave too few nodes for the replicas.
     /// - Returns: the policy in force. An empty change only reads it.
     package func change(_ change: ChangePolicyRequest) async throws(RPCError) -> PolicyReport {
         if change == ChangePolicyRequest() {
@@ -34,7 +34,8 @@ package struct StoredPolicy: Sendable {
     }
 
     /// Replaces the policy by compare-and-set.
-    /// - Parameter next: makes the policy from what the registry holds. It runs again if another writer was faster.
+    /// - Parameter next: computes the new policy from the current metadata. It is called again after a conflict with
+    ///   another writer.
     @discardableResult
     package func replace(_ next: (ClusterRecord) throws(RPCError) -> ClusterPolicy) async throws(RPCError)
         -> ClusterPolicy
@@ -51,13 +52,15 @@ package struct StoredPolicy: Sendable {
 }
 
 extension ClusterRecord {
-    /// The policy with which a cluster that follows a map file would be planned, or nil if there is no map.
+    /// The policy to adopt when a cluster switches from a map file to the planner. It is derived from the current map,
+    /// and is nil if there is no map.
     package var policyKeepingMap: ClusterPolicy? {
         guard var next = map.map(ClusterPolicy.init(keeping:)) else { return nil }
         next.replaceAfterMilliseconds = policy?.replaceAfterMilliseconds ?? next.replaceAfterMilliseconds
         return next
     }
 
+    /// Returns the policy, or throws if the cluster is not planned.
     /// - Parameter instead: the advice in the error if the cluster uses a map file.
     func plannedPolicy(or instead: String = "add --mode planned") throws(RPCError) -> ClusterPolicy {
         if let policy, policy.isPlanned { return policy }
@@ -74,7 +77,8 @@ extension ClusterRecord {
         )
     }
 
-    /// - Throws: INVALID_ARGUMENT, or FAILED_PRECONDITION if too few nodes would stay.
+    /// Returns `policy` with the change applied.
+    /// - Throws: INVALID_ARGUMENT for an invalid change, or FAILED_PRECONDITION if too few nodes would remain.
     package func applying(_ change: ChangePolicyRequest, to policy: ClusterPolicy) throws(RPCError) -> ClusterPolicy {
         if let fault = change.fault { throw RPCError(.invalidArgument, fault) }
         try requireKnown(change.remove)
@@ -121,7 +125,7 @@ extension ChangePolicyRequest {
     /// The longest duration that a policy accepts: 100 years.
     private static let maxMilliseconds: UInt64 = 36_500 * 86_400_000
 
-    /// Why no cluster can take this change, or nil if it is valid.
+    /// Why this change is invalid for any cluster, or nil if it is valid.
     package var fault: String? {
         if !(1...255).contains(replicas ?? 1) { return "--replicas must be 1…255" }
         if !(0...255).contains(minMembers ?? 0) { return "--min-members must be 0…255" }

@@ -7,7 +7,7 @@ import Synchronization
 ///
 /// Working memory is what the node uses for other things than records, such as the buffers of connections.
 final class MemoryFollower: Sendable {
-    /// After the working memory has shrunk by so much, the heap gives its free pages back.
+    /// The minimum drop in used working memory after which the heap's free pages are returned to the system.
     private static let trimBytes = 8 << 20
 
     private let limits: MemoryLimits
@@ -30,7 +30,8 @@ final class MemoryFollower: Sendable {
         )
         server.limitMemory(to: limits.connectionBytes(workingBytes: budget.workingBytes))
         node.setConnections(server.usage)
-        // Records do not live in the heap, so they cannot use what the other parts have freed there.
+        // Trim the heap once the used working memory has fallen well below its peak. Records are allocated outside the
+        // heap, so they cannot reuse its free pages.
         let used = budget.usedWorkingBytes
         guard peakBytes.max(used, ordering: .relaxed).newValue - used > max(Self.trimBytes, budget.workingBytes / 8)
         else { return }

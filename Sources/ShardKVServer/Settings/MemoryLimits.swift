@@ -19,8 +19,8 @@ package struct MemoryLimits: Sendable {
         chosenConnectionBytes = connectionBytes
     }
 
-    /// The memory that records may never use: a quarter, or an eighth from 512 MiB on, with room for the largest
-    /// request.
+    /// The memory that records may never use. It is a quarter of the total up to 64 MiB, but at least an eighth. It
+    /// also covers `--max-connection-memory`, and the buffers of the largest request up to half of the total.
     func reserveBytes(under settings: ClusterSettings) -> Int {
         let forRequest = min(totalBytes / 2, Self.copiesUnderWay * settings.storedLimits.maxPayloadBytes)
         return max(totalBytes / 8, min(totalBytes / 4, 64 << 20), forRequest, chosenConnectionBytes ?? 0)
@@ -41,13 +41,15 @@ package struct MemoryLimits: Sendable {
         totalBytes == 0 ? 64 << 20 : min(64 << 20, max(8 << 20, totalBytes / 32 / loopCount))
     }
 
-    /// The largest request for which the reserve can have room.
+    /// The size of the largest request that this node can handle. The request must fit into the connections' memory,
+    /// and its buffers into half of the total.
     var requestBytes: Int {
         let connectionBytes = chosenConnectionBytes ?? ServerConfiguration.defaultMemoryBudgetBytes
         return min(connectionBytes, totalBytes == 0 ? .max : totalBytes / 2 / Self.copiesUnderWay)
     }
 
-    /// The largest request size whose reserve takes little memory away from the records.
+    /// Like `requestBytes`, but the request's buffers may use only a quarter of the total, which leaves more memory for
+    /// records.
     var modestRequestBytes: Int { min(requestBytes, totalBytes == 0 ? .max : totalBytes / 4 / Self.copiesUnderWay) }
 
     /// How many connections fit when the records are at their limit, or nil if memory is unlimited.

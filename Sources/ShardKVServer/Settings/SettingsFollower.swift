@@ -5,10 +5,11 @@ import KVSharding
 import Logging
 import Synchronization
 
-/// A server's part in the cluster's settings. It decides those of a new cluster, refuses to start under settings that
-/// it cannot meet, and logs their changes.
+/// Applies the cluster's settings (durability level and size limits) to a server. It chooses the settings of a new
+/// cluster, refuses to start if the node lacks the disk or the memory that they require, and logs their changes.
 final class SettingsFollower: Sendable {
-    /// The settings by which the server divides its memory: the cluster's, or those that it would give a new cluster.
+    /// The settings at startup, which determine how the server divides its memory. They are the cluster's, or the ones
+    /// that this server would choose for a new cluster.
     let atStart: ClusterSettings
 
     private let options: SettingsChange
@@ -19,7 +20,8 @@ final class SettingsFollower: Sendable {
     /// The settings and the error that were logged last, so that only changes are logged.
     private let logged = Mutex<(settings: SettingsChange?, fault: String?)>((nil, nil))
 
-    /// Writes nothing to the registry, so a start that fails early does not fix a new cluster's settings.
+    /// Determines the settings at startup. It writes nothing to the registry, so that a start that fails early does not
+    /// commit a new cluster to its settings.
     /// - Throws: if the node cannot meet the settings.
     init(
         _ configuration: NodeServer.Configuration,
@@ -45,7 +47,8 @@ final class SettingsFollower: Sendable {
         try requireMet(settings, exist: existing != nil)
     }
 
-    /// - Parameter choices: a later one overrides an earlier one.
+    /// Chooses the settings of a new cluster.
+    /// - Parameter choices: the explicitly requested values. Later elements override earlier ones.
     static func settingsOfNewCluster(_ choices: [SettingsChange], hasDisk: Bool, _ memory: MemoryLimits)
         -> ClusterSettings
     {
@@ -55,7 +58,7 @@ final class SettingsFollower: Sendable {
             ClusterSettings(durability: durability, limits: Limits(maxKeyBytes: keyBytes, maxValueBytes: valueBytes))
         }
         if let chosen = choices.compactMap(\.maxValueBytes).last { return settings(valueBytes: chosen) }
-        // Nobody has asked for large values, so a server with little memory halves the default until it fits.
+        // No limit on values was requested, so halve the default until it suits this server's memory.
         var fitting = settings(valueBytes: Limits.defaultMaxValueBytes)
         while fitting.limits.maxValueBytes > 1024, fitting.limits.maxPayloadBytes > memory.modestRequestBytes {
             fitting = settings(valueBytes: fitting.limits.maxValueBytes / 2)
@@ -65,7 +68,7 @@ final class SettingsFollower: Sendable {
 
     /// Writes the node's capacity, and the settings of a new cluster, to the registry. Call it just before the node
     /// registers.
-    /// - Throws: if the node cannot meet the settings, which may have changed since `init`.
+    /// - Throws: if the node cannot satisfy the settings, which may have changed since this object was created.
     func join() async throws {
         while true {
             let stored = try await ClusterRecord(reading: registry).settings
@@ -95,8 +98,8 @@ final class SettingsFollower: Sendable {
         }
     }
 
-    /// Why the running node cannot meet the settings. That happens only to a node which was not in the shard map when
-    /// they changed.
+    /// Returns why the running node cannot satisfy the settings, or nil if it can. A change is checked against the
+    /// nodes in use, so this happens only to a node that was not in the shard map at the time.
     func objection(to settings: NodeSettings) -> String? { settings.value.objection(to: capacity) }
 
     private func requireMet(_ settings: ClusterSettings, exist: Bool) throws(StartFailure) {

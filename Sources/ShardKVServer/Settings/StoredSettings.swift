@@ -41,8 +41,9 @@ package struct StoredSettings: Sendable {
         }
     }
 
-    /// Leaves the choices of `shardkv init` for the cluster's first server.
-    /// - Returns: the settings in force if a server has started already, so that the choices have no effect.
+    /// Stores the options of `shardkv init`, from which the cluster's first server creates the settings.
+    /// - Returns: the existing settings if a server has already started, in which case `choices` is ignored. Otherwise
+    ///   nil.
     package func prepare(_ choices: SettingsChange) async throws(RegistryError) -> ClusterSettings? {
         while true {
             let record = try await ClusterRecord(reading: registry)
@@ -55,7 +56,8 @@ package struct StoredSettings: Sendable {
         }
     }
 
-    /// - Returns: the new revision, or nil if the value has changed since `revision`.
+    /// Replaces the settings by compare-and-set. Returns the new revision, or nil if they have changed since
+    /// `revision`.
     func replace(_ revision: UInt64, by settings: ClusterSettings) async throws(RegistryError) -> UInt64? {
         let change = RegistryChange(key: ClusterSettings.key, expected: revision, value: settings.json)
         guard case .written(let written)? = try await registry.replace([change]).first else { return nil }
@@ -64,7 +66,8 @@ package struct StoredSettings: Sendable {
 }
 
 extension ClusterRecord {
-    /// A node that was removed counts only while it still has a replica.
+    /// The nodes against which a change of the settings is checked. A removed node is included only while it still
+    /// holds a replica.
     fileprivate var nodesThatMustMeetSettings: Set<String> {
         let holders = Set(views.values.flatMap(\.replicas).map(\.node))
         return nodesInUse.subtracting(isPlanned ? policy?.removed ?? [] : []).union(holders)
