@@ -44,9 +44,8 @@ await_ready() {
     local status copied last="" told="" deadline=$((SECONDS + 600))
     # The planner may have changed the map.
     if status=$("$shardkv" shardmap get "${cluster[@]}" 2>/dev/null); then echo "$status" >"$map"; fi
-    until status=$("$shardkv" status --all --wait-ready 10 "${cluster[@]}"); do
-        # A copy shows as "3 from n1 (120 keys, …)".
-        copied=$(grep -oE '[0-9]+ from [^ ]+ \([0-9]+ keys' <<<"$status" || true)
+    until status=$("$shardkv" status --wait-ready 10 "${cluster[@]}"); do
+        copied=$("$shardkv" status --json "${cluster[@]}" | grep -oE '"copied_keys":[0-9]+' || true)
         [ "$copied" = "$last" ] || deadline=$((SECONDS + 600))
         last=$copied
         [ $SECONDS -lt $deadline ] || fail "the cluster is not ready: ${status%%$'\n'*}"

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
 import signal
 import tempfile
 import time
@@ -52,11 +51,11 @@ class Stress:
             raise MeasureError(f"{self.summary['wrong_responses']} wrong answers: {self._process.errors[-1000:]}")
         names, *rows = [line.split("\t") for line in self._log.read_text().splitlines()]
         self.latencies = [dict(zip(names, row)) for row in rows]
-        reads = re.search(r"Gets by node: (.*) requests=(\d+)", self._process.output)
-        self.attempts = int(reads[2]) if reads else 0
+        reads = self.summary["gets_by_node"]
+        self.attempts = sum(reads.values())
         self.cores = (self._cpu_seconds() - self._cpu_before) / (time.time() - self.began)
         self.mebibytes = sum(node.process.resident_bytes for node in self._cluster.nodes.values()) / 2**20
-        self.shares = {node: float(share) for node, share in re.findall(r"(\S+)=([\d.]+)%", reads[1] if reads else "")}
+        self.shares = {node: round(100 * count / self.attempts, 2) for node, count in reads.items()}
 
     def end(self) -> None:
         """Stops the load early."""

@@ -12,6 +12,18 @@ final class ServerProcess: Sendable {
         var redisPort = 0
     }
 
+    /// Each process has ports of its own, so that two processes of one node can run at the same time.
+    private struct Ports {
+        let native: Int
+        let admin: Int
+        let redis: Int
+
+        init() throws {
+            let free = try freePorts(3)
+            (native, admin, redis) = (free[0], free[1], free[2])
+        }
+    }
+
     private static let startTime = Duration.seconds(120)
 
     let node: String
@@ -35,11 +47,12 @@ final class ServerProcess: Sendable {
     func start() async throws {
         // A server does not start on a full disk. Times to live outlive a process by the wall clock.
         if cluster.options.hasDisks { for setting in Machine.Setting.allCases { try machine.set(setting, to: 0) } }
-        let child = try launch()
+        let ports = try Ports()
+        let child = try launch(at: ports)
         state.withLock { $0.child = child }
-        guard try await comesUp(child, by: .now + Self.startTime) else {
+        guard try await comesUp(child, at: ports, by: .now + Self.startTime) else {
             let reason = child.errors.split(separator: "\n").last { $0.lowercased().hasPrefix("error") } ?? ""
-            throw ChaosError("\(node) ended at its start: \(reason)")
+            throw ChaosError("\(node) exited during startup: \(reason)")
         }
         state.withLock { $0.isUp = true }
     }
@@ -50,12 +63,12 @@ final class ServerProcess: Sendable {
         defer { first?.signal(SIGKILL) }
         proxy.lead(to: nil)
         try await start()
-        if await first?.wait() == false { throw ChaosError("\(node) goes on beside its second process") }
+        if await first?.wait() == false { throw ChaosError("\(node) keeps running beside its second process") }
     }
 
     /// Starts a second process of the node, which has to give up.
     func startInVain() async throws {
-        let second = try launch()
+        let second = try launch(at: Ports())
         let hasExited = await second.wait()
         if try await second.finish().exitCode == 0 || !hasExited {
             throw ChaosError("a second \(node) was not refused")
@@ -83,10 +96,13 @@ final class ServerProcess: Sendable {
         }
     }
 
-    /// Each process chooses its own ports, so that two of one node can run at the same time.
-    private func launch() throws -> RunningProcess {
-        let ports = ["--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0", "--redis-listen", "127.0.0.1:0"]
-        return try cluster.launch(node, options: ports, environment: machine.environment)
+    private func launch(at ports: Ports) throws -> RunningProcess {
+        let options = [("--listen", ports.native), ("--admin-listen", ports.admin), ("--redis-listen", ports.redis)]
+        return try cluster.launch(
+            node,
+            options: options.flatMap { [$0, "127.0.0.1:\($1)"] },
+            environment: machine.environment
+        )
     }
 
     /// From now on the process may end.
@@ -100,28 +116,18 @@ final class ServerProcess: Sendable {
     }
 
     /// A server listens, then registers, and then shows its metrics.
-    private func comesUp(_ child: RunningProcess, by deadline: ContinuousClock.Instant) async throws -> Bool {
+    private func comesUp(_ child: RunningProcess, at ports: Ports, by deadline: ContinuousClock.Instant) async throws
+        -> Bool
+    {
         while child.isRunning {
             if ContinuousClock.now > deadline { throw ChaosError("\(node) does not start") }
-            let output = child.errors
-            if let port = Self.port(after: "listening on ", in: output),
-                let redis = Self.port(after: "serving Redis on ", in: output),
-                let admin = Self.port(after: "metrics at http://", in: output)
-            {
-                proxy.lead(to: port)
-                state.withLock { $0.redisPort = redis }
-                if await http("GET /metrics", port: admin) != nil {
-                    return true
-                }
+            if await http("GET /metrics", port: ports.admin) != nil {
+                proxy.lead(to: ports.native)
+                state.withLock { $0.redisPort = ports.redis }
+                return true
             }
             try await Task.sleep(for: .milliseconds(25))
         }
         return false
-    }
-
-    private static func port(after words: String, in text: String) -> Int? {
-        guard let end = text.firstRange(of: "\(words)127.0.0.1:")?.upperBound else { return nil }
-        let digits = text[end...].prefix(while: \.isNumber)
-        return digits.endIndex < text.endIndex ? Int(digits) : nil
     }
 }

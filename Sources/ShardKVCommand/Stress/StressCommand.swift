@@ -152,17 +152,15 @@ struct StressCommand: AsyncParsableCommand {
             let access = KeyValueAccess(client, options)
             let run = StressRun(configuration, target: ClusterTarget(access), log: log, latencies: latencies)
             let signals = EarlyEnd { run.stop() }
-            let summary = await run.run()
+            var summary = await run.run()
+            if summary.gets.succeeded > 0 { summary.getsByNode = client.readsByNode }
             signals.cancel()
             await warning.value
             if let last = run.recorder.lastFailure, summary.gets.succeeded + summary.sets.succeeded > 0 {
                 StandardStream.note("note: the last failure: \(last.code): \(last.message)")
             }
             var fault = Self.fault(summary, run.recorder.lastFailure)
-            do throws(CommandFailure) {
-                let shares = summary.gets.succeeded > 0 ? Self.shares(client.readsByNode) : ""
-                try StandardStream.output.write(summary.text + shares)
-            } catch { fault = fault ?? error }
+            do throws(CommandFailure) { try StandardStream.output.write(summary.text) } catch { fault = fault ?? error }
             if let json { try write(summary.document.jsonText, to: json) }
             if let fault { throw fault }
         }
@@ -187,15 +185,6 @@ struct StressCommand: AsyncParsableCommand {
         }
         guard let wrong = summary.wrongAnswers, wrong > 0 else { return nil }
         return CommandFailure("\(wrong) wrong answers", exitCode: 1)
-    }
-
-    /// Formats each node's percentage of the requests.
-    private static func shares(_ reads: [String: Int]) -> String {
-        let total = max(1, reads.values.reduce(0, +))
-        let shares = reads.sorted { NaturalOrder.precedes($0.key, $1.key) }.map { node, count in
-            "\(node)=\((100 * Double(count) / Double(total)).fixed(decimals: 2))%"
-        }
-        return "Gets by node: \(shares.joined(separator: " ")) requests=\(total)\n"
     }
 
     private var configuration: StressConfiguration {

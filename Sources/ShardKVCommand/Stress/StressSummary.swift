@@ -1,4 +1,5 @@
 import Histogram
+import KVSharding
 import KVStatus
 import ShardKVServer
 
@@ -33,6 +34,8 @@ struct StressSummary {
     var elapsedSeconds = 0.0
     /// Failed requests by status code.
     var failures: [String: Int] = [:]
+    /// The Get requests that each node received, including retries and hedged reads.
+    var getsByNode: [String: Int] = [:]
 
     var total: Int { gets.total + sets.total }
     var queriesPerSecond: Double { elapsedSeconds > 0 ? Double(total) / elapsedSeconds : 0 }
@@ -54,6 +57,12 @@ struct StressSummary {
         if heldBack > 0 { lines.append("Held back by --max-pending: \(heldBack)") }
         if !failures.isEmpty {
             lines.append("Failures: " + sortedFailures.map { "\($0.key)=\($0.value)" }.joined(separator: " "))
+        }
+        if case let requests = getsByNode.values.reduce(0, +), requests > 0 {
+            let shares = getsByNode.sorted { NaturalOrder.precedes($0.key, $1.key) }.map { node, count in
+                "\(node)=\((100 * Double(count) / Double(requests)).fixed(decimals: 2))%"
+            }
+            lines.append("Gets by node: \(shares.joined(separator: " ")) requests=\(requests)")
         }
         return lines.map { $0 + "\n" }.joined()
     }
@@ -83,6 +92,7 @@ struct StressSummary {
         let set: OperationDocument
         let heldBack: Int
         let failures: [String: Int]
+        let getsByNode: [String: Int]
         @Nullable var checkedResponses: Int?
         @Nullable var wrongResponses: Int?
 
@@ -94,6 +104,7 @@ struct StressSummary {
             set = OperationDocument(summary.sets)
             heldBack = summary.heldBack
             failures = summary.failures
+            getsByNode = summary.getsByNode
             checkedResponses = summary.wrongAnswers == nil ? nil : summary.gets.succeeded
             wrongResponses = summary.wrongAnswers
         }

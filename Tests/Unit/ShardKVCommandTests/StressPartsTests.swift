@@ -75,6 +75,7 @@ import Testing
         summary.gets.record(latencyMicroseconds: 9, isSuccess: false)
         summary.sets.record(latencyMicroseconds: 50, isSuccess: true)
         summary.failures = ["UNAVAILABLE": 1]
+        summary.getsByNode = ["n10": 1, "n2": 3]
         summary.elapsedSeconds = 2
         return summary
     }
@@ -89,6 +90,7 @@ import Testing
                 Get latency us: p50=200 p90=300 p99=300 p99.9=300 max=300
                 Set latency us: p50=50 p90=50 p99=50 p99.9=50 max=50
                 Failures: UNAVAILABLE=1
+                Gets by node: n2=75.00% n10=25.00% requests=4
 
                 """
         )
@@ -109,7 +111,10 @@ import Testing
     @Test func writesJSON() {
         let json = summary().document.jsonText
         #expect(json.hasPrefix(#"{"checked_responses":3,"elapsed_seconds":2,"#))
-        #expect(json.contains(#""succeeded":3},"held_back":"#) && json.contains(#""qps":2.5,"#))
+        #expect(
+            json.contains(#""succeeded":3},"gets_by_node":{"n10":1,"n2":3},"held_back":"#)
+                && json.contains(#""qps":2.5,"#)
+        )
         #expect(json.hasSuffix(#""total_requests":5,"wrong_responses":1}\#n"#))
         #expect(StressSummary().document.jsonText.contains(#""wrong_responses":null"#))
         #expect(StressSummary(failures: ["NOT_FOUND": 1]).document.jsonText.contains(#"{"NOT_FOUND":1}"#))
