@@ -3,6 +3,7 @@
 #elseif canImport(Musl)
     internal import Musl
 #endif
+internal import FoundationEssentials
 internal import ShardKV
 
 /// Measures the Swift client as a user's program calls it: many tasks, one client, one connection to each node. Prints
@@ -68,19 +69,33 @@ struct ClientBenchmark {
         cpuMicroseconds: Double
     ) {
         let count = result.latencies.count
-        let fields: [(String, String)] = [
-            ("peer", "\"shardkv\""),
-            ("operation", "\"\(options.operation.rawValue.uppercased())\""),
-            ("callers", "\(options.callers)"),
-            ("value_bytes", "\(options.valueBytes)"),
-            ("ops", "\(count)"),
-            ("ops_per_second", "\(Int(Double(count) / seconds))"),
-            ("p50_us", "\(result.latencies.microseconds(at: 0.5))"),
-            ("p99_us", "\(result.latencies.microseconds(at: 0.99))"),
-            ("client_cpu_us", count == 0 ? "null" : "\((cpuMicroseconds / Double(count) * 1000).rounded() / 1000)"),
-            ("errors", "\(result.errors)"),
-        ]
-        print("{\(fields.map { "\"\($0)\":\($1)" }.joined(separator: ","))}")
+        let report = Report(
+            operation: options.operation.rawValue.uppercased(),
+            callers: options.callers,
+            valueBytes: options.valueBytes,
+            ops: count,
+            opsPerSecond: Int(Double(count) / seconds),
+            p50Us: Double(result.latencies.microseconds(at: 0.5)),
+            p99Us: Double(result.latencies.microseconds(at: 0.99)),
+            clientCpuUs: count == 0 ? nil : cpuMicroseconds / Double(count),
+            errors: result.errors
+        )
+        let encoder = JSONEncoder()
+        encoder.keyEncodingStrategy = .convertToSnakeCase
+        do { print(String(decoding: try encoder.encode(report), as: UTF8.self)) } catch { fail("\(error)") }
+    }
+
+    private struct Report: Encodable {
+        let peer = "shardkv"
+        let operation: String
+        let callers: Int
+        let valueBytes: Int
+        let ops: Int
+        let opsPerSecond: Int
+        let p50Us: Double
+        let p99Us: Double
+        let clientCpuUs: Double?
+        let errors: Int
     }
 
     private static func fail(_ message: String) -> Never {

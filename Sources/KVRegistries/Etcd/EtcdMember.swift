@@ -19,10 +19,10 @@ extension EtcdRegistry {
     }
 
     package func addMember(peerURL: String) async throws(RegistryError) {
-        _ = try await call("/v3/cluster/member/add", #"{"peerURLs":["\#(peerURL)"]}"#)
+        _ = try await call("/v3/cluster/member/add", EtcdMessages.json(["peerURLs": [peerURL]]))
     }
 
     package func remove(_ member: EtcdPeer) async throws(RegistryError) {
-        _ = try await call("/v3/cluster/member/remove", #"{"ID":"\#(member.id)"}"#)
+        _ = try await call("/v3/cluster/member/remove", EtcdMessages.json(["ID": member.id]))
     }
 }

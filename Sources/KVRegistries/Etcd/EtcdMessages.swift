@@ -98,7 +98,8 @@ struct EtcdMessages {
         Transaction.Comparison(key: key(name), result: result, modRevision: String(revision))
     }
 
-    private static func json(_ request: some Encodable) -> String {
+    /// Encodes a request. Property names become snake case, and the keys of a dictionary stay as they are.
+    static func json(_ request: some Encodable) -> String {
         let encoder = JSONEncoder()
         encoder.keyEncodingStrategy = .convertToSnakeCase
         guard let json = try? encoder.encode(request) else { preconditionFailure("text and bytes always encode") }

@@ -105,12 +105,14 @@ package final class Etcd: Sendable {
     /// Removes a stopped member, and starts a new one with the same name at other ports.
     package func replace(_ name: String) async throws {
         let (index, other) = (names.firstIndex(of: name)!, members.first { $0.name != name }!)
-        let list = await call("cluster/member/list", "{}", at: other) ?? ""
-        guard let id = list.matches(of: /"ID":\s*"(\d+)",\s*"name":\s*"(\w+)"/).first(where: { $0.2 == name })?.1 else {
+        let list = await ask("cluster/member/list", for: MemberList.self, at: other)?.members ?? []
+        guard let id = list.first(where: { $0.name == name })?.id else {
             throw HarnessError("etcd has no member \(name): \(list)")
         }
         let (host, ports) = (members[index].host, try freePorts(3))
-        let changes = [("remove", #"{"ID": "\#(id)"}"#), ("add", #"{"peerURLs": ["http://\#(host):\#(ports[1])"]}"#)]
+        let changes: [(String, any Encodable & Sendable)] = [
+            ("remove", ["ID": id]), ("add", ["peerURLs": ["http://\(host):\(ports[1])"]]),
+        ]
         for (change, body) in changes {
             // etcd refuses changes until its members have been connected for 5 s.
             try await eventually("etcd takes the \(change)") {
@@ -121,7 +123,7 @@ package final class Etcd: Sendable {
             $0[index] = Member(name: name, host: host, clientPort: ports[0], peerPort: ports[1], observerPort: ports[2])
         }
         // The new member exits if the one that it asks has not applied the change. A read waits for that.
-        for member in members where member.name != name { _ = await call("kv/range", #"{"key": "AA=="}"#, at: member) }
+        for member in members where member.name != name { _ = await call("kv/range", ["key": Data([0])], at: member) }
         try FileManager.default.removeItem(atPath: dataPath(name))
         try launch(name, options: ["--initial-cluster-state", "existing"])
     }
@@ -162,7 +164,7 @@ package final class Etcd: Sendable {
     /// - Returns: false if etcd refused, as it does if nothing was written since the last compaction.
     package func compact() async -> Bool {
         guard let revision = await status(of: members[0])?.header.revision else { return false }
-        return await call("kv/compaction", #"{"revision": "\#(revision)"}"#, at: members[0]) != nil
+        return await call("kv/compaction", ["revision": revision], at: members[0]) != nil
     }
 
     private struct Status: Decodable {
@@ -175,17 +177,36 @@ package final class Etcd: Sendable {
         var leader: String?
     }
 
+    private struct MemberList: Decodable {
+        struct Entry: Decodable {
+            enum CodingKeys: String, CodingKey {
+                case id = "ID"
+                case name
+            }
+
+            var id: String
+            var name: String?
+        }
+
+        var members: [Entry]
+    }
+
     private func status(of member: Member) async -> Status? {
-        guard let body = await call("maintenance/status", "{}", at: member)?.drop(while: { $0 != "{" }) else {
+        await ask("maintenance/status", for: Status.self, at: member)
+    }
+
+    private func ask<Answer: Decodable>(_ method: String, for _: Answer.Type, at member: Member) async -> Answer? {
+        guard let body = await call(method, [String: String](), at: member)?.drop(while: { $0 != "{" }) else {
             return nil
         }
         let decoder = JSONDecoder()
         decoder.keyDecodingStrategy = .convertFromSnakeCase
-        return try? decoder.decode(Status.self, from: Data(body.utf8))
+        return try? decoder.decode(Answer.self, from: Data(body.utf8))
     }
 
-    private func call(_ method: String, _ body: String, at member: Member) async -> String? {
-        await http("POST /v3/\(method)", body: body, host: member.host, port: member.observerPort)
+    private func call(_ method: String, _ request: some Encodable, at member: Member) async -> String? {
+        guard let body = try? String(decoding: JSONEncoder().encode(request), as: UTF8.self) else { return nil }
+        return await http("POST /v3/\(method)", body: body, host: member.host, port: member.observerPort)
     }
 
     private func location(at port: (Member) -> Int) -> String {

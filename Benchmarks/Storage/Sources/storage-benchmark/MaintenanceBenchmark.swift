@@ -61,10 +61,24 @@ struct MaintenanceBenchmark {
 
     private func report(_ what: String, _ steps: StepTimes, _ table: Table) {
         emit(
-            "{\"benchmark\":\"maintenance\",\"what\":\"\(what)\",\"keys\":\(keyCount),\"steps\":\(steps.count),"
-                + "\"total_ms\":\(rounded(Double(steps.total) / 1e6)),"
-                + "\"longest_us\":\(rounded(steps.longestMicroseconds)),"
-                + "\"allocated_bytes\":\(table.pool.allocatedBytes)}"
+            Report(
+                what: what,
+                keys: keyCount,
+                steps: steps.count,
+                totalMs: rounded(Double(steps.total) / 1e6),
+                longestUs: rounded(steps.longestMicroseconds),
+                allocatedBytes: table.pool.allocatedBytes
+            )
         )
+    }
+
+    private struct Report: Encodable {
+        let benchmark = "maintenance"
+        let what: String
+        let keys: Int
+        let steps: Int
+        let totalMs: Double
+        let longestUs: Double
+        let allocatedBytes: Int
     }
 }

@@ -1,9 +1,13 @@
+import FoundationEssentials
 import Glibc
 import KVStorage
 
 /// Prints a line without buffering, because a run takes minutes.
-func emit(_ line: String) {
-    print(line)
+func emit(_ report: some Encodable) {
+    let encoder = JSONEncoder()
+    encoder.keyEncodingStrategy = .convertToSnakeCase
+    guard let json = try? encoder.encode(report) else { fatalError("a figure is not a finite number") }
+    print(String(decoding: json, as: UTF8.self))
     fflush(nil)
 }
 
