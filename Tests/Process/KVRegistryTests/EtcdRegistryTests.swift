@@ -98,23 +98,19 @@ import Testing
         for _ in connections { try await pool.take(while: { true }, connect: { throw POSIXError(.EIO) }).close() }
     }
 
-    @Test(arguments: [false, true]) func requestsWaitForTheHandshakeThatIsUnderWay(succeeds: Bool) async throws {
+    @MainActor @Test(arguments: [false, true])
+    func requestsWaitForTheHandshakeThatIsUnderWay(succeeds: Bool) async throws {
         let (socket, port) = try listen()
         defer { close(socket) }
         let endpoint = try EtcdAddress("etcd://127.0.0.1:\(port)/test").endpoints[0]
-        // A second request that begins too late makes a handshake of its own, so the test tries again.
-        try await eventually("the second request has shared the first one's outcome") {
-            let pool = ConnectionPool()
-            guard
-                let first = try? await pool.take(while: { true }, connect: { try await .init(to: endpoint, tls: nil) })
-            else { return false }
-            defer { first.close() }
-            let second = Task { try await pool.take(while: { false }, connect: { throw POSIXError(.EIO) }) }
-            try? await Task.sleep(for: .milliseconds(200))
-            if succeeds { first.established.succeed() } else { first.established.fail(POSIXError(.EPIPE)) }
-            guard case .failure(let error) = await second.result else { return false }
-            return succeeds ? error is CancellationError : (error as? POSIXError)?.code == .EPIPE
-        }
+        let pool = ConnectionPool()
+        let first = try await pool.take(while: { true }, connect: { try await .init(to: endpoint, tls: nil) })
+        defer { first.close() }
+        // An immediate task runs up to its first suspension, which is the wait for the first request's handshake.
+        let second = Task.immediate { try await pool.take(while: { false }, connect: { throw POSIXError(.EIO) }) }
+        if succeeds { first.established.succeed() } else { first.established.fail(POSIXError(.EPIPE)) }
+        let error = await #expect(throws: (any Error).self) { try await second.value }
+        #expect(succeeds ? error is CancellationError : (error as? POSIXError)?.code == .EPIPE)
     }
 
     @Test func allEntriesAreReadOnce() async throws {
