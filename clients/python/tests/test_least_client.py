@@ -2,41 +2,26 @@
 
 from __future__ import annotations
 
-import json
 import os
 import re
-import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
-from harness import reserved_port
+from harness import Cluster
 
 pytestmark = pytest.mark.skipif(
     not os.environ.get("SHARDKV_BINARY"), reason="SHARDKV_BINARY does not name the server's program"
 )
 ROOT = Path(__file__).parents[3]
-SHARDS = {"1": ["n1"], "2": ["n2"], "3": ["n2"]}
 
 
 @pytest.fixture(scope="module")
-def port(tmp_path_factory: pytest.TempPathFactory) -> Iterator[int]:
+def port() -> Iterator[int]:
     """The first node's, of a cluster whose shards are partly elsewhere."""
-    reservations = [reserved_port() for _ in range(2)]
-    ports = [each.getsockname()[1] for each in reservations]
-    nodes = {f"n{number}": {"address": "127.0.0.1", "port": port} for number, port in enumerate(ports, 1)}
-    path = tmp_path_factory.mktemp("cluster") / "map.json"
-    path.write_text(json.dumps({"numShards": len(SHARDS), "nodes": nodes, "shards": SHARDS}))
-    registry = str(path.with_name("registry"))
-    command = [str(ROOT / "scripts" / "run-cluster.sh"), str(path), "--", "--registry", registry]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as cluster:
-        assert cluster.stdout
-        assert "ready" in cluster.stdout.readline()
-        yield ports[0]
-        cluster.terminate()
-    for each in reservations:
-        each.close()
+    with Cluster(2, shard_map=[["n1"], ["n2"], ["n2"]], etcd_members=0, disks=False, secure=False) as cluster:
+        yield cluster.nodes["n1"].port
 
 
 @pytest.fixture(scope="module")
