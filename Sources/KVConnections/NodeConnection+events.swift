@@ -85,7 +85,10 @@ extension NodeConnection {
             let cause = frame.error
             // A rejected handshake means that the server expects TLS or another protocol, so a retry would fail too.
             let reason: Reason = cause.code == .invalidArgument && isConnecting ? .wrongPeer : .draining
-            drain(RPCError(.unavailable, "the node ends the connection: \(cause.message)", reason: reason), drops: true)
+            drain(
+                RPCError(.unavailable, "the node closed the connection: \(cause.message)", reason: reason),
+                drops: true
+            )
         case .ping where frame.header.flags & FrameFlags.acknowledgement == 0:
             var answer = ByteBuffer()
             answer.writeWithUnsafeMutableBytes(minimumWritableBytes: FrameHeader.byteCount) { bytes in

@@ -191,7 +191,7 @@ extension Problem {
             about: .shards,
             shards: shards,
             "waiting \(seconds) s for \(others.listed); the nodes that are back have every durable write",
-            remedy: "start \(others.listed), or wait: the shards then go on by themselves"
+            remedy: "start \(others.listed), or wait: the shards then resume automatically"
         )
     }
 
@@ -307,7 +307,7 @@ extension Problem {
             .nodeDown,
             .warning,
             nodes: [node],
-            "\(node) has ended, or its port refuses connections",
+            "\(node) has exited, or its port refuses connections",
             remedy: "start it, or see shardkv status"
         )
     }

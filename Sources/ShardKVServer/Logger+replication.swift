@@ -21,7 +21,7 @@ extension Logger {
         switch event {
         case .peerLost(let node, let milliseconds, let hasEnded):
             warning(
-                "\(node) \(hasEnded ? "has ended" : "has not answered for \(milliseconds) ms"): its shards go on without it"
+                "\(node) \(hasEnded ? "has exited" : "has not answered for \(milliseconds) ms"): its shards continue without it"
             )
         case .peerBack(let node): notice("\(node) answers again")
         case .clockDiffers(let node, let milliseconds):

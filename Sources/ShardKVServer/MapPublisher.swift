@@ -72,7 +72,7 @@ package actor MapPublisher {
     /// Returns a refusal if the map would route keys to other shards than the cluster does.
     private static func evaluate(_ map: ShardMap, by routing: KeyRouting) -> Outcome? {
         if map.hashTags != routing.hashTags {
-            let state = "hashTags is \(map.hashTags), and the cluster began with \(routing.hashTags)"
+            let state = "hashTags is \(map.hashTags), and the cluster was bootstrapped with \(routing.hashTags)"
             return .refused("\(state), which never changes: restore a backup into a new cluster")
         }
         if map.numShards != routing.shardCount {

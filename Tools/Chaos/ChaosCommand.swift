@@ -16,7 +16,7 @@ struct ChaosCommand: AsyncParsableCommand {
     /// The time that a history needs beside its faults: for two waits until it is ready, and for the last reads.
     private static let spareSeconds = 600.0
 
-    @Option(help: "How long faults go on in each history.")
+    @Option(help: "How long each history injects faults.")
     var seconds = 10.0
 
     @Option(help: "Decides what happens, and when; that of the first history.")

@@ -56,7 +56,7 @@ extension FakeCluster {
     private func perform(_ kind: FaultAction.Kind, _ question: Question, _ state: inout State) -> Reaction {
         let header = question.header
         switch kind {
-        case .honest, .hang, .dead, .stranger:
+        case .honest, .hang, .dead, .wrongPeer:
             return Reaction(bytes: answer(question, &state))
         case .value(let value):
             let message = GetResponse(value: value ?? [], wasFound: value != nil)

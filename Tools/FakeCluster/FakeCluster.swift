@@ -119,7 +119,7 @@ final class FakeCluster: Sendable {
             case .goAway(let error, _):
                 reaction.bytes = frame(.goAway, error)
                 reaction.closes = true
-            case .stranger(let name, let cluster):
+            case .wrongPeer(let name, let cluster):
                 (hello.node, hello.cluster) = (name, cluster ?? Self.name)
                 reaction.bytes = frame(.hello, hello)
             default: reaction.bytes = frame(.hello, hello)

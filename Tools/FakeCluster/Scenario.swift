@@ -106,7 +106,7 @@ struct FaultAction {
         /// Announces the end of the connection; closes it, or `answers` and leaves that to the client.
         case goAway(RPCError, answers: Bool)
         /// At this address is another node, or one of another cluster.
-        case stranger(String, cluster: String?)
+        case wrongPeer(String, cluster: String?)
     }
 
     var kind: Kind

@@ -109,9 +109,9 @@ struct ScenarioParser {
             let answers = line.take("answering")
             guard case .error(let error, _) = try error(&line) else { throw line.error("a status is missing") }
             return .goAway(error, answers: answers)
-        case "stranger":
+        case "wrong-peer":
             let name = try line.word("the name of the other node")
-            return .stranger(name, cluster: line.isAtEnd ? nil : try line.word("the other cluster"))
+            return .wrongPeer(name, cluster: line.isAtEnd ? nil : try line.word("the other cluster"))
         default: throw line.error("unknown action '\(word)'")
         }
     }

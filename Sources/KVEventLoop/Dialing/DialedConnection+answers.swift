@@ -123,7 +123,7 @@ extension DialedConnection {
             // Report a refused handshake as `wrongPeer`: a server that expects TLS or another protocol will refuse the
             // next attempt too.
             let reason: Reason = cause.code == .invalidArgument && !isOpen ? .wrongPeer : .draining
-            retire(RPCError(.unavailable, "the node ends the connection: \(cause.message)", reason: reason))
+            retire(RPCError(.unavailable, "the node closed the connection: \(cause.message)", reason: reason))
         default: break
         }
     }

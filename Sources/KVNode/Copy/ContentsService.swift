@@ -120,7 +120,7 @@ struct ContentsService {
     private func overflowed(_ shard: Int) -> RPCError {
         RPCError(
             .failedPrecondition,
-            "writes change shard \(shard) faster than its snapshot is read: begin again, over a faster link",
+            "writes change shard \(shard) faster than its snapshot is read: restart the copy over a faster link",
             reason: .stalePage
         )
     }
@@ -189,7 +189,7 @@ extension RPCError {
     static func stalePage(of shard: Int) -> RPCError {
         RPCError(
             .failedPrecondition,
-            "the page token is of an earlier copy of shard \(shard): begin again",
+            "the page token is from an earlier copy of shard \(shard): start over without it",
             reason: .stalePage
         )
     }

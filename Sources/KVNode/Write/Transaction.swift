@@ -114,7 +114,7 @@ extension TransactRequest {
         let remedy =
             routing.hashTags
             ? "give them the same tag, as in {user:7}:cart and {user:7}:orders"
-            : "a {tag} brings keys together only in a cluster that began with \"hashTags\": true in its map"
+            : "a {tag} brings keys together only in a cluster bootstrapped with \"hashTags\": true in its map"
         return "a transaction's keys must be in one shard, but \(describe(key)), and \(describe(other)): \(remedy)"
     }
 }

@@ -166,7 +166,7 @@ def try_alone(engine):
         assert (reply := connection.makefile("rb").readline()) == b":42\r\n", reply
     report("image", "a Lua script runs in its confined worker")
     assert engine.execute("alone", "get", "color") == "red" and engine.stop("alone") == [0]
-    report("image", "the command of the page runs one node, which `shardkv set` and `get` find")
+    report("image", "the documented command runs one node, which `shardkv set` and `get` find")
 
 
 def try_compose(engine):

@@ -52,7 +52,7 @@ static void receive_hello(session *self, const uint8_t *payload, size_t length) 
 static void receive_goaway(session *self, const uint8_t *payload, size_t length) {
     if (self->phase != SESSION_OPEN) return;
     Kv__Error *error = (Kv__Error *)decode(&kv__error__descriptor, payload, length);
-    snprintf(self->end_message, sizeof(self->end_message), "the server ends the connection: %s",
+    snprintf(self->end_message, sizeof(self->end_message), "the server closed the connection: %s",
              error != NULL ? error->message : "");
     session_free_message(error);
     self->phase = SESSION_DRAINING;

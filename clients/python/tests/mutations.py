@@ -44,8 +44,8 @@ MUTATIONS = [
         "self.close(ReplicaError(",
     ),
     Mutation(
-        "a stranger is asked",
-        "stranger",
+        "a wrong peer is asked",
+        "wrong-peer",
         "asked n1 get 1: 0 requests came; get at",
         "identity.py",
         "if hello.node != name and name not in self.addresses:",

@@ -31,7 +31,7 @@ ROUND_BYTES = 4 << 20
 
 class Batch(ABC, Generic[AnyMessage]):
     """A round sends the first attempt of each key, and waits while answers keep coming. The keys that have no response
-    then go on as calls of their own.
+    then continue as calls of their own.
 
     A `timeout` is for the whole batch. Without one, the batch takes as long as it needs while keys succeed; when rounds
     with failures have taken the client's timeout in all, no more keys are sent.

@@ -39,7 +39,7 @@ class Client:
 
     Text is taken as UTF-8. A time is a number of seconds, or a `timedelta`. A `timeout` includes all retries. A
     `durability` is "memory", "logged" or "durable". A call raises TypeError if an argument has a wrong type, else
-    ShardKVError. In a forked child the client goes on with connections of the child's own.
+    ShardKVError. In a forked child the client continues with connections of the child's own.
     """
 
     def __init__(

@@ -229,7 +229,7 @@ class Connection:
             self._stream.write(Frame(FrameType.PING, ACKNOWLEDGEMENT, request_id=frame.request_id).encode())
         elif frame.type == FrameType.GOAWAY:
             cause = ReplicaError.from_frame(frame)
-            message = f"the node ends the connection: {cause.message}"
+            message = f"the node closed the connection: {cause.message}"
             if not self.is_greeted:
                 self.close(self._no_hello(message, cause.reason))
             self.drain(ReplicaError(StatusCode.UNAVAILABLE, message, Reason.DRAINING))

@@ -129,7 +129,7 @@ class LockLostError(ShardKVError):
 class BeginAgainError(ShardKVError):
     """A watch cannot know what was deleted since its last change. Forget what you know of its keys.
 
-    If you go on iterating, the watch reports the existing values, and then their changes.
+    If you keep iterating, the watch reports the existing values, and then their changes.
     """
 
     def __init__(self) -> None:

@@ -36,7 +36,7 @@ RENEW_AFTER_SHARE = 1 / 4
 
 
 def uptime() -> float:
-    """Unlike `monotonic` on Linux, it goes on while the machine is suspended."""
+    """Unlike `monotonic` on Linux, it advances while the machine is suspended."""
     return time.clock_gettime(time.CLOCK_BOOTTIME) if hasattr(time, "CLOCK_BOOTTIME") else monotonic()
 
 
@@ -109,7 +109,7 @@ class _Tenure:
                 if not error.may_pass or monotonic() >= end:
                     raise
                 if not failures:
-                    logger.warning("the wait for the lock %r goes on: %s", self._key, error)
+                    logger.warning("the wait for the lock %r continues: %s", self._key, error)
                 await self._sleep(retry_wait(None, failures))
                 failures += 1
                 continue

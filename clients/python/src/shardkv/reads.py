@@ -94,7 +94,7 @@ class RunningRead(RunningCall[AnyMessage]):
         """The next request would be more than the caller asked for."""
 
     def adopt(self, nodes: list[str], answer: Answer, sent_at: float) -> None:
-        """Goes on after a first attempt at the first of the nodes."""
+        """Continues after a first attempt at the first of the nodes."""
         self._followed = self._route
         self._add(nodes)
         max_wait = self._prepare(self._candidates[0], sent_at)

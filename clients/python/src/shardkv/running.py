@@ -205,9 +205,9 @@ class RunningCall(ABC, Generic[Response]):
             is_indeterminate=self._may_have_happened,
             is_budget_exhausted=self._is_budget_exhausted,
         )
-        # Behind a forwarder, strangers at the nodes' own addresses are normal. Only those at the seeds count then.
+        # Behind a forwarder, wrong peers at the nodes' own addresses are normal, so only those at the seeds count.
         seeds = self._cluster.fallback.seeds
-        strangers = [node for (node, _), error in failures.items() if error.reason is Reason.WRONG_PEER]
-        is_replaced = any(node in seeds or not seeds for node in strangers)
+        wrong_peers = [node for (node, _), error in failures.items() if error.reason is Reason.WRONG_PEER]
+        is_replaced = any(node in seeds or not seeds for node in wrong_peers)
         failure.is_wrong_cluster = is_replaced and all(error.is_silence for error in failures.values())
         return failure

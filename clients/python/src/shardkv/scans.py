@@ -1,4 +1,4 @@
-"""Lists keys, a page at a time. The page token is the whole state, so any node can go on."""
+"""Lists keys, a page at a time. The page token is the whole state, so any node can continue."""
 
 from __future__ import annotations
 

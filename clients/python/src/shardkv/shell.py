@@ -43,7 +43,7 @@ class Shell:
                 return
 
     def _perform(self, line: bytes) -> bool:
-        """Returns whether to go on."""
+        """Returns whether to continue."""
         try:
             words = tokens(line)
             command = words[0][:32].lower() if words else b""

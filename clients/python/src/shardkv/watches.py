@@ -1,4 +1,4 @@
-"""Follows the changes of keys. The cursor is the whole state, so any node can go on."""
+"""Follows the changes of keys. The cursor is the whole state, so any node can continue."""
 
 from __future__ import annotations
 
@@ -134,7 +134,7 @@ class Watch(_Watch):
         return finish(self._next(timeout))
 
     def existing(self) -> Iterator[Change]:
-        """The changes until all values that `existing=True` asked for have been reported. The watch then goes on."""
+        """The changes until all values that `existing=True` asked for have been reported. The watch then continues."""
         while change := finish(self._next(None, ends_with_existing=True)):
             yield change
 
@@ -158,6 +158,6 @@ class AsyncWatch(_Watch):
         return await self._next(timeout)
 
     async def existing(self) -> AsyncIterator[Change]:
-        """The changes until all values that `existing=True` asked for have been reported. The watch then goes on."""
+        """The changes until all values that `existing=True` asked for have been reported. The watch then continues."""
         while change := await self._next(None, ends_with_existing=True):
             yield change

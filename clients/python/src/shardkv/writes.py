@@ -70,7 +70,7 @@ class RunningWrite(RunningCall[kv_pb2.WriteResponse]):
             series.begin(request.call)
 
     def adopt(self, answer: Answer, sent_at: float) -> None:
-        """Goes on after a first attempt at the route's primary."""
+        """Continues after a first attempt at the route's primary."""
         node, incarnation = self._target()
         self._note(self._add_attempt(node, answer, sent_at + self._max_wait), incarnation)
 
@@ -187,7 +187,7 @@ class RunningWrite(RunningCall[kv_pb2.WriteResponse]):
 
 
 class ReplicatedSet(RunningWrite):
-    """Sends the first attempt to all replicas at once. Unless all take it, the call goes on as an ordinary Set."""
+    """Sends the first attempt to all replicas at once. Unless all take it, the call continues as an ordinary Set."""
 
     def __init__(
         self, link: Link, route: Route, request: kv_pb2.SetRequest, series: CallSeries, deadline: float
