@@ -16,7 +16,7 @@ package final class FileDisk: Disk {
         if directory < 0 { throw DiskError(errno, "open \(path)") }
         if flock(directory, LOCK_EX | LOCK_NB) != 0 {
             let code = errno
-            close(directory)
+            // All properties are set, so `deinit` runs and closes the directory.
             throw code == EWOULDBLOCK
                 ? DiskError("use \(path)", "another process is using it") : DiskError(code, "lock \(path)")
         }

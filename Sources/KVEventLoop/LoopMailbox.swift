@@ -35,10 +35,8 @@ final class LoopMailbox: Sendable, LateAnswers {
     init() throws(ServerError) {
         epoll = try Epoll()
         wakeup = eventfd(0, Int32(EFD_NONBLOCK) | Int32(EFD_CLOEXEC))
-        if wakeup < 0 {
-            epoll.close()
-            throw ServerError(.system, "eventfd: \(String(cString: strerror(errno)))")
-        }
+        // All properties are set, so `deinit` runs after this error and closes `epoll`.
+        if wakeup < 0 { throw ServerError(.system, "eventfd: \(String(cString: strerror(errno)))") }
         epoll.add(wakeup, events: Epoll.readable, token: Self.wakeupToken)
     }
 

@@ -24,7 +24,7 @@ final class StressLog: Sendable {
 
     func begin(_ operation: String, perSecond: Double) {
         guard isVerbose else { return }
-        let rate = perSecond == perSecond.rounded() ? String(Int(perSecond)) : String(perSecond)
+        let rate = Int(exactly: perSecond).map(String.init) ?? String(perSecond)
         write("INFO[\(Self.timestamp(time(nil)))] Running \(operation) stress test at \(rate) QPS")
     }
 
