@@ -92,8 +92,8 @@ Script = Callable[[Request], Awaitable[Answer]]
 
 
 def patient(**changes: Any) -> Options:
-    """Times that a busy machine does not exceed, but for those that a test is about."""
-    defaults: dict[str, Any] = {"timeout": 30, "attempt_timeout": 15, "connect_timeout": 30}
+    """Options under which a busy machine changes nothing: long timeouts, and an order of reads that ignores speed."""
+    defaults: dict[str, Any] = {"timeout": 30, "attempt_timeout": 15, "connect_timeout": 30, "balancing": "round-robin"}
     return Options(**defaults | changes)
 
 

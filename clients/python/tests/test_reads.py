@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import time
 
 import pytest
 from fakes import Cut, FakeCluster, Refusal, Request, always, eventually, patient, then_store
 
-from shardkv import Reason, RetryBudgetExhaustedError, ShardKVError, StatusCode, health, kv_pb2
+from shardkv import Options, Reason, RetryBudgetExhaustedError, ShardKVError, StatusCode, health, kv_pb2
 from shardkv.frames import Method
 
 FOUND = kv_pb2.GetResponse(value=b"x", was_found=True).SerializeToString()
@@ -19,6 +20,25 @@ async def test_reads_are_spread_evenly(cluster: FakeCluster) -> None:
         for _ in range(30):
             assert await client.get("key") is None
     assert [len(node.calls(Method.GET)) for node in cluster.nodes.values()] == [10, 10, 10]
+
+
+async def test_reads_avoid_a_slow_replica_for_a_while(cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    now = time.monotonic()
+    for module in ("cluster", "reads"):
+        monkeypatch.setattr(f"shardkv.{module}.monotonic", lambda: now)
+
+    async def slowly(_: Request) -> bytes:
+        nonlocal now
+        now += 0.1
+        return FOUND
+
+    cluster["n1"].script = slowly
+    async with cluster, cluster.client(options=patient(balancing=Options().balancing)) as client:
+        for asked in (1, 2):
+            for _ in range(30):
+                await client.get("key")
+            assert len(cluster["n1"].calls(Method.GET)) == asked
+            now += 2
 
 
 async def test_a_failed_replica_is_followed_by_the_others_each_at_most_once(cluster: FakeCluster) -> None:

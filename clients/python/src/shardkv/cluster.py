@@ -5,6 +5,7 @@ from __future__ import annotations
 import itertools
 import random
 from collections.abc import Mapping
+from time import monotonic
 
 from . import kv_pb2
 from .call_ids import CallSeries
@@ -13,6 +14,7 @@ from .errors import ShardKVError
 from .fallback import Fallback
 from .health import NodeHealth
 from .identity import ServerVerifier
+from .latencies import Latencies
 from .options import Options
 from .replicated_sets import ReplicatedSets
 from .retries import RetryBudget
@@ -33,6 +35,7 @@ class Cluster:
         self.fallback = Fallback({}, is_forced=False)
         self.identity = ServerVerifier()
         self.health = NodeHealth()
+        self.latencies = Latencies()
         self.budget = RetryBudget(options.retry_ratio, options.retry_floor)
         self.spare_series: dict[int, list[CallSeries]] = {}
         """By shard: series without an open call, for locks."""
@@ -134,8 +137,15 @@ class Cluster:
         return self.route(self.routing.map.shard_of(key))
 
     def read_order(self, nodes: tuple[str, ...]) -> list[str]:
-        """The order in which a read asks the nodes: in turn, those that lately did not answer last."""
+        """The order in which a read asks the nodes: round-robin, with those that have recently failed at the end.
+
+        With least-cost balancing, a node gives its turn to the next one if that is much faster.
+        """
         first = next(self._turn) % len(nodes)
+        second = (first + 1) % len(nodes)
+        prefers_faster = self.options.balancing == "least-cost"
+        if prefers_faster and self.latencies.is_slower(nodes[first], nodes[second], monotonic()):
+            first = second
         return self.health.order(nodes[first:] + nodes[:first])
 
     def all_nodes(self) -> list[str]:

@@ -9,7 +9,7 @@ from time import monotonic
 from .routing import Route
 from .shard_map import Address
 
-PROBE_SECONDS = 2.0
+PROBE_SECONDS = 1.0
 """While requests are routed, one unreachable node is dialled this often."""
 
 

@@ -35,6 +35,8 @@ class Options:
     """Sends each Set that has no condition and is not durable to all replicas at once, and `set` then returns 0 in
     place of its version. It saves a round trip between replicas in different zones; elsewhere it only costs CPU.
     Durable Sets go through the primary, which the client logs once."""
+    balancing: Literal["least-cost", "round-robin"] = "least-cost"
+    """How reads are spread over a shard's replicas. "least-cost" takes the faster of two, if they differ clearly."""
     hedge_after: float | None = None
     """When a read also asks the next replica, if the first has not answered. None disables hedged reads."""
     retry_ratio: float = 0.1
@@ -67,6 +69,8 @@ class Options:
     def __post_init__(self) -> None:
         """Raises TypeError and InvalidArgumentError."""
         durability(self.durability)
+        if self.balancing not in ("least-cost", "round-robin"):
+            raise InvalidArgumentError(f"balancing must be 'least-cost' or 'round-robin', not {self.balancing!r}")
         if not isinstance(self.replicate, bool):
             raise TypeError(f"replicate must be a bool, not {type(self.replicate).__name__}")
         if self.tls is not False and not isinstance(self.tls, str | os.PathLike | SSLContext | None):

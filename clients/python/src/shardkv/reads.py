@@ -44,6 +44,8 @@ async def get(link: Link, key: bytes, request: bytes, began: float, timeout: flo
     except BaseException:
         answer.cancel()
         raise
+    ended = monotonic()
+    cluster.latencies.observe(nodes[0], ended - now, ended)
     if type(answer.outcome) is bytes:
         try:
             response = decoded(kv_pb2.GetResponse, answer.outcome)
