@@ -18,7 +18,8 @@ package struct Ejection {
     package private(set) var isEjected = false
     /// When the ejected node may next be probed.
     package private(set) var until: UInt64 = 0
-    private var errors = 0
+    /// The number of errors since the last answer or ejection.
+    private(set) var errors = 0
     /// The number of ejections in a row. It is reset when the node has been healthy for as long as the longest
     /// ejection.
     private var count = 0

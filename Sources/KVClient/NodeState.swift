@@ -24,6 +24,8 @@ package final class NodeState: Sendable {
     private let warmAt = Atomic<UInt64>(0)
     /// A copy of `ejection.isEjected` that needs no lock.
     private let isOut = Atomic(false)
+    /// Whether the node is ejected, or has failed since its last answer. Only then does an answer change `ejection`.
+    private let isFailing = Atomic(false)
     private let ejection = Mutex(Ejection())
     /// Counts the node's signs of life. It grows whenever responses arrive.
     private let signs = Atomic<UInt64>(0)
@@ -39,6 +41,7 @@ package final class NodeState: Sendable {
     package var failed: UInt64 { failures.load(ordering: .relaxed) }
     package var load: Int { Int(reportedLoad.load(ordering: .relaxed)) }
     package var isEjected: Bool { isOut.load(ordering: .relaxed) }
+    var hasFailedSinceLastAnswer: Bool { isFailing.load(ordering: .relaxed) }
     package var ejectedUntil: UInt64 { ejection.withLock { $0.until } }
 
     package func latencyMicroseconds(now: UInt64) -> Double { average.value(now: now) }
@@ -136,6 +139,7 @@ package final class NodeState: Sendable {
         let (before, after, result) = ejection.withLock { ejection in
             let before = ejection.isEjected
             let result = body(&ejection)
+            isFailing.store(ejection.isEjected || ejection.errors > 0, ordering: .relaxed)
             return (before, ejection.isEjected, result)
         }
         if before && !after {

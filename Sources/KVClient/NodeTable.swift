@@ -48,9 +48,10 @@ package final class NodeTable: Sendable {
 
     package func isEjected(_ name: String) -> Bool { state.withLock { $0.nodes[name]?.isEjected ?? false } }
 
-    /// Ends the ejection of a node that has answered. For a healthy node this costs one atomic load.
+    /// Ends the ejection of a node that has answered, and resets its count of errors. For a healthy node this costs one
+    /// atomic load.
     package func answered(_ node: NodeState, now: UInt64) {
-        guard node.isEjected else { return }
+        guard node.hasFailedSinceLastAnswer else { return }
         change(node, now: now) { $0.answered(now: now / 1000) }
     }
 

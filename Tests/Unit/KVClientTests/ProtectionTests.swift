@@ -111,7 +111,19 @@ import Testing
         #expect(ejection.isEjected)
     }
 
-    /// Every third answer of one node is an error, the others' are not.
+    @Test func errorsWithAnswersBetweenThemEjectNoNode() {
+        let table = NodeTable()
+        let node = table.state(of: "n1")
+        for _ in 0..<3 {
+            for _ in 1..<Ejection.errorsInARow { table.failed(node, isSilence: false, now: 0) }
+            #expect(!node.isEjected)
+            table.answered(node, now: 0)
+        }
+        for _ in 1...Ejection.errorsInARow { table.failed(node, isSilence: false, now: 0) }
+        #expect(node.isEjected)
+    }
+
+    /// Every second answer of one node is an error, the others' are not.
     @Test func aNodeThatFailsFarMoreOftenThanTheOthersIsAnOutlier() {
         let table = NodeTable()
         let nodes = ["n1", "n2", "n3"].map { table.state(of: $0) }
