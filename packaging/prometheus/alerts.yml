@@ -90,7 +90,7 @@ groups:
       - alert: ShardKVSlow
         expr: >
           histogram_quantile(0.99, sum by (instance, method, le) (
-            rate(shardkv_request_seconds_bucket{method=~"Get|Set|Delete"}[5m]))) > 0.1
+            rate(shardkv_request_seconds_bucket{method=~"Get|Set|Delete|Increment|Touch|Transact|Run"}[5m]))) > 0.1
         for: 10m
         labels: { severity: warning }
         annotations:

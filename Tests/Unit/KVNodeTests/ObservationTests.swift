@@ -8,8 +8,8 @@ import Testing
 @Suite struct ObservationTests {
     private func at(_ milliseconds: UInt64) -> MonotonicTime { MonotonicTime.zero + 100_000 + milliseconds }
 
-    @Test func theLoadIsThatOfClientsSinceTheLastSample() {
-        var (get, heartbeat) = (RequestMeter.Total(method: "Get"), RequestMeter.Total(method: "Heartbeat"))
+    @Test(arguments: ["Get", "Run"]) func theLoadIsThatOfClientsSinceTheLastSample(method: String) {
+        var (get, heartbeat) = (RequestMeter.Total(method: method), RequestMeter.Total(method: "Heartbeat"))
         var history = LoadHistory(now: at(0))
         for round in 1...100 {
             get.requests += 500
