@@ -158,8 +158,8 @@ struct LinkMonitor: Sendable {
             link.isCalled = isCalled
             guard isCalled else { continue }
 
-            // Report a peer as lost only after two lease periods, later than the failover, so that a short stall is not
-            // logged.
+            // Report a peer as lost once its process has exited, or after two leases of silence. That is later than the
+            // failover, so that a short stall is not logged.
             let hasEnded = roster.hasExited(link.process)
             let wasExpected = link.contactAt > .zero || now > link.knownSince + 5 * times.lease
             let isLost = wasExpected && (hasEnded || now > max(link.heardAt, awakeAt) + 2 * times.lease)

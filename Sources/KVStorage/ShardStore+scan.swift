@@ -69,8 +69,9 @@ struct ScanPage: ~Copyable {
 
     var isFull: Bool { bytes >= maxBytes || cost >= budget }
 
-    /// Passes the records of one segment to `show`, starting at the hash `position`, and returns the hash up to which
-    /// all records were visited. `show` returns the number of bytes that it copied. The caller holds the stripe's lock.
+    /// Passes one segment's records to `show` in hash order, starting at the hash `position`, and returns the last hash
+    /// that it has covered. It stops early at a limit on bytes or work, and skips a segment with no version above
+    /// `since`. `show` returns the number of bytes that it copied. The caller holds the lock of `stripe`, the table.
     ///
     /// A record's home slot, where probing for it starts, grows with its hash, and the record lies between that slot
     /// and the next empty one. So the records of one cluster (a run of full slots) have hashes below those of the next

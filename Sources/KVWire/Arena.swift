@@ -104,7 +104,7 @@ extension Arena {
         return pointer
     }
 
-    /// Copies a string into the arena as a C string. Any text after an embedded NUL is not sent.
+    /// Copies a string into the arena as a C string. If it contains a NUL, protobuf-c packs only the text before it.
     mutating func text(_ string: String) -> UnsafeMutablePointer<CChar> {
         let count = string.utf8.count + 1
         let copy = allocate(CChar.self, count: count)

@@ -60,7 +60,8 @@ final class DraftKeyspace: Keyspace {
         index.resize(to: 4, &state.pointee.draft, in: &memory)
     }
 
-    /// The draft with all writes. It points into this keyspace until `end`.
+    /// Returns the draft with the Run's writes, or throws the refusal that failed the Run. The draft points into this
+    /// keyspace's memory, so it is valid only until `end` is called.
     func result() throws(Refusal) -> Draft {
         if let failure = state.pointee.failure { throw failure }
         return state.pointee.draft

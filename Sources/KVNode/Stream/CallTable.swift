@@ -198,7 +198,8 @@ struct CallTable: ~Copyable {
         client.pointee.end -= 1
     }
 
-    /// Frees the heap-allocated responses for which `isOver` returns true.
+    /// Frees the large responses of the calls for which `isOver` returns true. The calls stay in the table, so a retry
+    /// is rejected as too old instead of running again.
     mutating func forgetLargeResponses(where isOver: (_ lane: UInt64, _ began: UInt64, Version) -> Bool) {
         for client in slots where responseBytes > 0 {
             for index in client.open.indices {

@@ -133,7 +133,7 @@ struct ShardStream: ~Copyable {
     /// How far the old data with which this replica started can be trusted, or nil if it started empty.
     var mark: CopyMark?
     /// If the shard was recovered from this node's copy, an upper bound on the start times of the calls applied to that
-    /// copy.
+    /// copy. It is nil if no bound is known, as for a copy that was mixed (see `Phase`) or has changed since.
     private(set) var inheritedCallCeiling: UInt64?
     /// Whether a joining replica has copied all records and the call table.
     var hasAllPages = false

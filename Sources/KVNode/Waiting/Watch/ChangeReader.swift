@@ -237,7 +237,8 @@ struct ChangeReader {
 }
 
 extension ShardStream {
-    /// The first version of the shard's stream. Earlier writes may have been lost with the shard's memory.
+    /// The version at which the shard's stream (replication log) began, when the shard was created or last recovered.
+    /// Writes from before a recovery may have been lost.
     var start: Version { Version(view: replicaState?.streamStart ?? 0, count: 0) }
 }
 
