@@ -671,7 +671,7 @@ struct  Kv__RunRequest
   Kv__RunRequest__WatchedKey **watched;
   /*
    * A command must satisfy all of these ACLs. The node that knows the caller adds that caller's ACL, because only the
-   * primary learns which keys a script uses.
+   * primary learns which keys a script uses. Applications leave it empty.
    */
   size_t n_acls;
   Kv__RunRequest__Acl **acls;
@@ -855,7 +855,8 @@ struct  Kv__GetShardContentsRequest
 
 
 /*
- * Selects the part of a shard that another server wants to copy.
+ * Selects the part of a shard that another server wants to copy. Applications do not use it; it is in this file because
+ * it is a field of GetShardContentsRequest.
  */
 struct  Kv__ShardCopy
 {

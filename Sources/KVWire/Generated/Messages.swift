@@ -995,7 +995,7 @@ package struct RunRequest: GeneratedMessage, Hashable {
     package var withVersion: Bool
     package var watched: [RunRequest.WatchedKey]
     /// A command must satisfy all of these ACLs. The node that knows the caller adds that caller's ACL, because only the
-    /// primary learns which keys a script uses.
+    /// primary learns which keys a script uses. Applications leave it empty.
     package var acls: [RunRequest.Acl]
 
     package init(
@@ -1610,7 +1610,8 @@ package struct GetShardContentsRequest: GeneratedMessage, Hashable {
     }
 }
 
-/// Selects the part of a shard that another server wants to copy.
+/// Selects the part of a shard that another server wants to copy. Applications do not use it; it is in this file because
+/// it is a field of GetShardContentsRequest.
 package struct ShardCopy: GeneratedMessage, Hashable {
     package var part: ShardCopy.Part
     /// The recipient must know this view, or a newer one.

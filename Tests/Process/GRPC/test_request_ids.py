@@ -52,6 +52,10 @@ class RequestTests(unittest.TestCase):
             self.assertEqual(answers, [answers[0]] * 3, method)
         self.assertEqual(answers[0].value, b"3")
 
+    def test_redis_commands_are_safe_to_retry_too(self) -> None:
+        request = kv.RunRequest(commands=b"*2\r\n$4\r\nINCR\r\n$6\r\nvisits\r\n", request_id=new_id())
+        self.assertEqual([store.Run(request, timeout=60).value for store in self.stores], [b":1\r\n"] * 3)
+
     def test_another_request_with_a_used_id_is_refused(self) -> None:
         request = kv.LockRequest(key=b"lock", owner=b"first", ttl_ms=600_000, request_id=new_id())
         granted = self.stores[0].Lock(request, timeout=60)
