@@ -94,7 +94,7 @@ import Testing
             return ClusterStatus(map: cluster.map, nodes: [cluster.status.nodes[0]]).problems.map(\.text)
         }
         let (ended, silent) = (try lines(hasEnded: true), try lines(hasEnded: false))
-        #expect(ended == ["n2 has ended, or its port refuses connections: start it, or see shardkv status"])
+        #expect(ended == ["n2 has exited, or its port refuses connections: start it, or see shardkv status"])
         #expect(silent == ["n1 does not reach n2: check the network between them"])
     }
 
