@@ -16,6 +16,9 @@ package struct SteadyClock: Sendable {
     /// The wall clock, in milliseconds since 1970.
     package static var wall: WallTime { WallTime(milliseconds: read(CLOCK_REALTIME)) }
 
+    /// The wall clock, in microseconds since 1970.
+    package static var wallMicroseconds: UInt64 { nanoseconds(of: CLOCK_REALTIME) / 1000 }
+
     /// Nanoseconds since an arbitrary start, to measure durations.
     package static var stopwatch: StopwatchTime { StopwatchTime(nanoseconds: nanoseconds(of: CLOCK_MONOTONIC)) }
 
@@ -25,7 +28,7 @@ package struct SteadyClock: Sendable {
     private static func nanoseconds(of clock: clockid_t) -> UInt64 {
         var time = timespec()
         clock_gettime(clock, &time)
-        return UInt64(time.tv_sec) * 1_000_000_000 + UInt64(time.tv_nsec)
+        return UInt64(max(0, time.tv_sec)) * 1_000_000_000 + UInt64(time.tv_nsec)
     }
 
     static func read(_ clock: clockid_t) -> UInt64 {

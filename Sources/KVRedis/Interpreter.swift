@@ -21,17 +21,17 @@ package final class Interpreter {
     @exclusivity(unchecked) package var maxCollectionBytes: Int
 
     let scripts: (any ScriptRunner)?
-    let budget = WorkBudget()
+    let budget: WorkBudget
+    let clocks: RunClocks
     @exclusivity(unchecked) var publisher = Publisher()
     private let parser = CommandParser()
 
-    package init(scripts: (any ScriptRunner)?, maxCollectionBytes: Int) {
+    package init(scripts: (any ScriptRunner)?, maxCollectionBytes: Int, clocks: RunClocks = .stopped) {
         self.scripts = scripts
+        self.clocks = clocks
+        budget = WorkBudget(clocks: clocks)
         self.maxCollectionBytes = maxCollectionBytes
     }
-
-    /// The work of the last Run, in steps of roughly 10 ns.
-    package var steps: Int { budget.steps }
 
     /// Executes the commands of a Run, and writes one reply for each. A Run that is not atomic ends early if it grows
     /// large, or before a script that may not start yet.

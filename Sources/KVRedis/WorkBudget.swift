@@ -1,21 +1,37 @@
-/// Bounds the time for which a Run (a batch of commands) blocks its shard. Instead of reading a clock it counts steps,
-/// each roughly 10 ns of work.
+/// Bounds the time for which a Run (a batch of commands) blocks its shard. Commands estimate their work in steps of
+/// 10 ns. An estimate can be far too low for odd input or on a slow machine, so a long Run also measures its CPU time,
+/// and the greater of the two counts.
 final class WorkBudget {
     /// The cost of hashing one name into a table, or of sorting it.
     static var hashSteps: Int { 16 }
     /// The cost of parsing or printing one floating-point number.
     static var floatSteps: Int { 64 }
+    /// The estimated work between two readings of the clock. Most Runs end before the first.
+    private static var stepsPerReading: Int { 4096 }
 
-    @exclusivity(unchecked) private(set) var steps = 0
+    private let clocks: RunClocks
+    @exclusivity(unchecked) private var steps = 0
+    @exclusivity(unchecked) private var nextReading = stepsPerReading
+    /// The thread's CPU time at the Run's first reading, in nanoseconds.
+    @exclusivity(unchecked) private var firstReading: Int?
+
+    init(clocks: RunClocks = .stopped) { self.clocks = clocks }
 
     /// Whether the Run has done so much work that it should end before its next command, unless it is atomic.
     var isLow: Bool { steps > 500_000 }
     var isExhausted: Bool { steps > 10_000_000 }
 
-    func reset() { steps = 0 }
+    func reset() { (steps, nextReading, firstReading) = (0, Self.stepsPerReading, nil) }
 
     func spend(_ count: Int) throws {
         steps += count
+        if steps >= nextReading { readClock() }
         if isExhausted { throw CommandError("ERR the command would take too long; split it into smaller ones") }
+    }
+
+    private func readClock() {
+        let now = clocks.cpuNanoseconds()
+        steps = max(steps, (now - (firstReading ?? now)) / 10)
+        (nextReading, firstReading) = (steps + Self.stepsPerReading, firstReading ?? now)
     }
 }

@@ -4,6 +4,7 @@ import KVEventLoop
 import KVGRPC
 import KVMembership
 import KVNode
+import KVRedis
 import KVRegistries
 import KVRegistry
 import KVScripting
@@ -240,7 +241,13 @@ struct Startup {
             noteMemory: { [weak redis = node.redis] in redis?.noteScriptMemory(change: $0) },
             warn: { [logger] in logger.warning("\($0)") }
         )
-        node.redis.configure(maxCollectionBytes: configuration.maxCollectionBytes) { ScriptWorkers(scripts) }
+        let clocks = RunClocks(
+            wallMicroseconds: { Int(SteadyClock.wallMicroseconds) },
+            cpuNanoseconds: { Int(SteadyClock.workNanoseconds) }
+        )
+        node.redis.configure(maxCollectionBytes: configuration.maxCollectionBytes, clocks: clocks) {
+            ScriptWorkers(scripts)
+        }
         return scripts
     }
 

@@ -67,8 +67,6 @@ final class DraftKeyspace: Keyspace {
         return state.pointee.draft
     }
 
-    /// The work of the Run's lookups and copies, in steps of roughly 10 ns.
-    var steps: Int { state.pointee.workBytes / 32 }
     var newestVersionRead: Version { state.pointee.newestVersionRead }
 
     /// Ends the Run, and frees its memory.

@@ -39,6 +39,7 @@ final class RunExecutor {
     private let replies = OutputBuffer(capacity: 16 << 10)
     private let keyspace: DraftKeyspace
     private let interpreter: Interpreter
+    private let clocks: RunClocks
     private let sampleParser = CommandParser()
     private let scripts: (any ScriptRunner)?
     /// The locations of the databases that are not sharded, by number.
@@ -48,15 +49,16 @@ final class RunExecutor {
     @exclusivity(unchecked) private var location: Location
     /// Whether no Run has been executed yet in this iteration of the event loop.
     @exclusivity(unchecked) private var isNewPass = true
-    @exclusivity(unchecked) private var stepsInPass = 0
-    /// The work limit for one iteration of the event loop, about 100 ms. Further Runs are refused as not ready and must
-    /// be retried, so that they do not delay heartbeats.
-    private static var maxStepsInPass: Int { 10_000_000 }
+    @exclusivity(unchecked) private var microsecondsInPass = 0
+    /// Once Runs have taken this long, further ones are retried in a later iteration of the event loop, so that
+    /// heartbeats are still answered.
+    private static var maxMicrosecondsInPass: Int { 100_000 }
 
     init(_ support: RedisSupport, _ table: ShardTable) {
         self.table = table
         scripts = support.makeScriptRunner()
-        interpreter = Interpreter(scripts: scripts, maxCollectionBytes: support.maxCollectionBytes)
+        clocks = support.clocks
+        interpreter = Interpreter(scripts: scripts, maxCollectionBytes: support.maxCollectionBytes, clocks: clocks)
         keyspace = DraftKeyspace(table.settings, maxCollectionBytes: support.maxCollectionBytes)
         wholeDatabases = (0..<RedisPartition.databaseCount).map { Location(RedisPartition(whole: $0), table.settings) }
         location = wholeDatabases[0]
@@ -96,10 +98,11 @@ final class RunExecutor {
         if !location.partition.isSharded { try checkLayout(in: draft.store) }
         if exchange(&isNewPass, with: false) {
             scripts?.beginPass()
-            stepsInPass = 0
+            microsecondsInPass = 0
         }
-        guard stepsInPass < Self.maxStepsInPass else { throw .notReady(shard: shard) }
-        defer { stepsInPass += interpreter.steps + keyspace.steps }
+        guard microsecondsInPass < Self.maxMicrosecondsInPass else { throw .notReady(shard: shard) }
+        let start = clocks.wallMicroseconds()
+        defer { microsecondsInPass += max(0, clocks.wallMicroseconds() - start) }
         scripts?.beginRun()
         keyspace.begin(request, in: location.partition, tag: tag, on: draft)
         do throws(RunFailure) {

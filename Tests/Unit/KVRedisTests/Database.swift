@@ -12,8 +12,8 @@ final class Database: Keyspace {
     private(set) var records: [[UInt8]: KeyspaceRecord] = [:]
     private var memory: [UnsafeMutableRawBufferPointer] = []
 
-    init(scripts: (any ScriptRunner)? = nil) {
-        interpreter = Interpreter(scripts: scripts, maxCollectionBytes: 64 << 10)
+    init(scripts: (any ScriptRunner)? = nil, clocks: RunClocks = .stopped) {
+        interpreter = Interpreter(scripts: scripts, maxCollectionBytes: 64 << 10, clocks: clocks)
     }
     deinit { for block in memory { block.deallocate() } }
 

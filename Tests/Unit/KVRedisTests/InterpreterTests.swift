@@ -1,5 +1,6 @@
 import KVRedis
 import KVSharding
+import Synchronization
 import Testing
 
 /// The limits, and hostile input. Tests/Process/Redis compares the ordinary replies with those of a real Redis.
@@ -84,6 +85,17 @@ struct InterpreterTests {
         let commands = Array(repeating: "SSCAN k 0 MATCH " + String(repeating: "*", count: 1024), count: 160)
         #expect(try database.run(commands).replies.count == 8)
         #expect(throws: RunFailure.longRun) { try database.run(commands, atomic: true) }
+    }
+
+    @Test func workThatIsSlowerThanItsEstimateIsBoundedToo() throws {
+        let commands = [String](repeating: "INCRBYFLOAT k x", count: 1000)
+        #expect(try Database().run(commands, atomic: true).remaining == 0)
+        let time = Atomic(0)
+        let slow = RunClocks(
+            wallMicroseconds: { 0 },
+            cpuNanoseconds: { time.add(30_000_000, ordering: .relaxed).newValue }
+        )
+        #expect(throws: RunFailure.longRun) { try Database(clocks: slow).run(commands, atomic: true) }
     }
 
     @Test func busyScriptsEndARunButDoNotCutATransaction() throws {
