@@ -8,6 +8,8 @@ package struct ScriptCall {
     /// Whether the script may only read, as with EVAL_RO and EVALSHA_RO.
     package var isReadOnly: Bool
     package var maxCollectionBytes: Int
+    /// The time that TIME reports throughout the script, in microseconds since 1970.
+    package var startMicroseconds: Int
 
     package init(
         sha: Bytes,
@@ -15,7 +17,8 @@ package struct ScriptCall {
         keys: Arguments,
         arguments: Arguments,
         isReadOnly: Bool,
-        maxCollectionBytes: Int
+        maxCollectionBytes: Int,
+        startMicroseconds: Int
     ) {
         self.sha = sha
         self.source = source
@@ -23,6 +26,7 @@ package struct ScriptCall {
         self.arguments = arguments
         self.isReadOnly = isReadOnly
         self.maxCollectionBytes = maxCollectionBytes
+        self.startMicroseconds = startMicroseconds
     }
 }
 

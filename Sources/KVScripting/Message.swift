@@ -6,8 +6,9 @@ import KVWire
 enum MessageKind: Int {
     /// Asks the worker to compile a script. Field: the source.
     case compile
-    /// Asks the worker to run a script. Fields: the SHA-1, flags for RESP3 and read-only, the keyspace's time and
-    /// version, the size limits of values and collections, KEYS, ARGV, and the fields of `record` for some of the keys.
+    /// Asks the worker to run a script. Fields: the SHA-1, flags for RESP3 and read-only, the script's start time,
+    /// the keyspace's time and version, the size limits of values and collections, KEYS, ARGV, and the fields of
+    /// `record` for some of the keys.
     case run
     /// The server's answer to `needSource`. Field: the script's source.
     case source

@@ -53,6 +53,7 @@ struct ScriptExchange {
         request.add(call.sha)
         request.add(reply.resp3)
         request.add(call.isReadOnly)
+        request.add(call.startMicroseconds)
         request.add(Int(keyspace.now))
         request.add(Int(truncatingIfNeeded: keyspace.version))
         request.add(keyspace.maxValueBytes)

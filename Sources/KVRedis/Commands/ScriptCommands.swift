@@ -97,7 +97,8 @@ enum ScriptCommands {
             keys: call.arguments.rebased(3..<3 + keyCount),
             arguments: call.arguments.rebased(3 + keyCount..<call.count),
             isReadOnly: !call.info.writes,
-            maxCollectionBytes: call.interpreter.maxCollectionBytes
+            maxCollectionBytes: call.interpreter.maxCollectionBytes,
+            startMicroseconds: call.nowMicroseconds
         )
         try runner(call).run(script, in: call.keyspace, reply: call.reply)
     }

@@ -6,8 +6,9 @@ enum ServerCommands {
     }
 
     static func time(_ call: Call) {
+        let now = call.nowMicroseconds
         call.reply.array(2)
-        call.reply.bulk(String(call.now / 1000))
-        call.reply.bulk(String(call.now % 1000 * 1000))
+        call.reply.bulk(String(now / 1_000_000))
+        call.reply.bulk(String(now % 1_000_000))
     }
 }

@@ -2,16 +2,23 @@ import CSandbox
 import Glibc
 import KVRedis
 import KVWire
+import Synchronization
 
 /// The child process `shardkv script-worker MEMORY_BYTES`. It runs one script at a time for its parent.
 ///
 /// It simply exits when it runs out of memory, or when anything else goes wrong. The parent then replies with an error.
 package final class ScriptWorker {
     package static let command = "script-worker"
+    /// The time at which the server started the current script. The worker reads no clock of its own.
+    private static let startMicroseconds = Atomic(0)
 
     private let channel: Channel
     private let keyspace: BorrowedKeyspace
-    private let interpreter = Interpreter(scripts: nil, maxCollectionBytes: 0)
+    private let interpreter = Interpreter(
+        scripts: nil,
+        maxCollectionBytes: 0,
+        clocks: RunClocks(wallMicroseconds: { startMicroseconds.load(ordering: .relaxed) }, cpuNanoseconds: { 0 })
+    )
     private let reply = OutputBuffer(capacity: 16 << 10)
     private let memoryBytes: Int
     private lazy var lua = makeLua()
@@ -65,6 +72,7 @@ package final class ScriptWorker {
         defer { extendLifetime(sha) }
         let writer = ReplyWriter(reply, resp3: try request.flag())
         keyspace.isReadOnly = try request.flag()
+        Self.startMicroseconds.store(try request.number(), ordering: .relaxed)
         keyspace.now = Int64(try request.number())
         keyspace.version = UInt64(truncatingIfNeeded: try request.number())
         keyspace.maxValueBytes = try request.number()

@@ -240,6 +240,14 @@ def test_script_is_retried_if_its_worker_does_not_run(alone: Cluster, number: in
         eventually("the worker is reaped", lambda: not Path(f"/proc/{oldest}").exists())
 
 
+def test_each_script_has_a_time_of_its_own(client: redis.Redis) -> None:
+    """Sliding-window rate limiters use TIME as the member that stands for a request."""
+    batch = client.pipeline(transaction=False)
+    for _ in range(300):
+        batch.eval("local t = redis.call('time') return redis.call('zadd', KEYS[1], t[1], t[1] .. t[2])", 1, "window")
+    assert sum(batch.execute()) == 300
+
+
 def test_workers_start_on_demand_are_confined_and_die_with_their_server() -> None:
     def charged() -> int:
         return int(cluster.nodes["n1"].metric('memory_part_bytes{part="scripts"}'))

@@ -52,7 +52,8 @@ struct WorkerMessageFuzzTests {
                 keys: none,
                 arguments: none,
                 isReadOnly: round % 5 == 0,
-                maxCollectionBytes: 8
+                maxCollectionBytes: 8,
+                startMicroseconds: 0
             )
             let channel = try Self.channel(delivering: message())
             do {
