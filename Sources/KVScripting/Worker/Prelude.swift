@@ -89,8 +89,37 @@ let luaPrelude = #"""
       return math.random(...)
     end
 
+    -- LuaJIT's order of a table's keys differs between processes, and scripts compare JSON. So keys are sorted.
+    local function in_order(encode, value, text)
+      if type(value) ~= "table" or not text:find("{", 1, true) then return text end
+      local parts = {}
+      if text:sub(1, 1) == "[" then
+        for index = 1, table.maxn(value) do
+          local item = rawget(value, index)
+          parts[index] = in_order(encode, item, encode(item))
+        end
+        return "[" .. table.concat(parts, ",") .. "]"
+      end
+      for key, item in next, value do
+        parts[#parts + 1] = encode(tostring(key)) .. ":" .. in_order(encode, item, encode(item))
+      end
+      table.sort(parts)
+      return "{" .. table.concat(parts, ",") .. "}"
+    end
+
+    local function with_sorted_keys(instance)
+      local encode, new = instance.encode, instance.new
+      function instance.new() return with_sorted_keys(new()) end
+      function instance.encode(...)
+        local succeeded, text = pcall(encode, ...)
+        if not succeeded then error(text, 2) end
+        return in_order(encode, (...), text)
+      end
+      return instance
+    end
+
     -- The settings of the shared cjson would outlast a script. An instance from cjson.new() has its own.
-    local json = pick(cjson, "decode encode new null _NAME _VERSION")
+    local json = with_sorted_keys(pick(cjson, "decode encode new null _NAME _VERSION"))
     for name in pairs(cjson) do json[name] = json[name] or unsupported("cjson." .. name) end
 
     local globals = pick(_G, [[assert error getmetatable ipairs next pairs rawequal rawget rawset select setmetatable

@@ -240,6 +240,13 @@ def test_script_is_retried_if_its_worker_does_not_run(alone: Cluster, number: in
         eventually("the worker is reaped", lambda: not Path(f"/proc/{oldest}").exists())
 
 
+@pytest.mark.parametrize("library", ["cjson", "cjson.new()"])
+def test_equal_tables_give_equal_json_in_every_worker(client: redis.Redis, library: str) -> None:
+    table = "{user = 'u', host = {{z = 1, y = {}, x = 3}, nil, 2}, [5] = true, purpose = '{', slot = cjson.null}"
+    expected = b'{"5":true,"host":[{"x":3,"y":{},"z":1},null,2],"purpose":"{","slot":null,"user":"u"}'
+    assert client.eval(f"return {library}.encode({table})", 0) == expected
+
+
 def test_each_script_has_a_time_of_its_own(client: redis.Redis) -> None:
     """Sliding-window rate limiters use TIME as the member that stands for a request."""
     batch = client.pipeline(transaction=False)
