@@ -13,7 +13,7 @@ final class Client {
     @exclusivity(unchecked) var database = 0
     @exclusivity(unchecked) var resp3 = false
     var name: [UInt8] = []
-    /// The size of the partial results that the current command has collected.
+    /// The memory that the current command holds: copies of its arguments, and its partial results.
     @exclusivity(unchecked) var collectedBytes = 0
     /// Whether the connection runs no further commands, and closes once its replies are sent.
     @exclusivity(unchecked) private(set) var isClosing = false

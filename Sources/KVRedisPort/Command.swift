@@ -1,4 +1,5 @@
 internal import KVRedis
+internal import KVWire
 
 /// A Redis command with its own copy of its name and arguments, so that it can outlive the connection's input buffer.
 struct Command {
@@ -18,8 +19,12 @@ struct Command {
     }
 
     /// An estimate of the command's memory, in bytes.
-    var heldBytes: Int { words.reduce(64) { $0 + 48 + $1.count } }
+    var heldBytes: Int { Self.heldBytes(of: words) }
     var slots: Slots { withArguments { Slots(of: info, $0) } }
+
+    static func heldBytes(of words: some Sequence<some Collection<UInt8>>) -> Int {
+        words.reduce(64) { $0 + 48 + $1.count }
+    }
 
     func withArguments<Result>(_ body: (Arguments) -> Result) -> Result {
         defer { withExtendedLifetime(words) {} }
@@ -27,12 +32,16 @@ struct Command {
     }
 
     /// Returns a RESP array of bulk strings.
-    static func encode(_ words: [[UInt8]]) -> [UInt8] {
-        words.reduce(into: Array("*\(words.count)\r\n".utf8)) { bytes, word in
-            bytes += "$\(word.count)\r\n".utf8
-            bytes += word
-            bytes += "\r\n".utf8
+    static func encode(_ words: [[UInt8]]) -> [UInt8] { encode(each: [words]) }
+
+    /// Returns one RESP array of bulk strings for each command.
+    static func encode(each commands: some Sequence<[[UInt8]]>) -> [UInt8] {
+        let writer = ReplyWriter(OutputBuffer(capacity: OutputBuffer.sessionBytes), resp3: false)
+        for words in commands {
+            writer.array(words.count)
+            for word in words { writer.bulk(word) }
         }
+        return withExtendedLifetime(writer.output) { Array($0.bytes) }
     }
 }
 

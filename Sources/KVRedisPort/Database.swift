@@ -105,7 +105,7 @@ final class Database {
         (request.database, request.resp3, request.atomic) = (number, client.resp3, true)
         request.readOnly = !commands.contains(where: \.info.writes)
         func submit(_ resolved: [Command]) {
-            request.commands = resolved.flatMap { Command.encode($0.words) }
+            request.commands = Command.encode(each: resolved.lazy.map(\.words))
             send(
                 request,
                 writes: !request.readOnly,
@@ -173,7 +173,6 @@ final class Database {
         then next: @escaping () -> Void
     ) {
         let groups = Dictionary(grouping: keys.indices) { isSharded ? keys[$0].hashSlot : 0 }
-        client.collectedBytes = keys.reduce(0) { $0 + 64 + $1.count }
         func runGroup(_ indices: [Int], done: @escaping () -> Void) {
             run(Command(name, indices.map { keys[$0] })) {
                 collect(indices, &$0)

@@ -4,6 +4,11 @@ internal import KVWire
 /// Executes the commands that `Pipeline`, the fast path, cannot batch. It also rejects commands that are not allowed
 /// before authentication, inside MULTI, or while subscribed.
 final class Dispatcher {
+    /// The most words of a command. Each is copied, so this bounds the time for which one command holds the event loop.
+    private static var maxWords: Int { 1 << 17 }
+    /// The size from which copying the words of a command or transaction takes about a millisecond.
+    private static var largeWordCount: Int { 4096 }
+
     let subscriptions: Subscriptions
     private let client: Client
     private let transaction: Transaction
@@ -21,10 +26,14 @@ final class Dispatcher {
     /// few commands are then allowed.
     private var isSubscriber: Bool { !subscriptions.isEmpty && !client.resp3 }
 
+    /// Whether the command has enough words to hold the event loop noticeably. EXEC has those of its queue.
+    func isLarge(_ info: CommandInfo?, _ arguments: Arguments) -> Bool {
+        arguments.count + (info?.session == .exec ? transaction.wordCount : 0) >= Self.largeWordCount
+    }
+
     /// Replies to a command, or starts the requests to the node whose completions will reply.
     /// - Parameter info: nil if the command is unknown.
     func dispatch(_ info: CommandInfo?, _ arguments: Arguments) {
-        client.collectedBytes = 0
         // Close on HTTP, because a malicious web page could make a browser send commands in a request's body.
         if arguments[0].spells("post") || arguments[0].spells("host:") {
             return client.close(with: ErrorReply("ERR Protocol error: this port speaks RESP, not HTTP"))
@@ -35,6 +44,7 @@ final class Dispatcher {
             if transaction.isOpen, ![.multi, .exec, .discard, .watch, .quit, .reset].contains(info.session) {
                 try transaction.enqueue(info, arguments)
             } else {
+                client.collectedBytes = Command.heldBytes(of: arguments)
                 execute(info, arguments)
             }
         } catch {
@@ -46,6 +56,9 @@ final class Dispatcher {
     private func admit(_ info: CommandInfo, _ arguments: Arguments) throws(ErrorReply) {
         guard info.accepts(argumentCount: arguments.count) else { throw ErrorReply(info.arityError) }
         if ![.auth, .hello, .quit, .reset].contains(info.session) { try client.requireToken() }
+        guard arguments.count <= Self.maxWords else {
+            throw ErrorReply("ERR '\(info.name)' may have \(Self.maxWords - 1) arguments here: split the command")
+        }
         if isSubscriber, ![.subscribe, .unsubscribe, .ping, .quit, .reset].contains(info.session) {
             throw ErrorReply(
                 "ERR Can't execute '\(info.name)': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are "

@@ -8,6 +8,7 @@ package struct RedisPort: Port {
     let discovery: Discovery
     let layouts = DatabaseLayouts()
     let scripts = ScriptCache()
+    let largeCommands = LargeCommandPacer()
 
     /// - Parameter topology: returns the nodes of the shard that has a key. Any thread may call it.
     package init(topology: @escaping @Sendable (_ key: [UInt8]) -> RedisTopology) {

@@ -82,7 +82,13 @@ final class RedisSession: PortSession {
                 let count = pipeline.begin(with: info, arguments, length: length, maxRequestBytes: limit)
                 if count > 0 { return commandsInTurn += count }
             }
-            if !arguments.isEmpty { dispatcher.dispatch(info, arguments) }
+            if dispatcher.isLarge(info, arguments) {
+                // A command that must wait ends the connection's turn, and stays in the queue for the next one.
+                let hasRun = client.port.largeCommands.run { dispatcher.dispatch(info, arguments) }
+                guard hasRun else { return commandsInTurn = configuration.maxRequestsPerTurn }
+            } else if !arguments.isEmpty {
+                dispatcher.dispatch(info, arguments)
+            }
             client.queue.removeFirst(bytes: length)
             commandsInTurn += 1
         }

@@ -34,10 +34,15 @@ final class Transaction {
     private var encodedBytes = 0
     @exclusivity(unchecked) private(set) var isOpen = false
     @exclusivity(unchecked) private(set) var heldBytes = 0
+    /// The number of words in the queued commands and in those of WATCH.
+    @exclusivity(unchecked) private(set) var wordCount = 0
 
     init(_ client: Client) { self.client = client }
 
-    func reset() { (isOpen, queue, watches, heldBytes, encodedBytes) = (false, Queue(database: 0), Watches(), 0, 0) }
+    func reset() {
+        (isOpen, queue, watches) = (false, Queue(database: 0), Watches())
+        (heldBytes, encodedBytes, wordCount) = (0, 0, 0)
+    }
 
     private func charge(_ command: Command) throws(ErrorReply) {
         let encoded = encodedBytes + command.words.reduce(8) { $0 + 6 + String($1.count).count + $1.count }
@@ -48,6 +53,7 @@ final class Transaction {
             throw ErrorReply("ERR the transaction takes more than \(client.limit.bytes) bytes: split it")
         }
         (heldBytes, encodedBytes) = (heldBytes + command.heldBytes, encoded + extra)
+        wordCount += command.words.count
     }
 
     // MARK: WATCH

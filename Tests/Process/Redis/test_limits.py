@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -83,3 +84,29 @@ def test_a_long_word_is_not_normalized(small: Cluster) -> None:
     word = "a" + "\u0301" * 400_000 + "\u0316" * 400_000
     with Wire(small) as wire:
         assert wire.ask(f"INFO {word}", f"SENTINEL master {word}", f"SCAN 0 TYPE {word}", "PING")[-1] == "+PONG"
+
+
+def test_a_command_that_is_copied_has_a_limit_on_its_words(small: Cluster) -> None:
+    with Wire(small) as wire:
+        for name in ("WATCH", "SUBSCRIBE", "UNSUBSCRIBE"):
+            wire.send(name + " a" * (1 << 17))
+            assert "131071 arguments" in wire.read()
+
+
+def test_large_commands_of_many_connections_all_run(small: Cluster) -> None:
+    with contextlib.ExitStack() as stack:
+        wires = [stack.enter_context(Wire(small)) for _ in range(6)]
+        for wire in wires:
+            wire.send("MULTI", "EXISTS" + " absent" * 5000, "EXEC", "PING")
+        assert [[wire.read() for _ in range(4)] for wire in wires] == [["+OK", "+QUEUED", "[:0]", "+PONG"]] * 6
+
+
+def test_a_transaction_that_is_slower_than_it_looks_is_refused(small: Cluster) -> None:
+    """Each command parses a number of 4,900 digits, and then fails. All of them would take about a second."""
+    with connect(small) as client:
+        client.set("float", "1." + "7" * 4900 + "e-4930")
+        transaction = client.pipeline()
+        for _ in range(9000):
+            transaction.incrbyfloat("float", "x")
+        with pytest.raises(redis.ResponseError, match="nothing was written"):
+            transaction.execute()
