@@ -176,6 +176,14 @@ package enum CommandTable {
                 command("scard", 2) { try CollectionCommands.count($0, .set) },
                 command("smove", 4, .write, keys: .through(last: 2), run: SetCommands.move),
                 command("spop", -2, .write, run: SetCommands.pop),
+                command("sunion", -2, keys: .through(last: -1)) { try SetOperation.union.reply(to: $0) },
+                command("sinter", -2, keys: .through(last: -1)) { try SetOperation.intersection.reply(to: $0) },
+                command("sdiff", -2, keys: .through(last: -1)) { try SetOperation.difference.reply(to: $0) },
+                command("sunionstore", -3, .write, keys: .through(last: -1)) { try SetOperation.union.store($0) },
+                command("sinterstore", -3, .write, keys: .through(last: -1)) {
+                    try SetOperation.intersection.store($0)
+                },
+                command("sdiffstore", -3, .write, keys: .through(last: -1)) { try SetOperation.difference.store($0) },
                 command("sscan", -3) { try CollectionCommands.scan($0, .set) },
             ]
         case .lists:
@@ -218,6 +226,8 @@ package enum CommandTable {
                 command("zremrangebylex", 4, .write) { try SortedSetCommands.removeRange($0, by: .name) },
                 command("zpopmin", -2, .write) { try SortedSetCommands.pop($0, highest: false) },
                 command("zpopmax", -2, .write) { try SortedSetCommands.pop($0, highest: true) },
+                command("zunionstore", -4, .write) { try SetOperation.union.storeSorted($0) },
+                command("zinterstore", -4, .write) { try SetOperation.intersection.storeSorted($0) },
                 command("zscan", -3) { try CollectionCommands.scan($0, .zset) },
             ]
         case .scripts:

@@ -84,7 +84,10 @@ package final class Interpreter {
         guard info.accepts(argumentCount: arguments.count) else {
             return reply.error("ERR Wrong number of args calling Redis command from script")
         }
-        guard info.isAllowedInScripts else { return reply.error("ERR This Redis command is not allowed from script") }
+        guard info.isAllowedInScripts else {
+            let detail = info.group == .scans ? ": ShardKV's '\(info.name)' is not atomic; see docs/redis.md" : ""
+            return reply.error("ERR This Redis command is not allowed from script\(detail)")
+        }
         let replyLimit = reply.output.count + max(keyspace.maxValueBytes, Self.usualReplyBytes)
         // Ignoring the error is safe: only script commands throw a `RunFailure`, and a script cannot call them.
         try? execute(info, arguments, in: keyspace, reply: reply, replyLimit: replyLimit)

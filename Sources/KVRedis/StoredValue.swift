@@ -132,6 +132,11 @@ package struct StoredCollection {
         guard reader.rest.isEmpty else { throw ValueReader.damaged }
     }
 
+    /// An empty collection that replaces the key's value and expiry when it is stored.
+    init(_ type: ValueType, replacing key: Bytes, budget: WorkBudget) {
+        (self.type, self.key, self.record, self.budget) = (type, key, nil, budget)
+    }
+
     var count: Int { items.count }
     var isEmpty: Bool { items.isEmpty }
 

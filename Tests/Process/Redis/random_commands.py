@@ -39,6 +39,8 @@ FORMS = """
     SISMEMBER set name
     SMEMBERS|SCARD set
     SMOVE set set name
+    SUNION|SINTER|SDIFF set+
+    ! SUNIONSTORE|SINTERSTORE|SDIFFSTORE set set+
     LPUSH|RPUSH list name+
     LPUSH|RPUSH|LPUSHX|RPUSHX list name+
     LPOP|RPOP list integer?
@@ -59,6 +61,7 @@ FORMS = """
     ZRANGEBYSCORE|ZREVRANGEBYSCORE zset score score WITHSCORES|LIMIT,integer,integer*
     ZREMRANGEBYSCORE,zset,score,score|ZREMRANGEBYRANK,zset,integer,integer
     ZPOPMIN|ZPOPMAX zset integer?
+    ! ZUNIONSTORE|ZINTERSTORE zset 2|2|2|2|0|9|X zset zset|set WEIGHTS,2,1|WEIGHTS,1,X|AGGREGATE,MIN|AGGREGATE,MAX*
     PING|ECHO value?
     ! SETRANGE string -1|0|1|4|20|X value
     ! SPOP set 0|0|-1|X|1000

@@ -60,7 +60,8 @@ def in_order(name: str, reply: Reply) -> Reply:
         return reply
     if name == "SSCAN":
         return Reply(reply.kind, [reply.content[0], in_order("SMEMBERS", reply.content[1])])
-    return Reply(reply.kind, sorted(reply.content)) if name in ("SMEMBERS", "SPOP", "KEYS") else reply
+    is_unordered = name in ("SMEMBERS", "SPOP", "SUNION", "SINTER", "SDIFF", "KEYS")
+    return Reply(reply.kind, sorted(reply.content)) if is_unordered else reply
 
 
 def are_equal(name: str, ours: Reply, theirs: Reply, elapsed: float) -> bool:
