@@ -71,7 +71,7 @@ package final class AdminServer: Sendable {
                 }
                 .bind(host: address.host, port: Int(address.port)).get()
             let port = channel.localAddress?.port ?? Int(address.port)
-            logger.info("page, health and metrics at http://\(address.host):\(port)")
+            logger.info("dashboard, health and metrics at http://\(address.host):\(port)")
             return admin
         } catch {
             let reason = (error as? IOError).map { String(cString: strerror($0.errnoCode)) } ?? "\(error)"
