@@ -1,7 +1,7 @@
 /// The clocks that Redis commands need beyond their keyspace's time in milliseconds.
 package struct RunClocks: Sendable {
-    /// Clocks that stand at 0, for the simulation and tests. TIME then has the keyspace's time, and only estimates limit
-    /// the work of commands.
+    /// Clocks that stand at 0, for the simulation and tests. TIME then has the keyspace's time, and only estimates
+    /// limit the work of commands.
     package static let stopped = RunClocks(wallMicroseconds: { 0 }, cpuNanoseconds: { 0 })
 
     /// The time since 1970.

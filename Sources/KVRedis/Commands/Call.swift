@@ -29,7 +29,8 @@ struct Call {
     var count: Int { arguments.count }
     var key: Bytes { arguments[1] }
     var now: Int { Int(keyspace.now) }
-    /// The time that TIME reports. Unlike `now`, it advances during a Run: rate limiters use it as a request's unique id.
+    /// The time that TIME reports. Unlike `now`, it advances during a Run, because rate limiters use it as a request's
+    /// unique id.
     var nowMicroseconds: Int { max(now * 1000, interpreter.clocks.wallMicroseconds()) }
     var budget: WorkBudget { interpreter.budget }
     var arityError: CommandError { CommandError(info.arityError) }
