@@ -32,7 +32,7 @@ extension Problem {
     /// The nodes that the reason's remedy would remove or stop.
     private static func nodesToGiveUp(for reason: Plan.Reason) -> [String] {
         switch reason {
-        case .silent(let nodes), .stalled(let nodes), .removedRuns(let nodes), .tooManySilent(let nodes, _): nodes
+        case .silent(let nodes), .stalled(let nodes, true), .removedRuns(let nodes), .tooManySilent(let nodes, _): nodes
         default: []
         }
     }

@@ -17,7 +17,8 @@ package struct Plan: Sendable, Equatable {
         case noSpare(nodes: [String], others: Int)
         case returned(nodes: [String])
         /// These nodes answer but cannot hold their shards. The delay before they are replaced has not yet passed.
-        case stalled(nodes: [String])
+        /// `isRemovable` says whether the other nodes are enough for all replicas.
+        case stalled(nodes: [String], isRemovable: Bool)
         case diskFailed(nodes: [String])
         /// These nodes are still running, although an operator has removed them.
         case removedRuns(nodes: [String])
@@ -86,7 +87,9 @@ extension Plan.Reason {
                 "the planner gives no shards to \(nodes.listed) for "
                     + "\(Self.text(policy.steadyAfterMilliseconds)) after a return", ""
             )
-        case .stalled(let nodes):
+        case .stalled(let nodes, isRemovable: false):
+            ("\(nodes.listed) cannot hold all shards, and no spare node can take them", "start another node")
+        case .stalled(let nodes, isRemovable: true):
             (
                 "\(nodes.listed) cannot hold all shards, and the planner gives those to nodes with room after "
                     + Self.text(policy.replaceAfterMilliseconds),

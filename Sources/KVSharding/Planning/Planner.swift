@@ -243,7 +243,10 @@ private struct Round {
         }
         if !awaited.isEmpty { reasons.append(reason(awaiting: awaited)) }
         let stalled = used.filter { conditions[$0] == .stalled }
-        if !stalled.isEmpty { reasons.append(.stalled(nodes: stalled.map { names[$0] })) }
+        if !stalled.isEmpty {
+            let others = names.indices.count { !stalled.contains($0) && isRunningAndStaying($0) }
+            reasons.append(.stalled(nodes: stalled.map { names[$0] }, isRemovable: others >= input.policy.replicas))
+        }
         let failed = names.indices.filter { conditions[$0] == .diskFailed && !placement.nodes[$0].isLeaving }
         if !failed.isEmpty { reasons.append(.diskFailed(nodes: failed.map { names[$0] })) }
         if !stuck.isEmpty { reasons.append(.noTarget(shards: Set(stuck).sorted().map { $0 + 1 })) }
@@ -256,8 +259,12 @@ private struct Round {
     /// Explains the wait for silent nodes. The reason promises a replacement only if enough other nodes are running.
     private func reason(awaiting awaited: [Int]) -> Plan.Reason {
         let nodes = awaited.map { names[$0] }
-        let others = names.indices.filter { conditions[$0].answers && !placement.nodes[$0].isLeaving }.count
+        let others = names.indices.count(where: isRunningAndStaying)
         return others < input.policy.replicas ? .noSpare(nodes: nodes, others: others) : .silent(nodes: nodes)
+    }
+
+    private func isRunningAndStaying(_ node: Int) -> Bool {
+        conditions[node].answers && !placement.nodes[node].isLeaving
     }
 
     private var isCopying: Bool { names.indices.contains { incoming[$0] > 0 && conditions[$0].answers } }

@@ -151,12 +151,18 @@ import Testing
         #expect(owners.allSatisfy { cluster.map.shards(of: $0) == [1] })
     }
 
+    @Test func nobodyIsAdvisedToRemoveANodeWithoutASpare() throws {
+        var cluster = try PlannerModel(nodes: 3)
+        cluster.set("n1", to: .stalled)
+        #expect(try cluster.settle() == 0 && cluster.reasons == [.stalled(nodes: ["n1"], isRemovable: false)])
+    }
+
     @Test(arguments: [Planner.Condition.unfit, .diskFailed])
     func aNodeThatCannotHoldItsShardsIsReplacedAfterTheWait(condition: Planner.Condition) throws {
         var cluster = try PlannerModel(nodes: 5)
         let held = cluster.map.shards(of: "n1").count
         cluster.set("n1", to: .stalled)
-        #expect(try cluster.settle() == 0 && cluster.reasons == [.stalled(nodes: ["n1"])])
+        #expect(try cluster.settle() == 0 && cluster.reasons == [.stalled(nodes: ["n1"], isRemovable: true)])
         cluster.set("n1", to: condition)
         try cluster.settle()
         #expect(cluster.map.shards(of: "n1") == [] && cluster.moves <= held * 11 / 10)
