@@ -46,6 +46,9 @@ final class MapFollower: Sendable {
         isPlanned: Bool
     ) async throws(RegistryError) -> String {
         var refusal = isPlanned ? "" : initialError ?? ""
+        if isPlanned, let initialError {
+            logger.warning("\(path) is ignored, because the cluster is planned; it is not valid: \(initialError)")
+        }
         if let initialMap {
             switch try await publisher.publish(initialMap, isChange: false, routing: routing) {
             case .inForce: break

@@ -72,7 +72,7 @@ package struct AccessList: Sendable, Hashable {
         let words = line.split(whereSeparator: \.isWhitespace).prefix { $0.first != "#" }
         if words.isEmpty { return nil }
         func fault(_ what: String) -> Fault { Fault(description: "line \(number): \(what)") }
-        guard words.count >= 3 else { throw fault("\(words.count) words, not 3: NAME PERMISSIONS SHA-256") }
+        guard words.count >= 3 else { throw fault("expected 3 fields, found \(words.count): NAME PERMISSIONS SHA-256") }
         guard let permissions = Permissions(words[1]) else {
             throw fault("unknown permission in the second word: use read, write or administer")
         }

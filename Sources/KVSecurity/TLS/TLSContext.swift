@@ -85,7 +85,7 @@ package final class TLSContext: Sendable {
             throw TLSError("a server needs a certificate")
         }
         if let authorities = files.authorities {
-            try check(SSL_CTX_load_verify_file(pointer, authorities), "the authorities \(authorities)")
+            try check(SSL_CTX_load_verify_file(pointer, authorities), "the CA file \(authorities)")
             // Trust an intermediate CA without its root. Requiring the root would admit all other CAs below that root.
             X509_VERIFY_PARAM_set_flags(SSL_CTX_get0_param(pointer), UInt(X509_V_FLAG_PARTIAL_CHAIN))
         }

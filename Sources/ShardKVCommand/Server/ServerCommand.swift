@@ -143,7 +143,7 @@ struct ServerCommand: AsyncParsableCommand {
 
     @OptionGroup(title: "Settings of a new cluster (later: shardkv settings)") var settings: SettingsOptions
 
-    @Option(help: "Answer /healthz, /readyz and /metrics (Prometheus) over HTTP at this HOST:PORT.")
+    @Option(help: "Serve the dashboard, /healthz, /readyz and /metrics (Prometheus) over HTTP at this HOST:PORT.")
     var adminListen: ListenAddress?
     @OptionGroup(title: "Security") var security: ServerSecurityOptions
     @OptionGroup(title: "Security") var secret: ClusterSecretOption

@@ -27,7 +27,7 @@ struct AccessListTests {
             do throws(AccessList.Fault) { _ = try AccessList("\n" + line) } catch { return error.description }
             return "none"
         }
-        #expect(fault("web read") == "line 2: 2 words, not 3: NAME PERMISSIONS SHA-256")
+        #expect(fault("web read") == "line 2: expected 3 fields, found 2: NAME PERMISSIONS SHA-256")
         #expect(
             fault("web all \(token.digest)")
                 == "line 2: unknown permission in the second word: use read, write or administer"

@@ -221,7 +221,7 @@ struct TLSSessionTests {
         #expect(error(TLSFiles(certificate: certificate)).contains("\(certificate) has no usable private key"))
         #expect(error(TLSFiles(certificate: certificate, key: ours.key("web"))).contains("key values mismatch"))
         let files = TLSFiles(certificate: certificate, key: ours.key("n1"), authorities: ours.key("n1"))
-        #expect(error(files).contains("the authorities"))
+        #expect(error(files).contains("the CA file"))
     }
 
     @Test(arguments: [true, false]) func aGoodCertificateIsNotReplacedByABadOne(hasCA: Bool) throws {
