@@ -31,7 +31,10 @@ struct Call {
     var now: Int { Int(keyspace.now) }
     /// The time that TIME reports. Unlike `now`, it advances during a Run, because rate limiters use it as a request's
     /// unique id.
-    var nowMicroseconds: Int { max(now * 1000, interpreter.clocks.wallMicroseconds()) }
+    var nowMicroseconds: Int {
+        let wall = interpreter.clocks.wallMicroseconds()
+        return wall == 0 ? now * 1000 : wall
+    }
     var budget: WorkBudget { interpreter.budget }
     var arityError: CommandError { CommandError(info.arityError) }
     var invalidExpiry: CommandError { CommandError("ERR invalid expire time in '\(info.name)' command") }

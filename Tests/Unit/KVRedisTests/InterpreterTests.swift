@@ -98,6 +98,13 @@ struct InterpreterTests {
         #expect(throws: RunFailure.longRun) { try Database(clocks: slow).run(commands, atomic: true) }
     }
 
+    @Test func timeAdvancesEvenIfTheKeyspaceIsRoundedUp() throws {
+        let time = Atomic(999_999_500)
+        let clocks = RunClocks(wallMicroseconds: { time.add(1, ordering: .relaxed).newValue }, cpuNanoseconds: { 0 })
+        let replies = try Database(clocks: clocks).run(["TIME", "TIME"]).replies
+        #expect(replies == ["*2 $3 999 $6 999501", "*2 $3 999 $6 999502"])
+    }
+
     @Test func busyScriptsEndARunButDoNotCutATransaction() throws {
         let scripts = Scripts()
         let database = Database(scripts: scripts)
