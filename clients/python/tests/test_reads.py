@@ -32,8 +32,8 @@ async def test_reads_avoid_a_slow_replica_for_a_while(cluster: FakeCluster, monk
         now += 0.1
         return FOUND
 
-    cluster["n1"].script = slowly
     async with cluster, cluster.client(options=patient(balancing=Options().balancing)) as client:
+        cluster["n1"].script = slowly
         for asked in (1, 2):
             for _ in range(30):
                 await client.get("key")
