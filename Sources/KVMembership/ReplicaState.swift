@@ -39,8 +39,9 @@ package struct ReplicaState: Sendable, Hashable {
     package var isAfterGap = true
     /// Whether the view names this node as the primary, even if the takeover is not complete.
     package var isFirstMember = false
-    /// Whether the node has no replica, but is about to get one or had one before it restarted. Such a node must not
-    /// tell clients that the shard belongs elsewhere.
+    /// Whether the node has no replica, but may get one: it has not read the shard map yet, the map assigns the shard
+    /// to it, or it had a replica before it restarted. Such a node must not tell clients that the shard belongs
+    /// elsewhere.
     package var isWaiting = false
     /// Why the shard takes no writes now, or nil if it has enough members.
     package var tooFewMembers: String?
@@ -65,7 +66,7 @@ package struct ReplicaState: Sendable, Hashable {
     init(_ replica: Replica, _ known: Knowledge, isBeingDropped: Bool) {
         redirect = replica.clientView(known.roster)
         guard replica.joined > 0, let shardView = replica.view else {
-            isWaiting = known.wants(replica.shard) || replica.view?.member(known.node) != nil
+            isWaiting = known.roster.map == nil || known.wants(replica.shard) || replica.view?.member(known.node) != nil
             return
         }
         let others = replica.others(than: known.node).map(\.node)

@@ -8,6 +8,8 @@ from pathlib import Path
 import pytest
 from direct import (
     ALL,
+    Connection,
+    RefusedError,
     attempt,
     keys_of,
     members_at,
@@ -18,11 +20,30 @@ from direct import (
     wait_settled,
     write_all,
 )
-from harness import Network, eventually, preload
+from harness import Cluster, Network, eventually, preload
 
-from shardkv import Client, Options
+from shardkv import Client, Options, StatusCode
 from shardkv import kv_pb2 as kv
 from shardkv.hashing import shard_of
+
+
+def test_a_starting_node_asks_for_a_retry_until_it_serves() -> None:
+    """It listens before it has read the shard map. A caller that it routes for would give up after a NOT_FOUND."""
+    with Cluster() as cluster:
+        for _ in range(3):
+            cluster.kill("n3")
+            cluster.start("n3")
+            with eventually("n3 listens", lambda: Connection(cluster, "n3"), pause=0.001) as connection:
+
+                def serves() -> bool:
+                    try:
+                        return connection.call(kv.GetRequest(key=b"key")) is not None
+                    except RefusedError as refusal:
+                        if refusal.code is not StatusCode.UNAVAILABLE:
+                            pytest.fail(str(refusal))
+                        return False
+
+                eventually("n3 serves", serves, pause=0.001)
 
 
 @pytest.mark.long

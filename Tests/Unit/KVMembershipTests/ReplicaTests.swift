@@ -33,6 +33,14 @@ import Testing
         #expect(replica.outsider?.copy == .kept && replica.outsider?.joinAt == known.now + 1000)
     }
 
+    @Test func onlyTheMapCanSayThatAShardBelongsElsewhere() throws {
+        var started = Knowledge(node: "n1", process: 1, times: ReplicationTimes(), now: .zero)
+        #expect(ReplicaState(replica, started, isBeingDropped: false).isWaiting)
+        let map = try ShardMap(numShards: 1, nodes: ["n2": NodeAddress(host: "n2", port: 1)], members: [1: ["n2"]])
+        started.roster.take(map, revision: 1)
+        #expect(!ReplicaState(replica, started, isBeingDropped: false).isWaiting)
+    }
+
     @Test mutating func aCopyLeavesASourceThatWasDropped() {
         var sources: [String?] = []
         for (number, members): (UInt64, [String]) in [(3, ["n2", "n3"]), (4, ["n3", "n2"]), (5, ["n3"])] {
