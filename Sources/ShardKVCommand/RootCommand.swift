@@ -1,6 +1,7 @@
 import ArgumentParser
 import Glibc
 import KVScripting
+import KVSecurity
 
 /// The entry point of `shardkv`. It parses the arguments, runs a subcommand, and maps its errors to exit codes.
 @main
@@ -68,6 +69,7 @@ struct RootCommand: AsyncParsableCommand {
         StandardStream.fillClosed()
         // Ignore SIGPIPE, so that a write to a closed pipe fails with EPIPE instead of killing the process.
         signal(SIGPIPE, SIG_IGN)
+        OpenSSL.disableCleanupAtExit()
         var words = RawArgument.words
         if words.first == ScriptWorker.command, let bytes = words.last.flatMap({ UInt32($0) }) {
             ScriptWorker.main(memoryBytes: Int(bytes))

@@ -44,6 +44,8 @@ package final class TLSContext: Sendable {
 
     /// Loads the certificate, key and CAs from `files`.
     package init(_ files: TLSFiles, role: Role) throws(TLSError) {
+        // An application that uses the client library has its own `main`, which does not do this.
+        OpenSSL.disableCleanupAtExit()
         self.role = role
         certificates = Certificate.all(in: files)
         ERR_clear_error()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -42,3 +43,11 @@ def test_a_token_and_one_address_are_enough() -> None:
         assert (stopped["replicas"], stopped["replace_after_ms"]) == (2, 60_000)
         cluster.run("node", "remove", "n3", "--wait", 0, "--registry", cluster.etcd.url)
         assert json.loads(cluster.run("policy", "--json", "--registry", cluster.etcd.url))["removed"] == ["n3"]
+
+
+def test_tls_works_until_a_command_has_exited() -> None:
+    with Cluster(1, policy={"shards": 1, "replicas": 1}, etcd_members=0) as cluster:
+        library = cluster.folder / "late_handshake.so"
+        call("cc", "-shared", "-fPIC", "-o", library, Path(__file__).with_name("late_handshake.c"))
+        cluster.environment["LD_PRELOAD"] = str(library)
+        assert cluster.run("plan", "--json")
