@@ -34,54 +34,58 @@ let package = Package(
     targets: [
         // C code and system libraries
         .system("CProtobufC", pkgConfig: "libprotobuf-c", apt: ["libprotobuf-c-dev"]),
-        .target(name: "CKeyValueProto", dependencies: ["CProtobufC"]),
-        .target(name: "CGRPCProto", dependencies: ["CProtobufC"]),
+        .c("CKeyValueProto", ["CProtobufC"]),
+        .c("CGRPCProto", ["CProtobufC"]),
         .system("COpenSSL", pkgConfig: "openssl", apt: ["libssl-dev"]),
         .system("CNghttp2", pkgConfig: "libnghttp2", apt: ["libnghttp2-dev"]),
         .system("CZlib", pkgConfig: "zlib", apt: ["zlib1g-dev"]),
         .system("CLuaJIT", pkgConfig: "luajit", apt: ["libluajit-5.1-dev", "lua-cjson-dev"]),
-        .target(name: "CLinux"),
-        .target(name: "CSandbox"),
+        .c("CLinux"),
+        .c("CSandbox"),
         .system("CEdit", pkgConfig: "libedit", apt: ["libedit-dev"]),
-        .systemLibrary(name: "CSubreaper"),
-        .systemLibrary(name: "CFloatText"),
+        .system("CSubreaper"),
+        .system("CFloatText"),
 
         // Layers 1 and 2: formats and data structures
-        .module("KVCore"),
-        .module("KVWire", ["CKeyValueProto", "KVCore"]),
-        .module("KVSharding", ["KVCore"]),
-        .module("KVSecurity", ["COpenSSL", "KVCore"]),
-        .module("KVDiskLog", ["CLinux", "KVCore"]),
-        .module("KVStorage", ["CLinux", "KVCore"]),
-        .module("KVRegistry"),
+        .module("Shared/KVCore"),
+        .module("Shared/KVWire", ["CKeyValueProto", "KVCore"]),
+        .module("Shared/KVSharding", ["KVCore"]),
+        .module("Shared/KVSecurity", ["COpenSSL", "KVCore"]),
+        .module("Node/KVDiskLog", ["CLinux", "KVCore"]),
+        .module("Node/KVStorage", ["CLinux", "KVCore"]),
+        .module("Cluster/KVRegistry"),
 
         // Layer 3: the node, the client, and their I/O
-        .module("KVRegistries", ["CLinux", "KVCore", "KVRegistry", .nioCore, .nioHTTP1, .nioPosix]),
-        .module("KVRedis", ["CFloatText", "COpenSSL", "KVSharding", "KVWire"]),
-        .module("KVMembership", ["KVRegistry", "KVSharding", "KVWire"]),
-        .module("KVStatus", ["KVMembership"]),
-        .module("KVNode", ["KVDiskLog", "KVRedis", "KVSecurity", "KVStatus", "KVStorage"]),
-        .module("KVClient", ["KVSharding", "KVWire"]),
-        .module("KVEventLoop", ["CLinux", "KVSecurity", "KVWire", .logging]),
-        .module("KVConnections", ["KVSecurity", "KVWire", .logging, .nioCore, .nioPosix]),
+        .module("Cluster/KVRegistries", ["CLinux", "KVCore", "KVRegistry", .nioCore, .nioHTTP1, .nioPosix]),
+        .module("Node/KVRedis", ["CFloatText", "COpenSSL", "KVSharding", "KVWire"]),
+        .module("Cluster/KVMembership", ["KVRegistry", "KVSharding", "KVWire"]),
+        .module("Cluster/KVStatus", ["KVMembership"]),
+        .module("Node/KVNode", ["KVDiskLog", "KVRedis", "KVSecurity", "KVStatus", "KVStorage"]),
+        .module("Client/KVClient", ["KVSharding", "KVWire"]),
+        .module("Server/KVEventLoop", ["CLinux", "KVSecurity", "KVWire", .logging]),
+        .module("Client/KVConnections", ["KVSecurity", "KVWire", .logging, .nioCore, .nioPosix]),
 
         // Layer 4: the libraries, the ports, and the program
-        .module("ShardKV", ["KVClient", "KVConnections", .metrics]),
+        .module("Client/ShardKV", ["KVClient", "KVConnections", .metrics]),
         .module(
-            "KVGRPC",
+            "Server/KVGRPC",
             ["CGRPCProto", "CNghttp2", "CZlib", "KVEventLoop"],
             resources: [.embedInCode("Resources/services.protoset")]
         ),
-        .module("KVRedisPort", ["KVEventLoop", "KVRedis"]),
-        .module("KVScripting", ["CLuaJIT", "CSandbox", "KVRedis"]),
-        .module("ShardKVTesting", ["ShardKV"]),
-        .module("ShardKVLifecycle", ["ShardKV", .serviceLifecycle]),
+        .module("Server/KVRedisPort", ["KVEventLoop", "KVRedis"]),
+        .module("Server/KVScripting", ["CLuaJIT", "CSandbox", "KVRedis"]),
+        .module("Client/ShardKVTesting", ["ShardKV"]),
+        .module("Client/ShardKVLifecycle", ["ShardKV", .serviceLifecycle]),
         .module(
-            "ShardKVServer",
+            "Server/ShardKVServer",
             ["KVConnections", "KVGRPC", "KVNode", "KVRedisPort", "KVRegistries", "KVScripting"],
             resources: [.embedInCode("Admin/page.html")]
         ),
-        .program("ShardKVCommand", ["CEdit", "CSubreaper", "ShardKV", "ShardKVServer", .argumentParser, .histogram]),
+        .program(
+            "ShardKVCommand",
+            ["CEdit", "CSubreaper", "ShardKV", "ShardKVServer", .argumentParser, .histogram],
+            path: "Sources/Command"
+        ),
 
         // Tools, benchmarks and examples
         .tool("FakeCluster", ["KVSharding", "KVWire", .argumentParser, .nioCore, .nioPosix]),
@@ -150,20 +154,31 @@ if Context.environment["SHARDKV_ABLATIONS"] == "1" {
 
 /// Each kind of target, with its folder. `uses` lists its dependencies.
 extension Target {
-    static func system(_ name: String, pkgConfig: String, apt: [String]) -> Target {
-        .systemLibrary(name: name, pkgConfig: pkgConfig, providers: [.apt(apt)])
+    static func system(_ name: String, pkgConfig: String? = nil, apt: [String]? = nil) -> Target {
+        .systemLibrary(name: name, path: "Sources/C/\(name)", pkgConfig: pkgConfig, providers: apt.map { [.apt($0)] })
     }
 
-    static func module(_ name: String, _ uses: [Dependency] = [], resources: [Resource]? = nil) -> Target {
-        .target(name: name, dependencies: uses, resources: resources, swiftSettings: settings)
+    static func c(_ name: String, _ uses: [Dependency] = []) -> Target {
+        .target(name: name, dependencies: uses, path: "Sources/C/\(name)")
     }
 
-    static func program(_ name: String, _ uses: [Dependency], path: String? = nil) -> Target {
+    static func module(_ path: String, _ uses: [Dependency] = [], resources: [Resource]? = nil) -> Target {
+        let name = String(path.split(separator: "/")[1])
+        return .target(
+            name: name,
+            dependencies: uses,
+            path: "Sources/\(path)",
+            resources: resources,
+            swiftSettings: settings
+        )
+    }
+
+    static func program(_ name: String, _ uses: [Dependency], path: String) -> Target {
         .executableTarget(name: name, dependencies: uses, path: path, swiftSettings: settings)
     }
 
     static func tool(_ name: String, _ uses: [Dependency]) -> Target {
-        .program(name, uses, path: "Tools/\(name)")
+        .program(name, uses, path: "Tests/Tools/\(name)")
     }
 
     static func support(_ name: String, _ uses: [Dependency] = []) -> Target {

@@ -32,4 +32,4 @@ provide_redis_py
 provide_server
 # A relative --result path starts at the caller's directory.
 cd "$caller"
-PYTHONPATH=$root/Tests/Support exec "$root/.build/python/bin/python" "$root/Tools/Drill" "$@"
+PYTHONPATH=$root/Tests/Support exec "$root/.build/python/bin/python" "$root/Tests/Tools/Drill" "$@"

@@ -29,10 +29,10 @@ protoc -I proto -I proto/grpc -I "$output" --include_imports --descriptor_set_ou
     google/rpc/error_details.proto
 python3 scripts/generate-swift.py "$output" proto/{kv,admin,peer}.proto
 
-for file in Sources/CKeyValueProto/{include/{kv,admin,peer}.pb-c.h,{kv,admin,peer}.pb-c.c} \
-    Sources/KVGRPC/Resources/services.protoset \
-    Sources/KVWire/Generated/{Enums,Messages,Methods}.swift \
-    Sources/CGRPCProto/{include/{health,standard}.pb-c.h,{health,standard}.pb-c.c}; do
+for file in Sources/C/CKeyValueProto/{include/{kv,admin,peer}.pb-c.h,{kv,admin,peer}.pb-c.c} \
+    Sources/Server/KVGRPC/Resources/services.protoset \
+    Sources/Shared/KVWire/Generated/{Enums,Messages,Methods}.swift \
+    Sources/C/CGRPCProto/{include/{health,standard}.pb-c.h,{health,standard}.pb-c.c}; do
     made=$output/$(basename "$file")
     if [ "${1:-}" = --check ]; then
         diff -u "$file" "$made" || fail "$file is not what proto/ generates; run scripts/generate-proto.sh"

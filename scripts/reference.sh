@@ -18,12 +18,12 @@ symbols=$(mktemp -d)
 trap 'rm -rf "$symbols"' EXIT
 # The C modules that the client imports.
 modules=()
-for map in "$products"/C*.build/module.modulemap Sources/C*/module.modulemap \
+for map in "$products"/C*.build/module.modulemap Sources/C/*/module.modulemap \
     .build/checkouts/*/Sources/*/include/module.modulemap; do
     modules+=(-Xcc "-fmodule-map-file=$map" -Xcc "-I$(dirname "$map")")
 done
 swift symbolgraph-extract -module-name ShardKV -target "$(basename "$(dirname "$products")")" -I "$products/Modules" \
     "${modules[@]}" -skip-inherited-docs -output-dir "$symbols"
-docc convert Sources/ShardKV/ShardKV.docc --additional-symbol-graph-dir "$symbols" --warnings-as-errors \
+docc convert Sources/Client/ShardKV/ShardKV.docc --additional-symbol-graph-dir "$symbols" --warnings-as-errors \
     --output-path "$output"
 echo "To read it: python3 -m http.server --bind 127.0.0.1 -d $output, and open /documentation/shardkv/"

@@ -33,7 +33,7 @@ tests=("$environment/bin/pytest" --quiet --numprocesses 4 --dist worksteal "${se
 generator=../../proto/conformance/generator
 "$environment/bin/ruff" check --config pyproject.toml --quiet . "$generator"
 "$environment/bin/ruff" format --config pyproject.toml --quiet --check . "$generator"
-examples=(../../Tests/Process/{GRPC,Recovery,Redis} ../../Tools/Drill ../../examples)
+examples=(../../Tests/Process/{GRPC,Recovery,Redis} ../../Tests/Tools/Drill ../../examples)
 "$environment/bin/ruff" check --config pyproject.toml --quiet "${examples[@]}"
 "$environment/bin/ruff" format --config pyproject.toml --quiet --check "${examples[@]}"
 measure=(--target-version py39 ../../Benchmarks/measure ../../Tests/Support/harness ../../Tests/Process/Threads)
@@ -41,4 +41,4 @@ measure=(--target-version py39 ../../Benchmarks/measure ../../Tests/Support/harn
 "$environment/bin/ruff" format --config pyproject.toml --quiet --check "${measure[@]}"
 "$environment/bin/mypy"
 "${tests[@]}"
-"$environment/bin/pytest" --quiet --config-file pyproject.toml ../../Tools/Drill
+"$environment/bin/pytest" --quiet --config-file pyproject.toml ../../Tests/Tools/Drill

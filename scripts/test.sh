@@ -19,7 +19,7 @@ install_missing protoc-c:protobuf-c-compiler protoc:protobuf-compiler shellcheck
 export SHARDKV_FUZZ_ITERATIONS=${SHARDKV_FUZZ_ITERATIONS:-2000}
 
 step "lint"
-swift format lint --strict --parallel -r --configuration .swift-format Package.swift Sources Tests Tools \
+swift format lint --strict --parallel -r --configuration .swift-format Package.swift Sources Tests \
     examples/swift clients/swift-server/{Package.swift,Sources,Tests}
 shellcheck -x scripts/*.sh clients/python/tools/*.sh .ci/run packaging/shardkv-install
 

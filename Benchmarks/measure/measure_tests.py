@@ -23,8 +23,8 @@ from targets import Target
 class GeneratorTests(unittest.TestCase):
     def test_parts(self) -> None:
         messages = [
-            f"-I{ROOT}/Sources/CKeyValueProto/include",
-            f"{ROOT}/Sources/CKeyValueProto/kv.pb-c.c",
+            f"-I{ROOT}/Sources/C/CKeyValueProto/include",
+            f"{ROOT}/Sources/C/CKeyValueProto/kv.pb-c.c",
             "-lprotobuf-c",
         ]
         program = c_program("tests", "-Wall", "-Wextra", "-Werror", "-g", "-fsanitize=address,undefined", *messages)

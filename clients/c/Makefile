@@ -16,7 +16,7 @@ PKG_CONFIG ?= pkg-config
 
 BUILD ?= build
 ROOT := ../..
-GENERATED := $(ROOT)/Sources/CKeyValueProto
+GENERATED := $(ROOT)/Sources/C/CKeyValueProto
 
 PACKAGES := libprotobuf-c openssl
 override CPPFLAGS += -D_DEFAULT_SOURCE -Isrc -I$(GENERATED)/include $(shell $(PKG_CONFIG) --cflags $(PACKAGES))

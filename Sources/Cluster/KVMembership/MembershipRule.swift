@@ -1,5 +1,5 @@
 /// A rule of docs/replication.md that a mutation test may disable, to prove that the checkers detect the violation.
-/// Sources/KVNode/Ablation.swift describes each switch under the same name.
+/// Sources/Node/KVNode/Ablation.swift describes each switch under the same name.
 package enum MembershipRule: String, Sendable, CaseIterable {
     case lease
     case sentAt = "sent-at"

@@ -24,7 +24,7 @@ def preload(node: Node, source: Path, *compiler_options: str) -> None:
 
 
 class SimulatedDisk:
-    """Tracks which bytes a node has not flushed. Tools/ChaosPreload/machine.c does that, and describes its files."""
+    """Tracks which bytes a node has not flushed. Tests/Tools/ChaosPreload/machine.c does that, and has details."""
 
     def __init__(self, node: Node) -> None:
         """The node must not be running. All that its data directory holds now counts as flushed."""
@@ -36,7 +36,7 @@ class SimulatedDisk:
             for file in self._files():
                 os.link(file, self._journal / str(file.stat().st_ino))
                 print(file.stat().st_ino, file.name, file=names)
-        preload(node, ROOT / "Tools/ChaosPreload/machine.c")
+        preload(node, ROOT / "Tests/Tools/ChaosPreload/machine.c")
         node.environment["CHAOS_MACHINE"] = str(node.folder)
 
     def set_failing(self, is_failing: bool) -> None:

@@ -138,7 +138,10 @@ struct ChaosCommand: AsyncParsableCommand {
         let durability = notDurable ? ["--durability", "logged"] : []
         return Setup(
             binary: binary,
-            library: try await Binary.library(from: Repository.file("Tools/ChaosPreload/machine.c"), in: directory),
+            library: try await Binary.library(
+                from: Repository.file("Tests/Tools/ChaosPreload/machine.c"),
+                in: directory
+            ),
             serverOptions: durability + unsafeOff.flatMap { ["--unsafe-off", $0] },
             skipsFlushes: noFlush,
             proxyLoops: MultiThreadedEventLoopGroup(numberOfThreads: 4 * min(jobs, histories))

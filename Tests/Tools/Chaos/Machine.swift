@@ -3,8 +3,8 @@ internal import KVHistory
 internal import KVSharding
 internal import TestCluster
 
-/// The wall clock and the disk of a node. Tools/ChaosPreload/machine.c is the part in the server, and explains the
-/// files.
+/// The wall clock and the disk of a node. Tests/Tools/ChaosPreload/machine.c is the part in the server, and explains
+/// the files.
 struct Machine {
     /// The raw value is the offset of the setting in `struct settings`.
     enum Setting: UInt64, CaseIterable {

@@ -11,7 +11,7 @@ struct Mode: CustomStringConvertible {
 /// The programs and options that all histories of a run share.
 struct Setup {
     let binary: String
-    /// The path of the library that was compiled from Tools/ChaosPreload/machine.c.
+    /// The path of the library that was compiled from Tests/Tools/ChaosPreload/machine.c.
     let library: String
     let serverOptions: [String]
     /// The library ignores flushes of the log.

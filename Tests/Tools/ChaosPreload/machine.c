@@ -1,4 +1,5 @@
-// The wall clock and the disk of a server under chaos. LD_PRELOAD loads it; Tools/Chaos/Machine.swift controls it.
+// The wall clock and the disk of a server under chaos. LD_PRELOAD loads it; Tests/Tools/Chaos/Machine.swift controls
+// it.
 //
 // CHAOS_MACHINE names a directory with:
 //   settings            struct settings, which the runner changes while the server runs
@@ -8,7 +9,7 @@
 //   journal/names       lines "INODE NAME": data/ at its last flush
 //
 // The journal outlives the process, so a kill loses nothing. For a power cut the runner applies it. The library
-// replaces the calls that Sources/KVDiskLog/FileDisk.swift makes; a new call there needs a replacement here.
+// replaces the calls that Sources/Node/KVDiskLog/FileDisk.swift makes; a new call there needs a replacement here.
 #define _GNU_SOURCE
 #include <dirent.h>
 #include <dlfcn.h>

@@ -49,7 +49,7 @@ final class FuzzCluster: Sendable {
         identity = ClusterIdentity(name: "fuzz \(seed)", shardCount: Self.shardCount, hashTags: true, secret: "\(seed)")
         let registry = try openRegistry(cluster.registry!)
         _ = try await registry.replace([RegistryChange(key: "cluster", expected: 0, value: identity.json)])
-        let library = try await Binary.library(from: Repository.file("Tools/FuzzPreload/heap.c"), in: directory)
+        let library = try await Binary.library(from: Repository.file("Tests/Tools/FuzzPreload/heap.c"), in: directory)
         let heapFiles = Self.nodes.map { directory.appending(path: "\($0).heap").path }
         self.heapFiles = heapFiles
         servers = try Self.nodes.enumerated().map { number, node in

@@ -6,7 +6,7 @@ struct FuzzMemory: Sendable {
     /// By how much each measure may grow during a run.
     private static let growthMax = FuzzMemory(heap: 16 << 20, resident: 64 << 20)
 
-    /// In use, by Tools/FuzzPreload/heap.c.
+    /// In use, by Tests/Tools/FuzzPreload/heap.c.
     var heap = 0
     /// With the records, which are not in the heap, and with what the allocator keeps.
     var resident = 0

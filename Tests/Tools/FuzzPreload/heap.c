@@ -1,4 +1,4 @@
-// Preloaded into the servers of Tools/Fuzz. Keeps the bytes of the heap that are in use in the file $FUZZ_HEAP.
+// Preloaded into the servers of Tests/Tools/Fuzz. Keeps the bytes of the heap that are in use in the file $FUZZ_HEAP.
 //
 // Resident memory also counts the free blocks that an allocator keeps. Those hide a small leak, and with
 // AddressSanitizer they look like a large one.

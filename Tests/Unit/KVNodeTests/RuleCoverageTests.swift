@@ -30,7 +30,9 @@ import Testing
         // A rule's paragraph starts with its number, and so does the comment of each of its switches.
         let (heading, comment) = (#/\*\*([A-Z]\d+)\. /#, #/\s+\/\/\/ ([A-Z]\d+): /#)
         let rules = Set(try lines(of: "docs/replication.md").compactMap { $0.prefixMatch(of: heading)?.1 })
-        let switched = Set(try lines(of: "Sources/KVNode/Ablation.swift").compactMap { $0.prefixMatch(of: comment)?.1 })
+        let switched = Set(
+            try lines(of: "Sources/Node/KVNode/Ablation.swift").compactMap { $0.prefixMatch(of: comment)?.1 }
+        )
         #expect(rules.subtracting(switched).map(String.init).sorted() == exceptions.keys.sorted())
         #expect(switched.subtracting(rules) == [])
     }

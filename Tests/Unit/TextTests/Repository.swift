@@ -4,7 +4,7 @@ import TestCluster
 /// The texts of this repository that people write.
 extension Repository {
     private static let folders = [
-        "Benchmarks", "Sources", "Tests", "Tools", "clients", "docs", "examples", "packaging", "proto", "scripts",
+        "Benchmarks", "Sources", "Tests", "clients", "docs", "examples", "packaging", "proto", "scripts",
     ]
     private static let kinds: Set<String> = ["c", "h", "md", "proto", "py", "sh", "swift"]
 
@@ -18,6 +18,18 @@ extension Repository {
         return try paths.filter(isWritten).map {
             ($0, try String(contentsOf: root.appending(path: $0), encoding: .utf8))
         }
+    }
+
+    /// The folder of each Swift module in Sources, by the module's name.
+    static func swiftModules() throws -> [String: String] {
+        func names(in folder: String) throws -> [String] {
+            try FileManager.default.contentsOfDirectory(atPath: root.appending(path: folder).path)
+        }
+        var modules = ["ShardKVCommand": "Sources/Command"]
+        for group in try names(in: "Sources") where group != "C" && group != "Command" {
+            for module in try names(in: "Sources/\(group)") { modules[module] = "Sources/\(group)/\(module)" }
+        }
+        return modules
     }
 
     private static func isWritten(_ path: String) -> Bool {
