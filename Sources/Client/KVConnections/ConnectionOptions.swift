@@ -41,9 +41,6 @@ package struct TLSOptions: Sendable {
     package enum ServerName: Sendable, Hashable {
         /// The host name or IP address that is connected to.
         case address
-        /// Like `address`, but at a gateway the node name in the server's HELLO is accepted too. The server chooses
-        /// that name itself, so this is safe only with the cluster's own CA.
-        case addressOrAnsweringNode
         /// The node's name in the shard map. Servers identify each other by it.
         case node
         case fixed(String)
@@ -59,10 +56,17 @@ package struct TLSOptions: Sendable {
 
     func expectedName(of node: String, at endpoint: NodeEndpoint) -> String {
         switch serverName {
-        case .address, .addressOrAnsweringNode: endpoint.host
+        case .address: endpoint.host
         case .node: node
         case .fixed(let name): name
         }
+    }
+
+    /// Describes a failed handshake. If the certificate lacks the host, the text says how to check another name.
+    func explain(_ error: TLSError, at endpoint: NodeEndpoint) -> String {
+        guard serverName == .address, error == .wrongName(expected: endpoint.host) else { return "\(error)" }
+        return "\(error): behind a forwarded port or a load balancer, set SHARDKV_TLS_SERVER_NAME to the node's name, "
+            + "or to one that all nodes share"
     }
 }
 

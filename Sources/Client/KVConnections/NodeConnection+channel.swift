@@ -33,24 +33,7 @@ extension NodeConnection {
     }
 
     private func makeHandler(_ tls: TLSOptions) -> TLSClientHandler {
-        let name = tls.expectedName(of: node, at: endpoint)
-        let handler = TLSClientHandler(tls.credentials.context, expectedName: name, checksName: !checksNameAtHello)
-        guard checksNameAtHello else { return handler }
-        handler.onEstablished = { session in
-            let certificate = (session.isCertified(for: name), session.peerNames.map { $0.lowercased() })
-            self.state.withLock { $0.certificate = certificate }
-        }
-        return handler
-    }
-
-    /// Checks that a gateway's certificate is for its host, or for the node named in its HELLO. A gateway is an address
-    /// that may lead to any node, so this check has to wait for the HELLO. No token or request has been sent yet.
-    func checkCertificate(of hello: Hello) throws(RPCError) {
-        guard checksNameAtHello else { return }
-        let certificate = state.withLock { $0.certificate }
-        if certificate.isForHost || certificate.names.contains(hello.node.lowercased()) { return }
-        let message = "no TLS with \(endpoint): its certificate is not for \(endpoint.host), nor for \(hello.node)"
-        throw RPCError(.unavailable, message, reason: .wrongPeer)
+        TLSClientHandler(tls.credentials.context, expectedName: tls.expectedName(of: node, at: endpoint))
     }
 
     /// Ends the connection, and returns when its socket is closed. A socket that is still connecting is not awaited: it
@@ -144,8 +127,8 @@ private final class NodeConnectionHandler: ChannelInboundHandler {
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        if let error = error as? TLSError {
-            let message = "no TLS with \(connection.endpoint): \(error)"
+        if let error = error as? TLSError, let tls = connection.options.tls {
+            let message = "no TLS with \(connection.endpoint): \(tls.explain(error, at: connection.endpoint))"
             return connection.end(RPCError(.unavailable, message, reason: .wrongPeer))
         }
         let message = "the connection was lost: \(NodeConnection.describe(error))"

@@ -105,7 +105,6 @@ extension NodeConnection {
     private func receivedHello(_ hello: Hello) {
         let introduction: Introduction?
         do throws(RPCError) {
-            try checkCertificate(of: hello)
             introduction = try options.welcome(options.via == nil ? node : hello.node, hello)
         } catch { return end(error) }
         isRouted.store(options.via != nil && hello.node != node, ordering: .relaxed)

@@ -97,9 +97,6 @@ final class NodeConnection: Sendable {
         var silentSince: Int64?
         /// When the last PING was sent, or nil if data has arrived since.
         var pingedAt: Int64?
-        /// Whether the server's certificate is valid for the host, and the names in it. It is set only if
-        /// `checksNameAtHello` is true.
-        var certificate: (isForHost: Bool, names: [String]) = (false, [])
     }
 
     let node: String
@@ -132,12 +129,6 @@ final class NodeConnection: Sendable {
     /// when the connection is draining or has ended.
     var isOpen: Bool {
         state.withLock { if case .connecting = $0.phase { false } else { true } }
-    }
-
-    /// Whether the certificate's name is checked only after the HELLO, which says which node is behind a gateway.
-    var checksNameAtHello: Bool {
-        options.tls?.serverName == .addressOrAnsweringNode
-            && (options.via != nil || options.gateways.addresses[node] != nil)
     }
 
     /// The error for a request that must reach `node` itself, on a connection that has reached another node.

@@ -16,9 +16,8 @@ package final class TLSClientHandler: ChannelDuplexHandler {
     /// Called when the TLS handshake has completed.
     package var onEstablished: ((borrowing TLSSession) -> Void)?
 
-    /// - Parameter checksName: if false, `onEstablished` must check the certificate's names.
-    package init(_ context: TLSContext, expectedName: String, checksName: Bool = true) {
-        session = TLSSession(context, expectedName: expectedName, checksName: checksName)
+    package init(_ context: TLSContext, expectedName: String) {
+        session = TLSSession(context, expectedName: expectedName)
     }
 
     package func channelActive(context: ChannelHandlerContext) {

@@ -22,13 +22,14 @@ package struct ClientVariables: Sendable {
         return self["SHARDKV_SHARDMAP"].map { .file(path: $0) }
     }
 
-    /// Returns the TLS settings, with the paths that `given` lacks taken from the environment.
+    /// Returns the TLS settings, with the values that `given` lacks taken from the environment.
     /// - Returns: nil if neither `given` nor the environment enables TLS.
     package func tls(completing given: ShardKVClient.TLS?) -> ShardKVClient.TLS? {
         var tls = given ?? ShardKVClient.TLS()
         tls.authorities = tls.authorities ?? self["SHARDKV_TLS_CA"]
         tls.certificate = tls.certificate ?? self["SHARDKV_TLS_CERTIFICATE"]
         tls.key = tls.key ?? self["SHARDKV_TLS_KEY"]
+        tls.serverName = tls.serverName ?? self["SHARDKV_TLS_SERVER_NAME"]
         return given == nil && tls.authorities == nil && tls.certificate == nil ? nil : tls
     }
 
@@ -45,6 +46,7 @@ extension ShardKVClient.Configuration {
     /// environment.
     ///
     /// `SHARDKV_TLS_CERTIFICATE` and `SHARDKV_TLS_KEY` name the files of a client certificate.
+    /// `SHARDKV_TLS_SERVER_NAME` sets ``ShardKVClient/TLS/serverName``.
     /// - Parameters:
     ///   - url: such as `shardkv://a:9000,b:9000`. The default is `SHARDKV_URL`, or else the map file in
     ///     `SHARDKV_SHARDMAP`, or else `shardkv://127.0.0.1:9000`.

@@ -12,8 +12,7 @@ extension ShardKVClient {
         /// The certificate's private key, or nil if it is in the certificate's file.
         public var key: String?
         /// The name that every server's certificate must have. If it is nil, each certificate must have the host name
-        /// or IP address by which its server is reached. If `authorities` is set, a bootstrap server's certificate may
-        /// have the server's node name instead.
+        /// or IP address by which its server is reached. Behind a forwarded port, set it to the node's name.
         public var serverName: String?
 
         /// Creates TLS settings. Without arguments, servers are verified against the system's trust store.
@@ -29,15 +28,18 @@ extension ShardKVClient {
             self.serverName = serverName
         }
 
-        /// - Throws: INVALID_ARGUMENT if a file cannot be used.
+        /// - Throws: INVALID_ARGUMENT if a file or the server name cannot be used.
         package func options() throws(ShardKVError) -> TLSOptions {
+            // For OpenSSL, an empty name matches every certificate, and a leading dot matches all subdomains.
+            if let name = serverName?.utf8,
+                !(1...253).contains(name.count) || name.first == UInt8(ascii: ".") || name.contains(0)
+            {
+                throw ShardKVError(.invalidArgument, "the TLS server name must be a host name or an IP address")
+            }
             let files = TLSFiles(certificate: certificate, key: key, authorities: authorities)
             do throws(TLSError) {
                 let credentials = try TLSCredentials(files, role: .client)
-                // Trust node names only with a private CA. Anybody can get a public certificate and name a node after
-                // it.
-                let usual: TLSOptions.ServerName = authorities == nil ? .address : .addressOrAnsweringNode
-                return TLSOptions(credentials: credentials, serverName: serverName.map { .fixed($0) } ?? usual)
+                return TLSOptions(credentials: credentials, serverName: serverName.map { .fixed($0) } ?? .address)
             } catch { throw ShardKVError(.invalidArgument, error.description) }
         }
     }

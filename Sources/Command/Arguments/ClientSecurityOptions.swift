@@ -34,7 +34,13 @@ struct ClientSecurityOptions: ParsableArguments {
     )
     var tlsKey: String?
 
-    @Option(help: "The name in the servers' certificates, if it is not the address at which each is reached.")
+    @Option(
+        help: ArgumentHelp(
+            "The name in the servers' certificates, as behind a forwarded port. "
+                + "(default: SHARDKV_TLS_SERVER_NAME, or else the host that is dialled)",
+            valueName: "name"
+        )
+    )
     var tlsServerName: String?
 
     @Option(

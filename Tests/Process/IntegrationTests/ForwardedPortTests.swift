@@ -52,6 +52,11 @@ extension ProcessTests {
                 return result.text
             }
 
+            // The certificate has the name in the server's HELLO, but that proves nothing.
+            let refusal = try await shardkv("get", "a", "--url", url, "--tls-ca", authority).errors
+            #expect(refusal.contains("not for localhost") && refusal.contains("SHARDKV_TLS_SERVER_NAME"), "\(refusal)")
+            environment["SHARDKV_TLS_SERVER_NAME"] = "n2"
+
             // At the nodes' addresses is silence, the wrong node, or nothing.
             for port in [blackHole.port, cluster.port("n3"), try freePorts(1)[0]] {
                 environment["ELSEWHERE"] = "\(port)"
@@ -73,13 +78,10 @@ extension ProcessTests {
             try await run("settings --max-value-bytes 1MiB", prints: "1MiB")
             try await run("recover --without-disks --shard 1 --yes", exitCode: 2, prints: "shard 1")
             try await run("get color --tls-server-name other", exitCode: 2, prints: "not for other")
-            // The name of a node proves nothing with the system's CAs.
-            let system = ["SSL_CERT_FILE": authority]
-            let refusal = try await shardkv("get", "a", "--url", url, "--tls", environment: system).errors
-            #expect(refusal.contains("not for localhost"), "\(refusal)")
 
             var configuration = try ShardKVClient.Configuration(url: url + "?routed=true")
-            (configuration.tls, configuration.token) = (.init(authorities: authority), try .init(token))
+            configuration.tls = .init(authorities: authority, serverName: "n2")
+            configuration.token = try .init(token)
             configuration.timeout = .seconds(60)
             let client = try ShardKVClient(configuration: configuration)
             let increments = (0..<30).map { KeyOperation.increment("counter\($0)") }

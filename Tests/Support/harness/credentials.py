@@ -16,6 +16,9 @@ def make_certificates(folder: Path, *names: str, program: Path | None = None) ->
 class Credentials:
     """A CA and a token file. Servers notice a change of that file within a second."""
 
+    SHARED_NAME = "kv.example"
+    """A name in all nodes' certificates, as for a load balancer."""
+
     def __init__(self, folder: Path, program: Path) -> None:
         folder.mkdir(exist_ok=True)
         self.folder, self.authority = folder, folder / "ca.pem"
@@ -26,7 +29,7 @@ class Credentials:
 
     def add_node(self, name: str, host: str) -> dict[str, object]:
         """Returns the options of its server."""
-        make_certificates(self.folder, f"{name}@{host}", program=self._program)
+        make_certificates(self.folder, f"{name}@{host},{self.SHARED_NAME}", program=self._program)
         own = {"tls_certificate": self.folder / f"{name}.pem", "tls_key": self.folder / f"{name}.key"}
         return {"tokens": self._file, "tls_ca": self.authority, **own}
 

@@ -2,6 +2,12 @@ import ShardKV
 import Testing
 
 struct URLTests {
+    @Test(arguments: ["", ".example", "\0", String(repeating: "a", count: 256)])
+    func aServerNameMustNameOneHost(name: String) {
+        let error = #expect(throws: ShardKVError.self) { _ = try ShardKVClient.TLS(serverName: name).options() }
+        #expect(error?.message.contains("server name") == true)
+    }
+
     @Test func argumentsWinOverVariables() throws {
         let values = ["SHARDKV_URL": "shardkv://a", "SHARDKV_TLS_CA": "a.pem", "SHARDKV_TLS_KEY": "a.key"]
         let variables = ClientVariables { values[$0] ?? "" }

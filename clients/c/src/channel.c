@@ -38,6 +38,7 @@ channel *channel_create(shardkv_options options, char *error, size_t error_size)
     const char *ca = option_or_variable(options.tls_ca, "SHARDKV_TLS_CA");
     const char *certificate = option_or_variable(options.tls_certificate, "SHARDKV_TLS_CERTIFICATE");
     const char *key = option_or_variable(options.tls_key, "SHARDKV_TLS_KEY");
+    const char *server_name = option_or_variable(options.tls_server_name, "SHARDKV_TLS_SERVER_NAME");
     if (url == NULL) url = "shardkv://127.0.0.1:9000";
     size_t count = url_parse(url, NULL);
     channel *self = calloc(1, sizeof(channel) + count * sizeof(address));
@@ -53,7 +54,7 @@ channel *channel_create(shardkv_options options, char *error, size_t error_size)
                  options.url != NULL ? "the URL" : "SHARDKV_URL");
     } else if ((certificate != NULL || key != NULL) && (certificate == NULL || key == NULL || ca == NULL)) {
         snprintf(error, error_size, "for a client certificate, give all of tls_certificate, tls_key and tls_ca");
-    } else if (ca != NULL && !transport_use_tls(self->transport, ca, certificate, key)) {
+    } else if (ca != NULL && !transport_use_tls(self->transport, ca, certificate, key, server_name)) {
         snprintf(error, error_size, "cannot set up TLS with %s", transport_error(self->transport));
     } else {
         self->address_count = url_parse(url, self->addresses);
@@ -116,11 +117,7 @@ bool channel_connect(channel *self) {
 }
 
 static void verify(channel *self, const Kv__Hello *hello) {
-    /* Behind a forwarded port, the certificate has the node's name but not the host that was dialled. */
-    if (!transport_peer_is(self->transport, current_address(self)->host) &&
-        !transport_peer_is(self->transport, hello->node)) {
-        fail(self, "the server's certificate names neither this host nor its node");
-    } else if (self->cluster[0] != 0 && strncmp(self->cluster, hello->cluster, sizeof(self->cluster) - 1) != 0) {
+    if (self->cluster[0] != 0 && strncmp(self->cluster, hello->cluster, sizeof(self->cluster) - 1) != 0) {
         fail(self, "the node is of another cluster; if the cluster was rebuilt, open a new client");
     } else {
         snprintf(self->cluster, sizeof(self->cluster), "%s", hello->cluster);

@@ -113,6 +113,8 @@ typedef struct {
     /* SHARDKV_TLS_CERTIFICATE and SHARDKV_TLS_KEY: the PEM files of a client certificate. */
     const char *tls_certificate;
     const char *tls_key;
+    /* SHARDKV_TLS_SERVER_NAME: the name in the servers' certificates, if it is not the host in the URL. */
+    const char *tls_server_name;
 } shardkv_options;
 
 /* Makes a client, which connects at its first call. `options` may be NULL, and is not needed afterwards. Returns NULL

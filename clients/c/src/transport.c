@@ -20,6 +20,8 @@ struct transport {
     SSL_CTX *context;
     BIO_METHOD *writer;
     SSL *tls;
+    /* The name that a server's certificate must have. Empty = the host that is dialled. */
+    char server_name[254];
     char error[256];
     /* The bytes from `sent` to `buffered` wait. OpenSSL needs the same bytes again after a write that would block. */
     size_t sent, buffered;
@@ -71,7 +73,14 @@ static long control_writer(BIO *bio, int command, long number, void *pointer) {
     return command == BIO_CTRL_FLUSH;
 }
 
-bool transport_use_tls(transport *self, const char *ca, const char *certificate, const char *key) {
+bool transport_use_tls(transport *self, const char *ca, const char *certificate, const char *key, const char *name) {
+    if (name != NULL) {
+        /* For OpenSSL a leading dot matches all subdomains. */
+        if (name[0] == '.' || strlen(name) >= sizeof(self->server_name)) {
+            return fail(self, "this server name", "it must be a host name or an IP address");
+        }
+        strcpy(self->server_name, name);
+    }
     ERR_clear_error();
     SSL_CTX *context = self->context = SSL_CTX_new(TLS_client_method());
     self->writer = BIO_meth_new(BIO_TYPE_SOURCE_SINK, "socket without SIGPIPE");
@@ -95,6 +104,13 @@ static bool is_ip_address(const char *host) {
     return inet_pton(AF_INET, host, &parsed) == 1 || inet_pton(AF_INET6, host, &parsed) == 1;
 }
 
+/* Makes the handshake fail unless the server's certificate has this name or IP address. */
+static bool expect_name(SSL *tls, const char *name) {
+    if (is_ip_address(name)) return X509_VERIFY_PARAM_set1_ip_asc(SSL_get0_param(tls), name) == 1;
+    SSL_set_hostflags(tls, X509_CHECK_FLAG_NEVER_CHECK_SUBJECT | X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS);
+    return SSL_set1_host(tls, name) == 1 && SSL_set_tlsext_host_name(tls, name) == 1;
+}
+
 /* The handshake runs within the first sends. */
 static bool begin_tls(transport *self, const char *host) {
     self->tls = SSL_new(self->context);
@@ -103,9 +119,9 @@ static bool begin_tls(transport *self, const char *host) {
     BIO_set_data(writer, self);
     BIO_set_init(writer, 1);
     SSL_set0_wbio(self->tls, writer);
-    if (!is_ip_address(host)) SSL_set_tlsext_host_name(self->tls, host);
     SSL_set_connect_state(self->tls);
-    return true;
+    const char *name = self->server_name[0] != 0 ? self->server_name : host;
+    return expect_name(self->tls, name) || fail(self, "TLS failed", take_tls_error());
 }
 
 bool transport_connect(transport *self, const address *to, size_t turn) {
@@ -131,15 +147,6 @@ void transport_disconnect(transport *self) {
     if (self->socket >= 0) close(self->socket);
     self->socket = -1;
     self->sent = self->buffered = 0;
-}
-
-bool transport_peer_is(const transport *self, const char *name) {
-    if (self->context == NULL) return true;
-    X509 *certificate = SSL_get0_peer_certificate(self->tls);
-    if (certificate == NULL) return false;
-    if (is_ip_address(name)) return X509_check_ip_asc(certificate, name, 0) == 1;
-    /* For OpenSSL a leading dot matches all subdomains. */
-    return name[0] != '.' && X509_check_host(certificate, name, 0, X509_CHECK_FLAG_NEVER_CHECK_SUBJECT, NULL) == 1;
 }
 
 int transport_fd(const transport *self) { return self->socket; }
@@ -178,6 +185,10 @@ static ssize_t tls_result(transport *self, int count) {
     long verdict = SSL_get_verify_result(self->tls);
     if (verdict == X509_V_OK) {
         fail(self, "TLS failed", why);
+    } else if (verdict == X509_V_ERR_HOSTNAME_MISMATCH || verdict == X509_V_ERR_IP_ADDRESS_MISMATCH) {
+        fail(self, "the server's certificate is for another name",
+             "behind a forwarded port or a load balancer, set SHARDKV_TLS_SERVER_NAME to the node's name, "
+             "or to one that all nodes share");
     } else {
         fail(self, "the CA file does not verify the server's certificate", X509_verify_cert_error_string(verdict));
     }

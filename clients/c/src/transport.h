@@ -15,14 +15,13 @@ void transport_free(transport *self);
 /* Why the last function failed. */
 const char *transport_error(const transport *self);
 
-/* Makes all connections use TLS. The arguments name PEM files; the last two may both be NULL. */
-bool transport_use_tls(transport *self, const char *ca, const char *certificate, const char *key);
+/* Makes all connections use TLS. `ca`, `certificate` and `key` are PEM files; the last two may both be NULL.
+ * A server's certificate must have `name`, or the host that is dialled if that is NULL. */
+bool transport_use_tls(transport *self, const char *ca, const char *certificate, const char *key, const char *name);
 
 /* Begins to connect. If the host has several IP addresses, `turn` chooses among them. */
 bool transport_connect(transport *self, const address *to, size_t turn);
 void transport_disconnect(transport *self);
-/* Whether the server's certificate has this name or IP address; true without TLS. The handshake checks no name. */
-bool transport_peer_is(const transport *self, const char *name);
 
 /* For poll(); -1 = not connected. */
 int transport_fd(const transport *self);

@@ -58,8 +58,12 @@ class ClusterTests(unittest.TestCase):
         with ThreadPoolExecutor(6) as pool:
             list(pool.map(lambda key: self.assert_stores(key, b"value", URL=url), "abcdef"))
 
-    def test_the_name_of_the_node_stands_in_for_the_host(self):
-        self.assert_stores("a", b"value", URL=f"shardkv://localhost:{self.cluster.nodes['n1'].port}")
+    def test_a_forwarded_port_needs_a_name_from_the_certificate(self):
+        url = f"shardkv://localhost:{self.cluster.nodes['n1'].port}"
+        self.assert_stores("a", b"value", URL=url, TLS_SERVER_NAME="n1")
+        self.assert_fails("must be a host name", TLS_SERVER_NAME=".example")
+        # The certificates have the host of this URL, but only the given name counts.
+        self.assert_fails("set SHARDKV_TLS_SERVER_NAME", TLS_SERVER_NAME="other")
 
     def test_a_client_certificate(self):
         files = {"TLS_CERTIFICATE": self.files / "web.pem", "TLS_KEY": self.files / "web.key"}
@@ -72,7 +76,7 @@ class ClusterTests(unittest.TestCase):
         self.assert_fails("give all of", TLS_KEY=self.files / "web.key")
 
     def received_by_impostor(self, certificate):
-        """All that a client sends to a server that shows this certificate, and says HELLO as n1."""
+        """All that a client sends to a server that shows this certificate, and has its name in the HELLO."""
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         context.load_cert_chain(f"{certificate}.pem", f"{certificate}.key")
         with socket.create_server(("127.0.0.1", 0)) as listener:
@@ -83,16 +87,16 @@ class ClusterTests(unittest.TestCase):
             self.addCleanup(client.kill)
             with context.wrap_socket(listener.accept()[0], server_side=True) as peer:
                 preface = peer.recv(4096)
-                peer.sendall(bytes([4, 0, 0, 0, 1]) + bytes(11) + b"\x32\x02n1")
+                peer.sendall(bytes([4, 0, 0, 0, 1]) + bytes(11) + b"\x32\x02" + certificate.name.encode())
                 return preface + peer.recv(4096)
 
     def test_an_impostor_gets_no_token(self):
         self.assertIn(self.cluster.credentials.token.encode(), self.received_by_impostor(self.files / "n1"))
-        make_certificates(self.files, "other@10.0.0.1")
-        self.assertEqual(self.received_by_impostor(self.files / "other"), b"ShardKV\x02")
+        make_certificates(self.files, "n9@10.0.0.1")
         make_certificates(self.files / "foreign", "n1@127.0.0.1")
-        with self.assertRaises(OSError):
-            self.received_by_impostor(self.files / "foreign/n1")
+        for certificate in ("n9", "foreign/n1"):
+            with self.assertRaises(OSError):
+                self.received_by_impostor(self.files / certificate)
 
 
 if __name__ == "__main__":

@@ -16,7 +16,7 @@ settings.register_profile("untimed", deadline=None, suppress_health_check=[Healt
 settings.load_profile("untimed")
 
 # The tests must not reach a developer's own cluster.
-for variable in ("URL", "SHARDMAP", "TOKEN", "TLS_CA", "TLS_CERTIFICATE", "TLS_KEY"):
+for variable in ("URL", "SHARDMAP", "TOKEN", "TLS_CA", "TLS_CERTIFICATE", "TLS_KEY", "TLS_SERVER_NAME"):
     os.environ.pop(f"SHARDKV_{variable}", None)
 
 

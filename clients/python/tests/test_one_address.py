@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 from fakes import EVERY_CALL, WRITES, FakeCluster, FakeNode, hello, patient
-from harness import Cluster, call
+from harness import Cluster, Credentials, call
 from servers import BINARY
 
 from shardkv import AsyncClient, Client, Do, fallback
@@ -133,6 +133,7 @@ async def test_the_reference_cluster_through_a_failover(monkeypatch: pytest.Monk
         monkeypatch.setattr(socket, "getaddrinfo", look_up)
         for name, value in cluster.environment.items():
             monkeypatch.setenv(name, value)
+        monkeypatch.setenv("SHARDKV_TLS_SERVER_NAME", Credentials.SHARED_NAME)
         ports, options = [node.port for node in cluster.nodes.values()], patient(attempt_timeout=0.25, retry_floor=1000)
         to_any, to_n2 = [await stack.enter_async_context(balancer(each)) for each in ([ports[0], *ports], ports[1:2])]
         balanced = await stack.enter_async_context(AsyncClient(to_any, options=options))

@@ -17,7 +17,6 @@ from servers import BINARY, shell, small_cluster
 from shardkv import AsyncClient, Client, Options, ShardKVError
 from shardkv.frames import PREFACE, Frame, FrameType
 from shardkv.status import StatusCode
-from shardkv.tls import has_host
 
 
 @pytest.fixture
@@ -119,18 +118,19 @@ def test_arguments_win_over_variables(
 
 @pytest.mark.skipif(not BINARY, reason="SHARDKV_BINARY does not name the program that makes certificates")
 @pytest.mark.parametrize(
-    "name, ca, is_trusted",
+    "name, ca, server_name, error",
     [
-        ("n1@10.0.0.1", "file", True),
-        ("n2@127.0.0.1", "file", True),
-        ("n2@10.0.0.1", "file", False),
-        ("n1@127.0.0.1", "foreign", False),
-        ("n1@10.0.0.1", "system", False),
-        ("n1@127.0.0.1", "system", True),
+        ("n1@10.0.0.1", "file", None, "set SHARDKV_TLS_SERVER_NAME"),
+        ("n1@10.0.0.1", "file", "n1", None),
+        ("n2@127.0.0.1", "file", None, None),
+        ("n2@127.0.0.1", "file", "n1", "for another name"),
+        ("n1@127.0.0.1", "foreign", None, "unknown CA"),
+        ("n1@10.0.0.1", "system", None, "for another name"),
+        ("n1@127.0.0.1", "system", None, None),
     ],
 )
-async def test_a_seed_gets_the_token_only_with_a_certificate_for_its_host_or_its_node(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str, ca: str, is_trusted: bool
+async def test_a_seed_gets_the_token_only_with_a_certificate_for_its_host_or_the_given_name(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str, ca: str, server_name: str | None, error: str | None
 ) -> None:
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with contextlib.closing(writer), contextlib.suppress(OSError):
@@ -147,19 +147,13 @@ async def test_a_seed_gets_the_token_only_with_a_certificate_for_its_host_or_its
     context.load_cert_chain(*files)
     monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "ca.pem"))
     tls = {"file": tmp_path / "ca.pem", "foreign": tmp_path / "foreign/ca.pem", "system": None}[ca]
-    options = patient(tls=tls, token=token, tls_certificate=files[0], tls_key=files[1])
+    options = patient(tls=tls, token=token, tls_certificate=files[0], tls_key=files[1], tls_server_name=server_name)
     async with await asyncio.start_server(serve, "127.0.0.1", 0, ssl=context) as server:
         async with AsyncClient(f"shardkv://127.0.0.1:{server.sockets[0].getsockname()[1]}", options=options) as client:
-            with pytest.raises(ShardKVError, match="was lost" if is_trusted else "its certificate"):
+            with pytest.raises(ShardKVError, match=error or "was lost"):
                 await client.connect()
         await eventually(lambda: len(asyncio.all_tasks()) == 1)
-    assert (token.encode() in received) == is_trusted
-
-
-def test_names_of_a_certificate() -> None:
-    names = [("DNS", "*.kv.example"), ("DNS", "lb"), ("DNS", "10.0.0.1"), ("IP Address", "0:0:0:0:0:0:0:1")]
-    hosts = ["a.kv.example", "lb", "::1", "kv.example", "a.b.kv.example", "lb.example", "10.0.0.1"]
-    assert [host for host in hosts if has_host(names, host)] == hosts[:3]
+    assert (token.encode() in received) == (error is None)
 
 
 def test_whitespace_around_a_token_is_removed() -> None:

@@ -10,6 +10,8 @@ package struct TLSError: Error, Sendable, Hashable, CustomStringConvertible {
 extension TLSError {
     package static let notTLS = TLSError("it does not speak TLS")
 
+    package static func wrongName(expected: String) -> TLSError { TLSError("its certificate is not for \(expected)") }
+
     /// Returns the oldest error in this thread's OpenSSL error queue, which is the root cause, and clears the queue.
     static func takeReason() -> (number: Int32, text: String) {
         let code = ERR_get_error()

@@ -36,9 +36,8 @@ package struct TLSSession: ~Copyable {
 
     /// - Parameters:
     ///   - expectedName: the DNS name or IP address that a server's certificate must be for.
-    ///   - checksName: if false, the name is only sent (SNI), and the caller must check the certificate's names itself.
     ///   - isHTTP2: whether a server negotiates HTTP/2, and no other protocol, by ALPN.
-    package init(_ context: TLSContext, expectedName: String? = nil, checksName: Bool = true, isHTTP2: Bool = false) {
+    package init(_ context: TLSContext, expectedName: String? = nil, isHTTP2: Bool = false) {
         exchange = .allocate(capacity: 1)
         exchange.initialize(to: TLSExchange())
         self.expectedName = expectedName
@@ -54,9 +53,7 @@ package struct TLSSession: ~Copyable {
         }
         SSL_set_connect_state(session)
         guard let expectedName else { return }
-        // Even without a name check, temporary verification parameters serve to tell an IP address from a host name.
-        let rules = checksName ? SSL_get0_param(session) : X509_VERIFY_PARAM_new()
-        defer { if !checksName { X509_VERIFY_PARAM_free(rules) } }
+        let rules = SSL_get0_param(session)
         if X509_VERIFY_PARAM_set1_ip_asc(rules, expectedName) == 1 { return }
         ERR_clear_error()
         X509_VERIFY_PARAM_set_hostflags(rules, UInt32(X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS))
@@ -162,16 +159,6 @@ package struct TLSSession: ~Copyable {
         return CertificateNames.dnsNames(of: certificate)
     }
 
-    /// Whether the peer's verified certificate is valid for this host name or IP address.
-    package func isCertified(for host: String) -> Bool {
-        guard isEstablished, let certificate = SSL_get1_peer_certificate(session) else { return false }
-        defer { X509_free(certificate) }
-        let asAddress = X509_check_ip_asc(certificate, host, 0)
-        // A negative result means that the host is not an IP address.
-        if asAddress >= 0 { return asAddress == 1 }
-        return X509_check_host(certificate, host, 0, UInt32(X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS), nil) == 1
-    }
-
     private func failure() -> TLSError {
         let verdict = SSL_get_verify_result(session)
         let reason = TLSError.takeReason()
@@ -179,7 +166,7 @@ package struct TLSSession: ~Copyable {
         case (X509_V_ERR_CERT_HAS_EXPIRED, _): return TLSError("its certificate has expired")
         case (X509_V_ERR_CERT_NOT_YET_VALID, _): return TLSError("its certificate is not valid yet: compare the clocks")
         case (X509_V_ERR_HOSTNAME_MISMATCH, _), (X509_V_ERR_IP_ADDRESS_MISMATCH, _):
-            return TLSError("its certificate is not for \(expectedName ?? "it")")
+            return .wrongName(expected: expectedName ?? "it")
         case (X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY, _), (X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT, _),
             (X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT, _), (X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN, _),
             (X509_V_ERR_UNABLE_TO_VERIFY_LEAF_SIGNATURE, _), (X509_V_ERR_CERT_SIGNATURE_FAILURE, _):

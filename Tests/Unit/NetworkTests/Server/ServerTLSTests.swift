@@ -91,15 +91,12 @@ struct ServerTLSTests {
     }
 
     @Test(arguments: [("127.0.0.1", true), ("localhost", false)])
-    func aGatewaysCertificateIsForItsHostOrItsNode(host: String, isAccepted: Bool) async throws {
-        try ours.make(["other@127.0.0.1"])
-        let files = TLSFiles(certificate: ours.certificate("other"), key: ours.key("other"))
-        let credentials = try TLSCredentials(files, role: .server(needsCertificate: false))
-        let server = try TestServer { $0.listeners[0].credentials = credentials }
+    func aGatewaysCertificateIsForItsHost(host: String, isAccepted: Bool) async throws {
+        let (server, _) = try server()
         defer { withExtendedLifetime(server) {} }
         var options = ConnectionOptions()
         let trust = try TLSCredentials(TLSFiles(authorities: ours.authority), role: .client)
-        options.tls = TLSOptions(credentials: trust, serverName: .addressOrAnsweringNode)
+        options.tls = TLSOptions(credentials: trust)
         options.connectTimeoutMilliseconds = 60_000
         let endpoint = NodeEndpoint(host: host, port: Int(server.address.port))
         options.gateways = Gateways(addresses: ["\(endpoint)": endpoint], isForced: true)
@@ -108,7 +105,7 @@ struct ServerTLSTests {
             _ = try await client.send(SetRequest(key: [1], value: [1]), to: "n1", timeoutMilliseconds: 60_000)
             #expect(isAccepted)
         } catch {
-            #expect(!isAccepted && error.message.contains("its certificate is not for localhost, nor for"))
+            #expect(!isAccepted && error.message.contains("its certificate is not for localhost: behind a forwarded"))
         }
         await client.close()
     }
@@ -202,7 +199,7 @@ struct ServerTLSTests {
         #expect(credentials.refresh() == .loaded)
         #expect(try await get(before, "k") == Array("k".utf8))
         let after = try client(server, authority: certificates.authority)
-        #expect(await failure(after).hasSuffix("its certificate is not for 127.0.0.1"))
+        #expect(await failure(after).contains("its certificate is not for 127.0.0.1: "))
         await before.close()
     }
 

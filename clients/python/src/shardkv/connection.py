@@ -114,7 +114,7 @@ class Connection:
             loop,
             cluster.look_up(address),
             cluster.options.connect_timeout,
-            lambda: cluster.credentials.tls_session(address.host, self._is_seed),
+            lambda: cluster.credentials.tls_session(address.host),
             self._read,
             self._lost,
         )
@@ -237,8 +237,6 @@ class Connection:
     def _greeted(self, payload: bytes) -> None:
         try:
             hello = kv_pb2.Hello.FromString(payload)
-            if self._stream.tls and not self._stream.tls.is_certified(hello.node):
-                raise self._no_tls(f"its certificate is neither for {self.address.host} nor for node {hello.node}")
             self._cluster.identity.check(self.node, hello)
         except (DecodeError, ReplicaError) as error:
             self.close(error if isinstance(error, ReplicaError) else self._no_hello("it is not valid"))
@@ -273,16 +271,13 @@ class Connection:
         elif isinstance(cause, TimeoutError):
             error = ReplicaError(StatusCode.UNAVAILABLE, f"no connection to {self.address} in time")
         elif isinstance(cause, ssl.SSLError):
-            error = self._no_tls(why)
+            error = ReplicaError(StatusCode.UNAVAILABLE, f"no TLS with {self.address}: {why}", Reason.WRONG_PEER)
         elif self._stream.sent_bytes:
             error = self._no_hello(f"the connection was lost: {why}")
         else:
             reason = Reason.REFUSED if isinstance(cause, ConnectionRefusedError) else Reason.NONE
             error = ReplicaError(StatusCode.UNAVAILABLE, f"cannot connect to {self.address}: {why}", reason)
         self.close(error)
-
-    def _no_tls(self, why: str) -> ReplicaError:
-        return ReplicaError(StatusCode.UNAVAILABLE, f"no TLS with {self.address}: {why}", Reason.WRONG_PEER)
 
     def _no_hello(self, why: str, reason: Reason = Reason.NONE) -> ReplicaError:
         return ReplicaError(StatusCode.UNAVAILABLE, f"no HELLO from {self.address}: {why}", reason)

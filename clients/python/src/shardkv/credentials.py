@@ -22,10 +22,8 @@ class Credentials:
             raise InvalidArgumentError(
                 f"invalid {name}: a token begins with {TOKEN_PREFIX} and has {TOKEN_LENGTH} characters"
             )
-        self._server_name = options.tls_server_name
+        self._server_name = options.tls_server_name or os.environ.get("SHARDKV_TLS_SERVER_NAME")
         self._context: ssl.SSLContext | None = None
-        self._seed_context: ssl.SSLContext | None = None
-        """Verifies the chain, and leaves the name to `TLSSession.is_certified`."""
         if not isinstance(options.tls, str | os.PathLike | None):
             self._context = options.tls or None
             return
@@ -34,18 +32,9 @@ class Credentials:
         key = options.tls_key or (None if options.tls_certificate else os.environ.get("SHARDKV_TLS_KEY"))
         if authority or certificate:
             self._context = _context(authority, certificate, key)
-        # Never with the system's CAs: they would certify anybody who calls a node after a domain of their own.
-        if authority and not self._server_name:
-            self._seed_context = _context(authority, certificate, key)
-            self._seed_context.check_hostname = False
 
-    def tls_session(self, host: str, is_seed: bool) -> TLSSession | None:
-        """Returns a new connection's TLS session, or None if TLS is off.
-
-        A seed's host may be a forwarder's, which no certificate names.
-        """
-        if is_seed and self._seed_context:
-            return TLSSession(self._seed_context, host, accepts_node_name=True)
+    def tls_session(self, host: str) -> TLSSession | None:
+        """Returns a new connection's TLS session, or None if TLS is off."""
         return TLSSession(self._context, self._server_name or host) if self._context else None
 
 

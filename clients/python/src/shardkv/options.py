@@ -59,7 +59,10 @@ class Options:
     tls_key: File | None = None
     """The certificate's private key, if it is in a file of its own."""
     tls_server_name: str | None = None
-    """The name in the servers' certificates, if it is not the host by which each is reached."""
+    """The name in the servers' certificates, as behind a forwarded port.
+
+    The default is SHARDKV_TLS_SERVER_NAME, or else the host that is dialled.
+    """
     token: str | None = field(default=None, repr=False)
     """A token that `shardkv token` printed; whitespace around it is removed.
 

@@ -6,9 +6,7 @@ An `SSLSocket` would not do: a context that was made before gevent patched `ssl`
 from __future__ import annotations
 
 import ssl
-from collections.abc import Callable, Iterable
-from ipaddress import ip_address
-from typing import Any
+from collections.abc import Callable
 
 RECORD_BYTES = 1 << 14
 
@@ -16,9 +14,8 @@ RECORD_BYTES = 1 << 14
 class TLSSession:
     """The client's side of one connection. Its methods raise ssl.SSLError."""
 
-    def __init__(self, context: ssl.SSLContext, host: str, accepts_node_name: bool = False) -> None:
+    def __init__(self, context: ssl.SSLContext, host: str) -> None:
         self.is_established = False
-        self._host, self._accepts_node_name = host, accepts_node_name
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         try:
             self._tls = context.wrap_bio(self._incoming, self._outgoing, server_hostname=host)
@@ -44,20 +41,3 @@ class TLSSession:
             self._tls.write(plaintext[start : start + RECORD_BYTES])
             records.append(self._outgoing.read())
         return b"".join(records) or self._outgoing.read()
-
-    def is_certified(self, node: str) -> bool:
-        """Whether the certificate fits a server that calls itself `node`. Ask before sending a token or a request."""
-        if not self._accepts_node_name:
-            return True  # the handshake has checked the host
-        certificate: dict[str, Any] = self._tls.getpeercert() or {}
-        names = [(kind, str(name).lower()) for kind, name in certificate.get("subjectAltName", ())]
-        return ("DNS", node.lower()) in names or has_host(names, self._host.lower())
-
-
-def has_host(names: Iterable[tuple[str, str]], host: str) -> bool:
-    """Whether these subject alternative names cover a host. A wildcard stands for the first label (RFC 9525)."""
-    try:
-        address = ip_address(host)
-    except ValueError:
-        return any(kind == "DNS" and name in (host, f"*.{host.partition('.')[2]}") for kind, name in names)
-    return any(kind == "IP Address" and name != "<invalid>" and ip_address(name) == address for kind, name in names)

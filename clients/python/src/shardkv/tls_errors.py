@@ -9,6 +9,11 @@ _VERDICTS = {
     9: "its certificate is not valid yet: compare the clocks",
     10: "its certificate has expired",
     **dict.fromkeys((2, 7, 18, 19, 20, 21), "its certificate is from an unknown CA"),
+    **dict.fromkeys(
+        (62, 64),
+        "its certificate is for another name: behind a forwarded port or a load balancer, "
+        "set SHARDKV_TLS_SERVER_NAME to the node's name, or to one that all nodes share",
+    ),
 }
 _REASONS = {
     "WRONG_VERSION_NUMBER": "it does not speak TLS",
