@@ -39,6 +39,7 @@ extension Problem {
         case fileRefused = "file_refused"
         case certificateExpires = "certificate_expires"
         case clockDiffers = "clock_differs"
+        case redisLimit = "redis_limit"
 
         // Risks from a further failure, and the placement of replicas.
         case etcdMemberDown = "etcd_member_down"
@@ -511,6 +512,18 @@ extension Problem {
             "\(node) keeps refusing requests for want of working memory, most of which is taken by \(largestPart)",
             remedy: (largestPart == "calls" ? "use fewer clients" : "look for a slow replica or disk")
                 + ", send less at a time, or raise --max-memory"
+        )
+    }
+
+    /// It is only a notice, because a client must not be able to make the cluster unready.
+    package static func redisLimit(at node: String, limits: [String]) -> Problem {
+        Problem(
+            .redisLimit,
+            .notice,
+            about: .nodes,
+            nodes: [node],
+            "Redis commands have recently failed at a limit that Redis lacks (\(limits.joined(separator: ", ")))",
+            remedy: "see the application's errors, and docs/redis.md"
         )
     }
 

@@ -113,9 +113,11 @@ package final class Node: Sendable {
         checkpointer = Checkpointer(context, replicas: replicas, membership: membership)
         disk = NodeDisk(context, replicas: replicas, membership: membership, checkpointer: checkpointer)
         info = NodeInfo(serverVersion: serverVersion, registry: registry, startedAt: now)
+        redis = RedisSupport(context)
         reporter = StatusReporter(
             context,
             info: info,
+            redis: redis,
             replicas: replicas,
             membership: membership,
             copies: copies,
@@ -132,7 +134,6 @@ package final class Node: Sendable {
             ablations: ablations
         )
         proofs = MembershipProofs(secret: ClusterSecret(cluster.secret))
-        redis = RedisSupport(budget: context.budget)
     }
 
     /// Creates the handler of one event loop. The loop must also call its `maintain`, for background work.

@@ -3,8 +3,8 @@
 /// It is a nondeterministic automaton whose states are bits (the shift-and algorithm). It never backtracks, so no
 /// pattern can make a match slow.
 package struct Glob: Sendable {
-    /// The reply to a pattern that `init` refuses.
-    package static let tooLong = "ERR the pattern is longer than \(maxBytes) bytes"
+    /// The error for a pattern that `init` refuses.
+    package static let tooLong = ExceededLimit(.pattern, maxBytes)
     private static let maxBytes = 1024
 
     /// The prefix that all matching texts share.

@@ -1,13 +1,10 @@
 internal import KVWire
 
 /// Why a Run (a batch of commands sent to a shard) is dropped, with all its writes and replies.
-package enum RunFailure: Error {
+package enum RunFailure: Error, Equatable {
     /// The commands are not a series of whole RESP arrays.
     case malformed
-    /// The replies exceed their limit.
-    case longReply
-    /// An atomic Run would block its shard for too long.
-    case longRun
+    case limit(ExceededLimit)
     /// No script may start now. The Run can be retried.
     case scriptsBusy
 }
@@ -19,6 +16,9 @@ package final class Interpreter {
 
     /// The size beyond which a hash, set, list or sorted set may not grow, in bytes.
     @exclusivity(unchecked) package var maxCollectionBytes: Int
+
+    /// Called for a command that exceeds a limit and fails alone, because its Run is not atomic.
+    package var onLimit: (ExceededLimit.Kind) -> Void = { _ in }
 
     let scripts: (any ScriptRunner)?
     let budget: WorkBudget
@@ -65,16 +65,21 @@ package final class Interpreter {
                 }
                 hasRunScript = true
             }
-            try execute(info, arguments, in: keyspace, reply: reply, replyLimit: replyLimit)
+            do throws(RunFailure) {
+                try execute(info, arguments, in: keyspace, reply: reply, replyLimit: replyLimit)
+            } catch {
+                guard !atomic, case .limit(let limit) = error else { throw error }
+                onLimit(limit.kind)
+                reply.error("ERR \(limit.message)")
+            }
             executed += 1
-            if reply.output.count > replyLimit { throw .longReply }
-            if atomic, budget.isExhausted { throw .longRun }
+            if reply.output.count > replyLimit { throw .limit(ExceededLimit(.reply)) }
         }
         return 0
     }
 
-    /// Executes one command of a script, and writes its reply.
-    package func execute(_ arguments: Arguments, in keyspace: any Keyspace, reply: ReplyWriter) {
+    /// Executes one command of a script, and writes its reply. If this throws, the whole script must fail.
+    package func execute(_ arguments: Arguments, in keyspace: any Keyspace, reply: ReplyWriter) throws(ExceededLimit) {
         budget.reset()
         publisher.reset()
         guard let info = arguments.first.flatMap(CommandTable.find) else {
@@ -85,12 +90,16 @@ package final class Interpreter {
             return reply.error("ERR Wrong number of args calling Redis command from script")
         }
         guard info.isAllowedInScripts else {
-            let detail = info.group == .scans ? ": ShardKV's '\(info.name)' is not atomic; see docs/redis.md" : ""
-            return reply.error("ERR This Redis command is not allowed from script\(detail)")
+            if info.group == .scans { throw ExceededLimit(.scanInScript) }
+            return reply.error("ERR This Redis command is not allowed from script")
         }
         let replyLimit = reply.output.count + max(keyspace.maxValueBytes, Self.usualReplyBytes)
-        // Ignoring the error is safe: only script commands throw a `RunFailure`, and a script cannot call them.
-        try? execute(info, arguments, in: keyspace, reply: reply, replyLimit: replyLimit)
+        do throws(RunFailure) {
+            try execute(info, arguments, in: keyspace, reply: reply, replyLimit: replyLimit)
+        } catch {
+            // Only script commands fail in another way, and a script cannot call them.
+            if case .limit(let limit) = error { throw limit }
+        }
     }
 
     private func execute(
@@ -113,7 +122,7 @@ package final class Interpreter {
             let writing = info.writes && !info.needsScriptWorker
             for index in info.keyIndices(in: arguments) {
                 if let obstacle = keyspace.obstacle(to: arguments[index], writing: writing) {
-                    throw CommandError(obstacle.errorReply)
+                    throw obstacle.error
                 }
             }
             try body(
@@ -127,8 +136,9 @@ package final class Interpreter {
                 )
             )
         } catch {
-            if let failure = error as? RunFailure { throw failure }
             reply.output.truncate(to: start)
+            if let failure = error as? RunFailure { throw failure }
+            if let limit = error as? ExceededLimit { throw .limit(limit) }
             reply.error((error as? CommandError)?.text ?? "ERR \(error)")
         }
     }
@@ -152,12 +162,12 @@ package final class Interpreter {
 }
 
 extension KeyObstacle {
-    package var errorReply: String {
+    var error: any Error {
         switch self {
-        case .denied: "NOPERM this user has no permissions to access one of the keys used as arguments"
-        case .otherSlot: "CROSSSLOT Keys in request don't hash to the same slot"
-        case .tooLong: "ERR the key is longer than the cluster's limit"
-        case .readOnly: "ERR Write commands are not allowed from read-only scripts."
+        case .denied: CommandError("NOPERM this user has no permissions to access one of the keys used as arguments")
+        case .otherSlot: CommandError("CROSSSLOT Keys in request don't hash to the same slot")
+        case .tooLong: ExceededLimit(.key)
+        case .readOnly: CommandError("ERR Write commands are not allowed from read-only scripts.")
         }
     }
 }

@@ -39,8 +39,9 @@ package protocol ScriptRunner: AnyObject {
     func beginPass()
     /// The node calls this before each Run (a batch of commands), whose scripts share one time limit.
     func beginRun()
-    /// Writes exactly one reply. A script that fails or is killed changes nothing in the keyspace.
-    /// - Throws: `scriptsBusy` if the script could not run, through no fault of its own.
+    /// Writes exactly one reply, unless it throws. A script that fails or is killed changes nothing in the keyspace.
+    /// - Throws: `scriptsBusy` if the script could not run, through no fault of its own, and `limit` if the script or
+    ///   one of its commands has exceeded a limit.
     func run(_ call: ScriptCall, in keyspace: any Keyspace, reply: ReplyWriter) throws(RunFailure)
     /// The text of the error reply, with its code, if the source does not compile.
     func compileError(of source: Bytes) throws(RunFailure) -> String?

@@ -190,10 +190,7 @@ package struct StoredCollection {
         for item in items { contentBytes += item.name.count + item.value.count }
         let size = ValueType.headerBytes + contentBytes
         guard size <= max(maxBytes, record?.value.count ?? 0), count <= Self.maxItems else {
-            throw CommandError(
-                "ERR the \(type) would have \(size) bytes, but a collection is limited to \(maxBytes) bytes; "
-                    + "split it over several keys, or raise --redis-max-collection-bytes"
-            )
+            throw ExceededLimit(.collection, maxBytes)
         }
         type.withValue(contentBytes: contentBytes, fill: encode) {
             keyspace.set(key, in: .key, to: $0, expiresAt: record?.expiresAt ?? 0)

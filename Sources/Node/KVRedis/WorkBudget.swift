@@ -19,14 +19,14 @@ final class WorkBudget {
 
     /// Whether the Run has done so much work that it should end before its next command, unless it is atomic.
     var isLow: Bool { steps > 500_000 }
-    var isExhausted: Bool { steps > 10_000_000 }
+    private var isExhausted: Bool { steps > 10_000_000 }
 
     func reset() { (steps, nextReading, firstReading) = (0, Self.stepsPerReading, nil) }
 
     func spend(_ count: Int) throws {
         steps += count
         if steps >= nextReading { readClock() }
-        if isExhausted { throw CommandError("ERR the command would take too long; split it into smaller ones") }
+        if isExhausted { throw ExceededLimit(.work) }
     }
 
     private func readClock() {

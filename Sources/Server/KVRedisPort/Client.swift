@@ -34,6 +34,7 @@ final class Client {
 
     func fail(_ error: ErrorReply) {
         reply.error(error.text)
+        if let limit = error.limit { port.onLimit(limit) }
         if error.isOutage { queue.refuseQueued() }
     }
 

@@ -218,7 +218,7 @@ final class Database {
             }
         } then: { [self] in
             guard resolved.reduce(0, { $0 + $1.heldBytes }) <= client.limit.bytes else {
-                return fail(ErrorReply("ERR the transaction is too large with the sources of its scripts: split it"))
+                return fail(ErrorReply(ExceededLimit(.request, client.limit.bytes)))
             }
             next(resolved)
         }

@@ -57,7 +57,10 @@ final class Dispatcher {
         guard info.accepts(argumentCount: arguments.count) else { throw ErrorReply(info.arityError) }
         if ![.auth, .hello, .quit, .reset].contains(info.session) { try client.requireToken() }
         guard arguments.count <= Self.maxWords else {
-            throw ErrorReply("ERR '\(info.name)' may have \(Self.maxWords - 1) arguments here: split the command")
+            throw ErrorReply(
+                "ERR '\(info.name)' may have \(Self.maxWords - 1) arguments here: split the command",
+                limit: .request
+            )
         }
         if isSubscriber, ![.subscribe, .unsubscribe, .ping, .quit, .reset].contains(info.session) {
             throw ErrorReply(

@@ -9,8 +9,11 @@ struct ErrorReply: Error {
     private(set) var isOutage = false
     /// Whether the command may have written despite the error.
     private(set) var isInDoubt = false
+    /// The port's own limit that the command has exceeded. The node counts the limits that it enforces.
+    private(set) var limit: ExceededLimit.Kind?
 
-    init(_ text: String) { self.text = text }
+    init(_ text: String, limit: ExceededLimit.Kind? = nil) { (self.text, self.limit) = (text, limit) }
+    init(_ limit: ExceededLimit) { self.init("ERR \(limit.message)", limit: limit.kind) }
 
     /// - Parameter mayHaveWritten: whether the failed command was a write.
     init(_ error: RPCError, mayHaveWritten: Bool) {
@@ -38,7 +41,10 @@ struct ErrorReply: Error {
     static let syntax = Self("ERR syntax error")
     static let notAnInteger = Self("ERR value is not an integer or out of range")
     static let crossSlot = Self("CROSSSLOT Keys in request don't hash to the same slot")
-    static let longReply = Self("ERR the command needs too much memory: use fewer keys or scripts at once")
+    static let longReply = Self(
+        "ERR the command needs too much memory: use fewer keys or scripts at once",
+        limit: .reply
+    )
     static let notExecuted = Self("TRYAGAIN not executed, because an earlier command of this pipeline has failed")
 
     static func unknownSubcommand(_ arguments: Arguments) -> Self {

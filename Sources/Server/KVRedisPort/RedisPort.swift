@@ -1,4 +1,5 @@
 package import KVEventLoop
+package import KVRedis
 package import KVWire
 
 /// The port for the Redis protocol, RESP2 and RESP3. Any node accepts commands for any key, and forwards them if
@@ -9,9 +10,15 @@ package struct RedisPort: Port {
     let layouts = DatabaseLayouts()
     let scripts = ScriptCache()
     let largeCommands = LargeCommandPacer()
+    /// Called when the port itself refuses a command because of a limit that Redis lacks.
+    let onLimit: @Sendable (ExceededLimit.Kind) -> Void
 
     /// - Parameter topology: returns the nodes of the shard that has a key. Any thread may call it.
-    package init(topology: @escaping @Sendable (_ key: [UInt8]) -> RedisTopology) {
+    package init(
+        onLimit: @escaping @Sendable (ExceededLimit.Kind) -> Void,
+        topology: @escaping @Sendable (_ key: [UInt8]) -> RedisTopology
+    ) {
+        self.onLimit = onLimit
         discovery = Discovery(topology)
     }
 

@@ -73,7 +73,8 @@ final class RedisSession: PortSession {
         case .malformed(let reason): client.close(with: ErrorReply("ERR Protocol error: \(reason)"))
         case .incomplete(let length) where length > limit, .complete(_, let length) where length > limit:
             let problem = client.isKnown ? "ERR Protocol error: a command" : "NOAUTH Before AUTH, a command"
-            client.close(with: ErrorReply("\(problem) may have \(limit) bytes, and this one has \(length) or more"))
+            let text = "\(problem) may have \(limit) bytes, and this one has \(length) or more"
+            client.close(with: ErrorReply(text, limit: client.isKnown ? .request : nil))
         case .incomplete: break
         case .complete(let arguments, let length):
             stall = nil

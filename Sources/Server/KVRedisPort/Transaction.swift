@@ -50,7 +50,10 @@ final class Transaction {
         let extra = command.info.session == .watch ? 12 * command.words.count : 0
         guard encoded + extra <= client.limit.bytes, heldBytes + command.heldBytes <= max(client.limit.bytes, 1 << 20)
         else {
-            throw ErrorReply("ERR the transaction takes more than \(client.limit.bytes) bytes: split it")
+            throw ErrorReply(
+                "ERR the transaction takes more than \(client.limit.bytes) bytes: split it",
+                limit: .request
+            )
         }
         (heldBytes, encodedBytes) = (heldBytes + command.heldBytes, encoded + extra)
         wordCount += command.words.count
@@ -99,7 +102,10 @@ final class Transaction {
         }
         if !info.isInterpreted { queue.localCount += 1 }
         guard queue.localCount <= Self.maxLocalCommands else {
-            throw ErrorReply("ERR a transaction may have \(Self.maxLocalCommands) commands about the connection")
+            throw ErrorReply(
+                "ERR a transaction may have \(Self.maxLocalCommands) commands about the connection",
+                limit: .request
+            )
         }
         let command = Command(info, arguments)
         try charge(command)

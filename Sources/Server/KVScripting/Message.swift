@@ -26,6 +26,8 @@ enum MessageKind: Int {
     case needRecord
     /// The worker's result. Fields: the reply in RESP, and then any number of `Change`s.
     case result
+    /// Replaces `result` if a command of the script has exceeded a limit. Fields: the limit's kind and its value.
+    case limit
 }
 
 /// Why an exchange of messages ended without a result.

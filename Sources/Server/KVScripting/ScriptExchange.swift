@@ -17,15 +17,18 @@ struct ScriptExchange {
     let reply: ReplyWriter
     let channel: Channel
 
-    /// Runs the script in the worker. If this throws, neither a record nor a reply has been written.
-    func run() throws(ExchangeFailure) {
+    /// Runs the script in the worker. If this throws or returns a limit, neither a record nor a reply has been written.
+    func run() throws(ExchangeFailure) -> ExceededLimit? {
         try writeRequest()
-        while try !handle(channel.exchange()) {}
+        var limit: ExceededLimit?
+        while try !handle(channel.exchange(), limit: &limit) {}
+        return limit
     }
 
-    /// Handles a message from the worker. Returns true after applying the script's result, or false after preparing the
-    /// source or record that the worker asked for.
-    private func handle(_ message: consuming MessageReader) throws(ExchangeFailure) -> Bool {
+    /// Handles a message from the worker. Returns true if the script has ended, or false after preparing the source or
+    /// record that the worker asked for.
+    private func handle(_ message: consuming MessageReader, limit: inout ExceededLimit?) throws(ExchangeFailure) -> Bool
+    {
         switch try message.kind() {
         case .needSource:
             try requireRoom(for: call.source.count)
@@ -41,6 +44,13 @@ struct ScriptExchange {
             var publisher = Publisher()
             while !message.isAtEnd { apply(try message.change(), &publisher) }
             reply.output.append(result)
+            return true
+        case .limit:
+            let name = try message.bytes()
+            guard let kind = ExceededLimit.Kind.allCases.first(where: { $0.rawValue.utf8.elementsEqual(name) }) else {
+                throw .violation
+            }
+            limit = ExceededLimit(kind, try message.number())
             return true
         default: throw .violation
         }

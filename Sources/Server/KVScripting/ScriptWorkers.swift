@@ -23,7 +23,6 @@ package final class ScriptWorkers: ScriptRunner {
     private var restsUntil = StopwatchTime.zero
     private var spentInRun: UInt64 = 0
     private var cpuTimeBeforeRun: StopwatchTime?
-    private var hasLostWorkerInRun = false
     private var cpuSample = (at: StopwatchTime.zero, time: StopwatchTime.zero)
     /// The last script that timed out for lack of CPU, and the total CPU time of its attempts. Such a script may be
     /// retried until the total reaches `starvedNanoseconds`, so that an endless loop is not retried forever.
@@ -39,19 +38,18 @@ package final class ScriptWorkers: ScriptRunner {
     }
 
     package func beginPass() { spentInPass = 0 }
-    package func beginRun() { (spentInRun, cpuTimeBeforeRun, hasLostWorkerInRun) = (0, nil, false) }
+    package func beginRun() { (spentInRun, cpuTimeBeforeRun) = (0, nil) }
 
     package func run(_ call: ScriptCall, in keyspace: any Keyspace, reply: ReplyWriter) throws(RunFailure) {
-        let error = try withWorker(for: call.source) { channel throws(ExchangeFailure) in
+        let limit: ExceededLimit? = try withWorker(for: call.source) { channel throws(ExchangeFailure) in
             try ScriptExchange(call: call, keyspace: keyspace, reply: reply, channel: channel).run()
-            _ = takeStarvedTime(of: call.source)
-            return nil
         }
-        if let error { reply.error(error) }
+        _ = takeStarvedTime(of: call.source)
+        if let limit { throw .limit(limit) }
     }
 
     package func compileError(of source: Bytes) throws(RunFailure) -> String? {
-        try withWorker(for: source) { channel throws(ExchangeFailure) in
+        try withWorker(for: source) { channel throws(ExchangeFailure) -> String? in
             guard source.count <= channel.maxMessageBytes else { throw .tooLarge }
             channel.begin(.compile).add(source)
             var message = try channel.exchange()
@@ -66,13 +64,12 @@ package final class ScriptWorkers: ScriptRunner {
         return worker
     }
 
-    /// Runs `body` under the time limit. Returns the text of an error reply, from `body` or for a failed worker, or
-    /// nil.
-    private func withWorker(for source: Bytes, _ body: (Channel) throws(ExchangeFailure) -> String?) throws(RunFailure)
-        -> String?
-    {
-        if hasLostWorkerInRun { return "ERR Script not run, because an earlier script of its transaction was killed" }
-        do { _ = try currentWorker() } catch { return "ERR The server cannot start a script worker: \(error.reason)" }
+    /// Runs `body` under the time limit, and replaces the worker if that fails.
+    private func withWorker<Result>(
+        for source: Bytes,
+        _ body: (Channel) throws(ExchangeFailure) -> Result
+    ) throws(RunFailure) -> Result {
+        do { _ = try currentWorker() } catch { throw .limit(ExceededLimit(.scriptWorker)) }
         guard let worker else { throw .scriptsBusy }
         let start = StopwatchTime(of: CLOCK_MONOTONIC)
         // Reuse a sample of the worker's CPU time that is at most 1 ms old, because each sample costs a system call.
@@ -97,10 +94,10 @@ package final class ScriptWorkers: ScriptRunner {
         } catch {
             let cpuTime = StopwatchTime(of: worker.cpuClock).nanoseconds(since: cpuStart)
             let loss = loss(of: source, after: error, cpuNanoseconds: cpuTime)
-            (self.worker, hasLostWorkerInRun, spentInPass) = (nil, true, Self.passNanoseconds)
+            (self.worker, spentInPass) = (nil, Self.passNanoseconds)
             cpuSample.at = .zero
             supervisor.discard(worker, because: loss)
-            return "ERR Script killed, and its writes discarded: \(try explanation(of: loss))"
+            throw failure(after: loss)
         }
     }
 
@@ -124,13 +121,11 @@ package final class ScriptWorkers: ScriptRunner {
         return last.cpuNanoseconds
     }
 
-    private func explanation(of loss: ScriptSupervisor.Loss) throws(RunFailure) -> String {
+    private func failure(after loss: ScriptSupervisor.Loss) -> RunFailure {
         switch loss {
-        case .unavailable: throw .scriptsBusy
-        case .timeLimit: "it exceeded the time limit of \(Self.runNanoseconds / 1_000_000) ms. Do less in one call"
-        case .memoryLimit:
-            "it exceeded the memory limit of \(supervisor.memoryBytes >> 20) MiB, or crashed. Use less data in one call"
-        case .violation: "its worker sent an invalid message"
+        case .unavailable: .scriptsBusy
+        case .timeLimit: .limit(ExceededLimit(.scriptTime, Int(Self.runNanoseconds / 1_000_000)))
+        case .memoryLimit, .violation: .limit(ExceededLimit(.scriptMemory, supervisor.memoryBytes >> 20))
         }
     }
 }

@@ -143,6 +143,7 @@ package final class NodeServer: Sendable {
             certificates: security.certificates,
             residentBytes: ProcessMemory.residentBytes,
             scripts: scripts.statistics,
+            redisLimits: node.redis.exceededCounts,
             log: data.map {
                 .init(
                     state: $0.log.state,

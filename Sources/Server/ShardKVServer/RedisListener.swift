@@ -23,7 +23,7 @@ package struct RedisListener: Sendable {
 
     func configuration(for node: Node, _ security: ServerSecurity) -> ListenerConfiguration {
         var listener = security.bestListener(at: listen)
-        listener.translator = RedisPort { key in
+        listener.translator = RedisPort(onLimit: node.redis.noteExceeded) { key in
             RedisTopology(node: node.name, members: node.members(holding: key), addresses: node.redisAddresses)
         }
         return listener

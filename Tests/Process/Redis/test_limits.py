@@ -91,6 +91,7 @@ def test_a_command_that_is_copied_has_a_limit_on_its_words(small: Cluster) -> No
         for name in ("WATCH", "SUBSCRIBE", "UNSUBSCRIBE"):
             wire.send(name + " a" * (1 << 17))
             assert "131071 arguments" in wire.read()
+    assert "request" in str(small.problems("redis_limit"))
 
 
 def test_large_commands_of_many_connections_all_run(small: Cluster) -> None:

@@ -176,12 +176,30 @@ def test_garbage_of_earlier_scripts_fails_no_later_one(alone: Cluster) -> None:
             assert client.eval(f"redis.call('set', 'big', ARGV[1]) return '{text}'", 0, text) == text.encode()
 
 
-def test_killed_script_ends_the_scripts_of_its_transaction_only(alone: Cluster) -> None:
+@pytest.mark.parametrize(
+    ("script", "limit"),
+    [
+        ("('a'):rep(2 ^ 30)", "script_memory"),
+        ("redis.pcall('rpush', 'list', ('a'):rep(1024))", "collection"),
+        ("pcall(redis.call, 'setrange', 'string', 5e8, 'a')", "value"),
+        ("xpcall(function() redis.call('set', ('k'):rep(7e4), 1) end, type)", "key"),
+        ("redis.pcall('keys', '*')", "scan_in_script"),
+    ],
+)
+def test_limit_fails_the_whole_script_and_its_transaction(alone: Cluster, script: str, limit: str) -> None:
+    def play(is_atomic: bool) -> list[Any]:
+        batch = client.pipeline(is_atomic).incr("n").eval(f"redis.call('incr', 'n'); {script} return 1", 0)
+        return batch.eval("return redis.call('incr', 'n')", 0).execute(raise_on_error=False)
+
+    metric = f'redis_limit_errors_total{{limit="{limit}"}}'
     with connect(alone) as client:
-        for is_atomic, expected in ((False, "7"), (True, "earlier script")):
-            batch = client.pipeline(is_atomic).set("n", 1).eval("('a'):rep(2 ^ 30)", 0).eval("return 7", 0).incr("n")
-            _, killed, later, count = batch.execute(raise_on_error=False)
-            assert MEMORY in str(killed) and expected in str(later) and count == 2
+        before = alone.nodes["n1"].metric(metric)
+        client.delete("n")
+        with pytest.raises(redis.ResponseError, match="nothing was written"):
+            play(is_atomic=True)
+        first, failed, last = play(is_atomic=False)
+        assert (first, last) == (1, 2) and "nothing was written" in str(failed)
+        eventually("both are counted", lambda: alone.nodes["n1"].metric(metric) == before + 2)
 
 
 def test_script_has_only_the_permissions_of_its_token(cluster: Cluster, client: redis.Redis) -> None:

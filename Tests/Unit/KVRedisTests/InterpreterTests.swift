@@ -53,6 +53,28 @@ struct InterpreterTests {
         #expect(try database.ask("RPOP k") == "$1 c")
     }
 
+    @Test(arguments: [ExceededLimit.Kind.collection, .value, .pattern, .blockingKeys, .scriptWorker])
+    func aLimitFailsAWholeTransactionButOnlyOneCommandOfAPipeline(kind: ExceededLimit.Kind) throws {
+        let long = String(repeating: "x", count: 70_000)
+        let culprits: [ExceededLimit.Kind: String] = [
+            .collection: "SADD k \(long)", .value: "SETRANGE s 500000000 x", .pattern: "SSCAN k 0 MATCH \(long)",
+            .blockingKeys: "BLPOP a b 0", .scriptWorker: "EVAL x 0",
+        ]
+        let commands = ["SADD k a", try #require(culprits[kind]), "SCARD k"]
+        var counted: [ExceededLimit.Kind] = []
+        database.interpreter.onLimit = { counted.append($0) }
+        let replies = try database.run(commands).replies
+        let failure = #expect(throws: RunFailure.self) { try database.run(commands, atomic: true) }
+        guard case .limit(let limit) = failure else { throw try #require(failure) }
+        #expect(limit.kind == kind && counted == [kind])
+        #expect(replies == [":1", "-ERR \(limit.message)", ":1"])
+    }
+
+    @Test func anErrorThatRedisHasTooFailsOnlyItsCommand() throws {
+        let replies = try database.run(["SETRANGE k 600000000 x", "INCRBY k x", "INCR k"], atomic: true).replies
+        #expect(replies.map(\.first) == ["-", "-", ":"])
+    }
+
     @Test func expiriesAreRoundedAndCapped() throws {
         let replies = try database.run(["SET k v PX 1500", "TTL k", "PEXPIRE k 1499", "TTL k", "PEXPIRETIME k"]).replies
         #expect(replies == ["+OK", ":2", ":1", ":1", ":1001499"])
@@ -76,7 +98,7 @@ struct InterpreterTests {
         database.stored = Array(repeating: 0, count: 600_000)
         let commands = Array(repeating: "GET k", count: 10)
         #expect(try database.run(commands).remaining == 8)
-        #expect(throws: RunFailure.longReply) { try database.run(commands, atomic: true) }
+        #expect(throws: RunFailure.limit(ExceededLimit(.reply))) { try database.run(commands, atomic: true) }
         #expect(try database.ask("MGET k k k k k k k k").hasPrefix("-ERR the reply would be too large"))
     }
 
@@ -84,7 +106,7 @@ struct InterpreterTests {
         try database.ask("SADD k a")
         let commands = Array(repeating: "SSCAN k 0 MATCH " + String(repeating: "*", count: 1024), count: 160)
         #expect(try database.run(commands).replies.count == 8)
-        #expect(throws: RunFailure.longRun) { try database.run(commands, atomic: true) }
+        #expect(throws: RunFailure.limit(ExceededLimit(.work))) { try database.run(commands, atomic: true) }
     }
 
     @Test func workThatIsSlowerThanItsEstimateIsBoundedToo() throws {
@@ -95,7 +117,9 @@ struct InterpreterTests {
             wallMicroseconds: { 0 },
             cpuNanoseconds: { time.add(30_000_000, ordering: .relaxed).newValue }
         )
-        #expect(throws: RunFailure.longRun) { try Database(clocks: slow).run(commands, atomic: true) }
+        #expect(throws: RunFailure.limit(ExceededLimit(.work))) {
+            try Database(clocks: slow).run(commands, atomic: true)
+        }
     }
 
     @Test func timeAdvancesEvenIfTheKeyspaceIsRoundedUp() throws {

@@ -57,12 +57,13 @@ struct WorkerMessageFuzzTests {
             )
             let channel = try Self.channel(delivering: message())
             do {
-                try ScriptExchange(
+                let limit = try ScriptExchange(
                     call: call,
                     keyspace: keyspace,
                     reply: ReplyWriter(replies, resp3: true),
                     channel: channel
                 ).run()
+                if let limit { throw limit }
                 var reader = ReplyReader(replies.bytes)
                 let isOneReply = reader.skip() != nil && reader.isAtEnd
                 #expect(isOneReply && (!call.isReadOnly || keyspace.writes == 0))
@@ -79,12 +80,15 @@ struct WorkerMessageFuzzTests {
 
     private mutating func message() -> [UInt8] {
         let message = MessageWriter(output: OutputBuffer(capacity: 256))
-        let kind: MessageKind = pick(.result, .result, .result, .result, .needRecord, .needSource, .run)
+        let kind: MessageKind = pick(.result, .result, .result, .result, .needRecord, .needSource, .run, .limit)
         message.add(0)
         message.add(kind.rawValue)
         if kind == .needRecord {
             message.add(Bytes(literal: pick("read", "write", "secret")))
             message.add(pick(0, 1, -1))
+        } else if kind == .limit {
+            message.add(Bytes(literal: pick("collection", "unknown")))
+            message.add(pick(8, -1, Int.max))
         } else {
             message.add(
                 Bytes(literal: pick(":1\r\n", "+OK\r\n", "*1\r\n$1\r\na\r\n", "", ":1\r\n:2\r\n", "*2\r\n:1\r\n"))

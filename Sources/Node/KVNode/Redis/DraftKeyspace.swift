@@ -119,7 +119,7 @@ final class DraftKeyspace: Keyspace {
         state.pointee.workBytes += value.count
         // Limit the arena's size too: it never frees overwritten values, so it can grow far beyond the final writes.
         if memory.extraBytes > 0, memory.extraBytes > max(settings.maxEntryBytes, settings.budget.workingBytes / 4) {
-            return fail(.longRun)
+            return fail(.redisLimit(ExceededLimit(.work)))
         }
         // The request outlives the draft, so a value that lies within it needs no copy.
         let isInRequest = state.pointee.request.pointee.commands.view.encloses(value)
@@ -165,7 +165,7 @@ final class DraftKeyspace: Keyspace {
     /// The draft's item for a record, or nil if the Run has failed. The pointer is valid until the next call.
     private func item(_ name: Bytes, in space: RecordSpace) -> UnsafeMutablePointer<Draft.Item>? {
         state.pointee.workBytes += Self.lookupWorkBytes + name.count
-        if state.pointee.workBytes > Self.maxWorkBytes { fail(.longRun) }
+        if state.pointee.workBytes > Self.maxWorkBytes { fail(.redisLimit(ExceededLimit(.work))) }
         guard case nil = state.pointee.failure else { return nil }
         let separator = Bytes(start: space.separator.utf8Start, count: space.separator.utf8CodeUnitCount)
         let key = memory.join(state.pointee.tag, separator, name)

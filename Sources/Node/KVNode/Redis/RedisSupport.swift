@@ -1,7 +1,10 @@
+import KVCore
 package import KVRedis
+import KVStatus
 import Synchronization
 
-/// The configuration that a server gives its node for Redis commands: their limits, and a way to run Lua scripts.
+/// The configuration that a server gives its node for Redis commands: their limits, and a way to run Lua scripts. It
+/// also counts how often each limit is exceeded.
 package final class RedisSupport: Sendable {
     package typealias ScriptRunnerFactory = @Sendable () -> any ScriptRunner
 
@@ -11,10 +14,14 @@ package final class RedisSupport: Sendable {
         var makeScriptRunner: ScriptRunnerFactory?
     }
 
-    private let budget: MemoryBudget
-    private let options = Mutex(Options())
+    /// How long an exceeded limit stays among the node's problems.
+    private static var reportMilliseconds: UInt64 { 600_000 }
 
-    init(budget: MemoryBudget) { self.budget = budget }
+    private let node: NodeContext
+    private let options = Mutex(Options())
+    private let exceeded = Mutex<[ExceededLimit.Kind: (count: Int, reportsUntil: MonotonicTime)]>([:])
+
+    init(_ node: NodeContext) { self.node = node }
 
     /// Call this before the node makes its request handlers. Without it, scripts get an error.
     /// - Parameter makeScriptRunner: is called once for each event loop.
@@ -26,7 +33,25 @@ package final class RedisSupport: Sendable {
     }
 
     /// Counts a change in the memory of the script workers, in bytes, in the node's budget.
-    package func noteScriptMemory(change: Int) { budget.scripts.add(change, ordering: .relaxed) }
+    package func noteScriptMemory(change: Int) { node.budget.scripts.add(change, ordering: .relaxed) }
+
+    /// Counts a command, transaction or script that a limit has failed.
+    package func noteExceeded(_ kind: ExceededLimit.Kind) {
+        let end = node.environment.now + Self.reportMilliseconds
+        exceeded.withLock { $0[kind] = (($0[kind]?.count ?? 0) + 1, end) }
+    }
+
+    /// How often each limit was exceeded since the node started.
+    package var exceededCounts: [(limit: String, count: Int)] {
+        let exceeded = exceeded.withLock { $0 }
+        return ExceededLimit.Kind.allCases.map { ($0.rawValue, exceeded[$0]?.count ?? 0) }
+    }
+
+    var problem: Problem? {
+        let now = node.environment.now
+        let recent = exceeded.withLock { $0 }.filter { now < $0.value.reportsUntil }.map(\.key.rawValue)
+        return recent.isEmpty ? nil : .redisLimit(at: node.name, limits: recent.sorted())
+    }
 
     var maxCollectionBytes: Int { options.withLock { $0.maxCollectionBytes } }
     var clocks: RunClocks { options.withLock { $0.clocks } }

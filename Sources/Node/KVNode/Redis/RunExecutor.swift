@@ -34,6 +34,7 @@ final class RunExecutor {
         deinit { layoutKey.deallocate() }
     }
 
+    private let support: RedisSupport
     private let table: ShardTable
     private let decoder = RequestDecoder(arenaBytes: 128 << 10)
     private let replies = OutputBuffer(capacity: 16 << 10)
@@ -55,13 +56,14 @@ final class RunExecutor {
     private static var maxMicrosecondsInPass: Int { 100_000 }
 
     init(_ support: RedisSupport, _ table: ShardTable) {
-        self.table = table
+        (self.support, self.table) = (support, table)
         scripts = support.makeScriptRunner()
         clocks = support.clocks
         interpreter = Interpreter(scripts: scripts, maxCollectionBytes: support.maxCollectionBytes, clocks: clocks)
         keyspace = DraftKeyspace(table.settings, maxCollectionBytes: support.maxCollectionBytes)
         wholeDatabases = (0..<RedisPartition.databaseCount).map { Location(RedisPartition(whole: $0), table.settings) }
         location = wholeDatabases[0]
+        interpreter.onLimit = support.noteExceeded
     }
 
     func beginPass() { isNewPass = true }
@@ -122,8 +124,7 @@ final class RunExecutor {
         } catch {
             switch error {
             case .malformed: throw .invalid(.malformedCommands)
-            case .longReply: throw .longReply
-            case .longRun: throw .longRun
+            case .limit(let limit): throw .redisLimit(limit)
             case .scriptsBusy: throw .notReady(shard: shard)
             }
         }
@@ -131,6 +132,22 @@ final class RunExecutor {
         draft.returnBytes(replies.bytes, in: response)
         if request.pointee.with_version != 0 { response.pointee.version = draft.version.rawValue }
         return keyspace.newestVersionRead
+    }
+
+    /// Counts the refusal of the current Run if a limit has caused it. A pipeline of several commands does not count,
+    /// because the Redis port retries them one by one.
+    func note(_ refusal: Refusal) {
+        let kind: ExceededLimit.Kind
+        switch refusal {
+        case .redisLimit(let limit): kind = limit.kind
+        case .longKey: kind = .key
+        case .longValue: kind = .value
+        case .longEntry: kind = .work
+        default: return
+        }
+        let commands = request.pointee.commands.view
+        guard case .complete(_, let firstLength) = sampleParser.parse(commands) else { return }
+        if request.pointee.atomic != 0 || firstLength == commands.count { support.noteExceeded(kind) }
     }
 
     /// Releases the memory of a Run whose entry and response have been written.

@@ -52,9 +52,13 @@ final class RunService {
         guard loop.table.store(runs.shard) != nil || exchange.request.pointee.isRouted else {
             return .notHosted(shard: runs.shard)
         }
-        guard runs.request.pointee.read_only == 0 else { return readRun(of: runs.shard, mutation.options, exchange) }
         // The key hashes are placeholders, because a Run finds and hashes its keys as it executes.
-        return writes.write(mutation, at: KeyPlace(hash: 0, fingerprint: 0), of: runs.shard, exchange)
+        let refusal =
+            runs.request.pointee.read_only == 0
+            ? writes.write(mutation, at: KeyPlace(hash: 0, fingerprint: 0), of: runs.shard, exchange)
+            : readRun(of: runs.shard, mutation.options, exchange)
+        if let refusal { runs.note(refusal) }
+        return refusal
     }
 
     private func readRun(of shard: Int, _ options: Mutation.Options, _ exchange: Exchange) -> Refusal? {

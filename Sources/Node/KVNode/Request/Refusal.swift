@@ -1,5 +1,6 @@
 import KVCore
 import KVMembership
+import KVRedis
 import KVStatus
 import KVStorage
 import KVSharding
@@ -38,11 +39,7 @@ enum Refusal: Error {
     case severalShards
     case longResult(bytes: Int)
     case longEntry(bytes: Int)
-    /// Redis commands that must be atomic have used more keys or bytes than are allowed in one iteration of the event
-    /// loop.
-    case longRun
-    /// The replies of a Run (a batch of Redis commands) do not fit into one response.
-    case longReply
+    case redisLimit(ExceededLimit)
     case shardedDatabase
     /// The caller of a Run may not store scripts in its database.
     case scriptDenied
@@ -98,19 +95,7 @@ enum Refusal: Error {
                 "the call would write and return \(bytes) bytes (limit \(node.table.settings.maxEntryBytes)): split it",
                 reason: .tooLarge
             )
-        case .longRun:
-            RPCError(
-                .resourceExhausted,
-                "the commands use too many keys or bytes for one atomic step, so nothing was written: split them",
-                reason: .tooLarge
-            )
-        case .longReply:
-            RPCError(
-                .resourceExhausted,
-                "the replies would exceed \(node.table.settings.maxEntryBytes) bytes, so nothing was written: read "
-                    + "fewer keys at once, or raise the cluster's limit on values",
-                reason: .tooLarge
-            )
+        case .redisLimit(let limit): RPCError(.resourceExhausted, limit.message, reason: .tooLarge)
         case .shardedDatabase:
             RPCError(.failedPrecondition, "the database is sharded: name a partition", reason: .shardedDatabase)
         case .scriptDenied:

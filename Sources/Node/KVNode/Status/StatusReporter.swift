@@ -23,6 +23,7 @@ final class StatusReporter: Sendable {
 
     private let node: NodeContext
     private let info: NodeInfo
+    private let redis: RedisSupport
     private let replicas: LocalReplicas
     private let membership: MembershipDriver
     private let copies: Copies
@@ -35,6 +36,7 @@ final class StatusReporter: Sendable {
     init(
         _ node: NodeContext,
         info: NodeInfo,
+        redis: RedisSupport,
         replicas: LocalReplicas,
         membership: MembershipDriver,
         copies: Copies,
@@ -42,7 +44,7 @@ final class StatusReporter: Sendable {
         aside: AsideWriter
     ) {
         (self.node, self.info, self.replicas, self.membership) = (node, info, replicas, membership)
-        (self.copies, self.disk, self.aside) = (copies, disk, aside)
+        (self.copies, self.disk, self.aside, self.redis) = (copies, disk, aside, redis)
         probe = ReadinessProbe(node, membership: membership)
     }
 
@@ -148,7 +150,7 @@ final class StatusReporter: Sendable {
     var problems: [Problem] {
         let inputs = inputs.withLock { $0 }
         var problems = inputs.problems.sorted { $0.key < $1.key }.flatMap(\.value)
-        problems += [disk.problem, memoryProblem, probe.problem].compactMap(\.self) + aside.problems
+        problems += [disk.problem, memoryProblem, probe.problem, redis.problem].compactMap(\.self) + aside.problems
         if node.budget.hasLastingRefusals, let largest = node.budget.parts.dropFirst(2).max(by: { $0.bytes < $1.bytes })
         {
             problems.append(.overloaded(at: node.name, largestPart: largest.name))

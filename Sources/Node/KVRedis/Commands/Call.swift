@@ -1,6 +1,6 @@
 internal import KVWire
 
-/// The error reply of a command.
+/// The error reply of a command. For a limit that Redis lacks, throw `ExceededLimit` instead.
 struct CommandError: Error {
     let text: String
 
@@ -62,9 +62,7 @@ struct Call {
     /// Writes a bulk string, or throws if the reply would exceed `replyLimit`. Commands such as MGET need this check,
     /// because they can return the same value many times.
     func replyWithinLimit(_ value: Bytes?) throws {
-        guard reply.output.count + (value?.count ?? 0) <= replyLimit else {
-            throw CommandError("ERR the reply would be too large; ask for fewer values at a time")
-        }
+        guard reply.output.count + (value?.count ?? 0) <= replyLimit else { throw ExceededLimit(.reply) }
         reply.bulk(value)
     }
 

@@ -33,7 +33,7 @@ enum CollectionCommands {
         }
         var items = try call.collection(type).items
         if !items.isEmpty, let pattern = try scanPattern(call) {
-            guard let glob = Glob(pattern) else { throw CommandError(Glob.tooLong) }
+            guard let glob = Glob(pattern) else { throw Glob.tooLong }
             let bytes = items.reduce(0) { $0 + $1.name.count }
             try call.budget.spend(64 * pattern.count + bytes * (1 + pattern.count / 256))
             items.removeAll { !glob.matches($0.name) }

@@ -30,7 +30,7 @@ enum ListCommands {
         }
         guard timeout >= 0 else { throw CommandError("ERR timeout is negative") }
         guard timeout * 1000 < Double(Int.max - call.now) else { throw CommandError("ERR timeout is out of range") }
-        guard call.count == 3 else { throw CommandError("ERR ShardKV's BLPOP takes only one key") }
+        guard call.count == 3 else { throw ExceededLimit(.blockingKeys) }
         var list = try call.collection(.list)
         guard let first = list.items.first else { return call.reply.nullArray() }
         list.replace(0..<1)

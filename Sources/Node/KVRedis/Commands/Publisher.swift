@@ -14,7 +14,7 @@ package struct Publisher {
     mutating func publish(_ call: Call) throws {
         let keyspace = call.keyspace
         guard call[2].count <= keyspace.maxValueBytes else {
-            throw CommandError("ERR the message is longer than \(keyspace.maxValueBytes) bytes")
+            throw ExceededLimit(.value, keyspace.maxValueBytes)
         }
         publish(call[2], on: call[1], in: keyspace)
         // Always reply 0. The number of subscribers is unknown, because they may be connected to any node.

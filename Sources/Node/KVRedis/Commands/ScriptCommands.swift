@@ -61,7 +61,7 @@ enum ScriptCommands {
     }
 
     private static func runner(_ call: Call) throws -> any ScriptRunner {
-        guard let runner = call.interpreter.scripts else { throw CommandError("ERR this node cannot run scripts") }
+        guard let runner = call.interpreter.scripts else { throw ExceededLimit(.scriptWorker) }
         return runner
     }
 
@@ -84,7 +84,7 @@ enum ScriptCommands {
             return
         }
         guard source.count <= call.keyspace.maxValueBytes else {
-            throw CommandError("ERR the script is longer than \(call.keyspace.maxValueBytes) bytes")
+            throw ExceededLimit(.value, call.keyspace.maxValueBytes)
         }
         if let error = try runner(call).compileError(of: source) { throw CommandError(error) }
         call.keyspace.set(sha, in: .script, to: source, expiresAt: deadline)

@@ -24,7 +24,7 @@ enum SetOperation {
         let sources = try call.arguments[3..<3 + count].map { key in
             // The command table names only the destination as a key.
             if let obstacle = call.keyspace.obstacle(to: key, writing: false) {
-                throw CommandError(obstacle.errorReply)
+                throw obstacle.error
             }
             let isPlain = call.find(key).map { ValueType.split($0.value).type == .set } ?? false
             return try call.collection(isPlain ? .set : .zset, at: key)

@@ -131,6 +131,10 @@ enum StringCommands {
     }
 
     private static func overwrite(_ old: KeyspaceRecord?, from offset: Int, with patch: Bytes, _ call: Call) throws {
+        // Redis has this limit too, so it fails only the command.
+        guard offset <= (512 << 20) - patch.count else {
+            throw CommandError("ERR string exceeds maximum allowed size (proto-max-bulk-len)")
+        }
         guard offset <= call.keyspace.maxValueBytes - patch.count else { throw call.longString }
         let size = max(old?.value.count ?? 0, offset + patch.count)
         try call.budget.spend(size / 16)
@@ -145,9 +149,7 @@ enum StringCommands {
 }
 
 extension Call {
-    fileprivate var longString: CommandError {
-        CommandError("ERR string exceeds maximum allowed size (\(keyspace.maxValueBytes) bytes)")
-    }
+    fileprivate var longString: ExceededLimit { ExceededLimit(.value, keyspace.maxValueBytes) }
 
     /// The string at the command's key.
     fileprivate func string() throws -> KeyspaceRecord? {

@@ -21,6 +21,8 @@ package final class ScriptWorker {
     )
     private let reply = OutputBuffer(capacity: 16 << 10)
     private let memoryBytes: Int
+    /// The first limit that a command of the current script has exceeded. It is kept out of the reach of `pcall`.
+    private var exceededLimit: ExceededLimit?
     private lazy var lua = makeLua()
 
     /// Confines the process, which must still have only one thread, and serves until the parent closes the pipe.
@@ -58,9 +60,15 @@ package final class ScriptWorker {
             // Replace the Lua state if a script has modified it, or if its heap has grown large. This also bounds the
             // cache of compiled scripts, and leaves most of the memory for the next script.
             if !lua.isPristine || lua.heapBytes > min(memoryBytes / 4, 4 << 20) { lua = makeLua() }
-            let result = channel.begin(.result)
-            result.add(reply.bytes)
-            if keepsWrites { keyspace.addChanges(to: result) }
+            if let limit = exceededLimit.take() {
+                let failure = channel.begin(.limit)
+                Array(limit.kind.rawValue.utf8).withUnsafeBytes { failure.add($0) }
+                failure.add(Int(limit.bound))
+            } else {
+                let result = channel.begin(.result)
+                result.add(reply.bytes)
+                if keepsWrites { keyspace.addChanges(to: result) }
+            }
             keyspace.clear()
             reply.clear()
         }
@@ -104,7 +112,10 @@ package final class ScriptWorker {
             keyspace.queue(message: command[2], on: command[1])
             return reply.integer(0)
         }
-        interpreter.execute(command, in: keyspace, reply: reply)
+        do throws(ExceededLimit) { try interpreter.execute(command, in: keyspace, reply: reply) } catch {
+            exceededLimit = exceededLimit ?? error
+            reply.error("ERR \(error.message)")
+        }
         keyspace.endCommand()
     }
 }

@@ -37,6 +37,13 @@ extension NodeReading {
             .counter
         )
         text.sample("shardkv_shed_requests_total", value: Double(shedRequests))
+        text.add(
+            "shardkv_redis_limit_errors_total",
+            "Redis commands, transactions and scripts that failed at a limit that Redis lacks.",
+            .counter,
+            by: "limit",
+            redisLimits.map { ($0.limit, Double($0.count)) }
+        )
     }
 
     private func addTimes(of total: RequestMeter.Total, to text: inout MetricsText) {

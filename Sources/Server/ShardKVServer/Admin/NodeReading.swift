@@ -28,6 +28,8 @@ struct NodeReading: Sendable {
     /// The resident set size of the process.
     var residentBytes = 0
     var scripts = ScriptSupervisor.Statistics()
+    /// How often Redis commands have exceeded each limit that Redis lacks.
+    var redisLimits: [(limit: String, count: Int)] = []
     /// The state of the write-ahead log, or nil if the node keeps its records in memory only.
     var log: Log?
 

@@ -1,0 +1,47 @@
+/// A limit that ShardKV has and Redis lacks, and that a command has exceeded.
+///
+/// No application expects such an error, so many would overlook it in the reply of EXEC, or catch it with `pcall`. It
+/// therefore fails the whole transaction or script.
+package struct ExceededLimit: Error, Equatable {
+    /// The raw values are the labels of a metric.
+    package enum Kind: String, CaseIterable, Sendable {
+        case collection, value, key, pattern, request, reply, work
+        case blockingKeys = "blocking_keys"
+        case scanInScript = "scan_in_script"
+        case scriptTime = "script_time"
+        case scriptMemory = "script_memory"
+        case scriptWorker = "script_worker"
+    }
+
+    /// The limit's value, in the unit of `message`. It is 0 if the message names none.
+    package let bound: UInt32
+    package let kind: Kind
+
+    package init(_ kind: Kind, _ bound: Int = 0) { (self.kind, self.bound) = (kind, UInt32(clamping: bound)) }
+
+    /// The text of the error reply, without its code.
+    package var message: String {
+        let (cause, remedy) = causeAndRemedy
+        return "\(cause), so nothing was written: \(remedy)"
+    }
+
+    private var causeAndRemedy: (String, String) {
+        switch kind {
+        case .collection:
+            ("a collection is limited to \(bound) bytes", "split it, or raise --redis-max-collection-bytes")
+        case .value: ("string exceeds maximum allowed size (\(bound) bytes)", "split it, or raise --max-value-bytes")
+        case .key: ("the key is longer than the cluster's limit", "shorten it")
+        case .pattern: ("the pattern is longer than \(bound) bytes", "shorten it")
+        case .request: ("the transaction is too large (limit \(bound) bytes)", "split it")
+        case .reply: ("the reply would be too large", "read fewer values at once, or raise --max-value-bytes")
+        case .work: ("the commands need too much time or memory for one atomic step", "split them")
+        case .blockingKeys: ("ShardKV's BLPOP takes only one key", "use a connection for each key")
+        case .scanInScript:
+            ("This Redis command is not allowed from script", "ShardKV's scans are not atomic; send it on its own")
+        case .scriptTime: ("Script killed: it exceeded the time limit of \(bound) ms", "do less in one call")
+        case .scriptMemory:
+            ("Script killed: it exceeded the memory limit of \(bound) MiB or crashed", "use less data in one call")
+        case .scriptWorker: ("the server cannot start a script worker", "see its log")
+        }
+    }
+}
