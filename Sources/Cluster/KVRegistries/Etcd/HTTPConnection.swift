@@ -29,7 +29,9 @@ struct HTTPConnection: Sendable {
                 }
             }
         established = channel.eventLoop.makePromise()
-        channel.closeFuture.whenComplete { [established] _ in established.fail(ChannelError.ioOnClosedChannel) }
+        channel.closeFuture.whenComplete { [established] _ in
+            established.fail(reader.failure.withLock { $0 } ?? ChannelError.ioOnClosedChannel)
+        }
     }
 
     /// Whether the connection is open. The check runs on its event loop, to notice a close that has already arrived.
@@ -42,7 +44,7 @@ struct HTTPConnection: Sendable {
         let (answer, sink) = Answer.makeStream()
         channel.eventLoop.execute {
             reader.sink.withLock { $0 = sink }
-            guard channel.isActive else { return sink.finish() }
+            guard channel.isActive else { return sink.finish(throwing: reader.failure.withLock { $0 }) }
             // Write all parts together: a server that has the whole body may respond and close before the last part is
             // written.
             channel.write(HTTPClientRequestPart.head(head)).cascade(to: established)
@@ -58,12 +60,15 @@ struct HTTPConnection: Sendable {
         typealias InboundIn = HTTPClientResponsePart
 
         let sink = Mutex<Answer.Continuation?>(nil)
+        /// The error that has closed the connection. A TLS handshake can fail before there is a request to tell.
+        let failure = Mutex<(any Error)?>(nil)
 
         func channelRead(context: ChannelHandlerContext, data: NIOAny) {
             sink.withLock { $0 }?.yield(unwrapInboundIn(data))
         }
 
         func errorCaught(context: ChannelHandlerContext, error: any Error) {
+            failure.withLock { $0 = $0 ?? error }
             sink.withLock { $0 }?.finish(throwing: error)
             context.close(promise: nil)
         }
