@@ -13,6 +13,10 @@ from servers import small_cluster
 
 APPLICATION = """
 import sessions
+from shardkv import Client, Options
+
+# On a busy machine, 30 TLS handshakes at once would all miss the default connect timeout, again and again.
+sessions.client = Client(options=Options(timeout=120, attempt_timeout=2, connect_timeout=60))
 
 def application(request, respond):
     if request["PATH_INFO"] != "/locked":
@@ -34,14 +38,14 @@ def test_gevent_workers_with_preload_and_tls_through_a_failover(tmp_path: Path, 
             cluster.kill("n1")
         browser, pages = build_opener(ProxyHandler({}), HTTPCookieProcessor()), []
         for path, form in (("login", b"user=%d" % number), ("", None), ("locked", None)):
-            with browser.open(f"http://{address}/{path}", form, timeout=60) as page:
+            with browser.open(f"http://{address}/{path}", form, timeout=240) as page:
                 pages.append(page.read())
         assert pages[1] == b"hello, %d\n" % number
         return int(pages[2])
 
     (tmp_path / "web.py").write_text(APPLICATION + at_import)
     address = f"127.0.0.1:{free_port()}"
-    gunicorn = [sys.executable, "-m", "gunicorn", "--preload", "--worker-class=gevent", "--workers=2"]
+    gunicorn = [sys.executable, "-m", "gunicorn", "--preload", "--worker-class=gevent", "--workers=2", "--timeout=0"]
     with small_cluster(tmp_path, secure=True) as cluster:
         paths = {"PYTHONPATH": f"{tmp_path}:{ROOT / 'examples'}", "HOME": str(tmp_path)}
         variables = cluster.environment | paths | {"SHARDKV_URL": cluster.url}

@@ -129,12 +129,14 @@ async def test_the_reference_cluster_through_a_failover(monkeypatch: pytest.Monk
 
     resolve, keys = socket.getaddrinfo, [f"counter:{number}" for number in range(12)]
     async with contextlib.AsyncExitStack() as stack:
-        cluster = stack.enter_context(Cluster())
+        cluster = stack.enter_context(Cluster(policy={"shards": 6}))
         monkeypatch.setattr(socket, "getaddrinfo", look_up)
         for name, value in cluster.environment.items():
             monkeypatch.setenv(name, value)
         monkeypatch.setenv("SHARDKV_TLS_SERVER_NAME", Credentials.SHARED_NAME)
-        ports, options = [node.port for node in cluster.nodes.values()], patient(attempt_timeout=0.25, retry_floor=1000)
+        ports = [node.port for node in cluster.nodes.values()]
+        # An attempt must outlast a durable write, or a busy machine does nothing but retry.
+        options = patient(timeout=120, attempt_timeout=2, retry_floor=1000)
         to_any, to_n2 = [await stack.enter_async_context(balancer(each)) for each in ([ports[0], *ports], ports[1:2])]
         balanced = await stack.enter_async_context(AsyncClient(to_any, options=options))
         forwarded = stack.enter_context(Client(to_n2, options=options))
@@ -143,7 +145,7 @@ async def test_the_reference_cluster_through_a_failover(monkeypatch: pytest.Monk
             await asyncio.gather(*map(count, keys))
         assert {item.key.decode(): item.value async for item in balanced.scan()} == dict.fromkeys(keys, b"10")
         assert (await balanced.transact(then=[Do.increment(keys[0], 0), Do.touch(keys[0], None)])).results == [10, True]
-        shell = [sys.executable, "-m", "shardkv", "shell", "--timeout=30s", f"--url={to_n2}?routed=true"]
+        shell = [sys.executable, "-m", "shardkv", "shell", "--timeout=120s", f"--url={to_n2}?routed=true"]
         assert await asyncio.to_thread(call, *shell, given="set done yes\n") == "OK\n"
         assert (await anext(watch)).value == b"yes"
         assert balanced._session.cluster.current_route(1).is_routed

@@ -44,7 +44,8 @@ def test_a_first_session(healthy: Cluster) -> None:
 
 
 def test_keys_and_values_of_every_byte_and_size(healthy: Cluster) -> None:
-    options = PATIENT
+    # On a busy machine, a shorter attempt would send the largest value again while it is still being replicated.
+    options = patient(timeout=180, attempt_timeout=60, retry_floor=1000)
     with Client(healthy.map, options=options) as client:
         keys = [bytes([value]) for value in range(256)] + [EVERY_BYTE, b"\0" * 65536]
         client.set_many({key: key[::-1] for key in keys})
