@@ -65,7 +65,8 @@ done < <(ldd "$program" | sed -n 's/.* => \(\/[^ ]*\) .*/\1/p')
 [ ${#packaged[@]} -gt 0 ] || fail "ldd names no library of $program"
 # The newest symbols of the C library that these files need.
 glibc() { grep -ahoE 'GLIBC_2\.[0-9]+' "$@" | sort -Vu | tail -n 1 | cut -d_ -f2; }
-depends=("${packaged[@]}" "libc6 (>= $(glibc "$home"/*))" passwd)
+# Debian's two builds of LuaJIT have the same ABI, and conflict. Requiring one would remove the users of the other.
+depends=("${packaged[@]/#libluajit*/libluajit-5.1-2 | libluajit2-5.1-2}" "libc6 (>= $(glibc "$home"/*))" passwd)
 
 scripts/manual.sh "$program" "$root/usr/share/man/man1"
 gzip -9n "$root"/usr/share/man/man1/*

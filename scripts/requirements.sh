@@ -27,6 +27,17 @@ step() {
     if [ -n "$step_name" ]; then echo "== $step_name" >&2; fi
 }
 
+# check COMMAND… runs tests. If they fail, the script goes on, and `finish` names their step and fails.
+failed_steps=()
+check() { "$@" || failed_steps+=("${step_name:-$*}"); }
+
+finish() {
+    step ""
+    [ ${#failed_steps[@]} -gt 0 ] || return 0
+    printf '== failed: %s\n' "${failed_steps[@]}" >&2
+    return 1
+}
+
 # beside LOG COMMAND… runs a command in the background, with its output in a file. `wait "$job"` gives its exit code.
 # If the script exits first, the command and its children are terminated.
 beside() {
@@ -57,14 +68,26 @@ install_missing() {
     pkg-config --exists openssl 2>/dev/null || missing+=(libssl-dev)
     pkg-config --exists libnghttp2 2>/dev/null || missing+=(libnghttp2-dev)
     pkg-config --exists zlib 2>/dev/null || missing+=(zlib1g-dev)
-    pkg-config --exists luajit 2>/dev/null || missing+=(libluajit-5.1-dev)
+    pkg-config --exists luajit 2>/dev/null || missing+=("$(luajit_package)")
     [ -e /usr/include/lua5.1/lua-cjson.h ] || missing+=(lua-cjson-dev)
-    [ ${#missing[@]} -gt 0 ] || return 0
+    [ ${#missing[@]} -eq 0 ] || install_packages "${missing[@]}"
+}
 
-    command -v apt-get >/dev/null || fail "missing: ${missing[*]}; install what your system calls them"
-    echo "installing ${missing[*]}" >&2
+# Debian has two builds of LuaJIT, which conflict. This prints the package with the headers of the one that is in use.
+luajit_package() {
+    case $(dpkg-query --show --showformat '${db:Status-Status} ' libluajit2-5.1-2 libluajit2-5.1-common 2>/dev/null) in
+    installed* | *" installed"*) echo libluajit2-5.1-dev ;;
+    *) echo libluajit-5.1-dev ;;
+    esac
+}
+
+# install_packages PACKAGE… installs Debian packages, unless that would remove another.
+install_packages() {
+    command -v apt-get >/dev/null || fail "missing: $*; install what your system calls them"
+    echo "installing $*" >&2
     as_root apt-get update -q >&2
-    as_root apt-get install -q -y --no-install-recommends "${missing[@]}" >&2
+    as_root apt-get install -q -y --no-remove --no-install-recommends "$@" >&2 ||
+        fail "cannot install $*; no package was removed. See apt's message above, and install them by hand"
 }
 
 as_root() {

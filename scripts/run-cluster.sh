@@ -222,7 +222,7 @@ fi
 
 kept="Its data is lost then; --data-dir DIR would keep it."
 [ -z "$data" ] || kept="Its data stays in $data."
-if [[ $("$shardkv" status --shardmap "$map" --json) == *'"kind":"records_lost"'* ]]; then
+if [[ $("$shardkv" status --shardmap "$map" --json 2>/dev/null) == *'"kind":"records_lost"'* ]]; then
     kept+=$'\n'"shardkv status still reports that an earlier run lost its data, as every run without --data-dir does."
 fi
 cat <<END

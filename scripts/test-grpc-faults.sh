@@ -17,7 +17,7 @@ install_missing protoc:protobuf-compiler go:golang-go protoc-gen-go:protoc-gen-g
     protoc-gen-go-grpc:protoc-gen-go-grpc /usr/sbin/nft:nftables ip:iproute2 make:make cc:gcc \
     ruby:ruby grpc_ruby_plugin:protobuf-compiler-grpc
 libraries=(golang-google-grpc-dev golang-github-golang-protobuf-1-5-dev golang-github-google-uuid-dev ruby-grpc)
-dpkg -s "${libraries[@]}" >/dev/null 2>&1 || as_root apt-get install -q -y --no-install-recommends "${libraries[@]}" >&2
+dpkg -s "${libraries[@]}" >/dev/null 2>&1 || install_packages "${libraries[@]}"
 provide_etcd
 provide_server
 

@@ -35,7 +35,7 @@ mkdir -p "$stubs"
 example=$stubs/example
 if [[ $* != --short && (examples/grpc/example.cc -nt $example || proto/kv.proto -nt $example) ]]; then
     install_missing protoc:protobuf-compiler grpc_cpp_plugin:protobuf-compiler-grpc g++:g++
-    pkg-config --exists grpc++ || as_root apt-get install -q -y --no-install-recommends libgrpc++-dev libprotobuf-dev >&2
+    pkg-config --exists grpc++ || install_packages libgrpc++-dev libprotobuf-dev
     plugin=$(command -v grpc_cpp_plugin)
     protoc -I proto --cpp_out="$stubs" --grpc_out="$stubs" --plugin=protoc-gen-grpc="$plugin" kv.proto
     read -ra libraries < <(pkg-config --cflags --libs grpc++ protobuf)

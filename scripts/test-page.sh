@@ -13,6 +13,6 @@ help_if_asked "$@"
 [ -z "${1:-}" ] || [ "$1" = --save ] || fail "unknown option $1; there is --save"
 cd "$(dirname "$0")/.."
 install_missing chromium:chromium python3:python3 pngquant:pngquant
-[ -d /usr/share/fonts/opentype/inter ] || as_root apt-get install -q -y --no-install-recommends fonts-inter >&2
+[ -d /usr/share/fonts/opentype/inter ] || install_packages fonts-inter
 provide_server
 PYTHONPATH=Tests/Support exec python3 Tests/Process/Page/drive.py "$@"

@@ -31,14 +31,15 @@ tests=("$environment/bin/pytest" --quiet --numprocesses 4 --dist worksteal "${se
 [ "$*" != --rest ] || exec "${tests[@]}"
 
 generator=../../proto/conformance/generator
-"$environment/bin/ruff" check --config pyproject.toml --quiet . "$generator"
-"$environment/bin/ruff" format --config pyproject.toml --quiet --check . "$generator"
+check "$environment/bin/ruff" check --config pyproject.toml --quiet . "$generator"
+check "$environment/bin/ruff" format --config pyproject.toml --quiet --check . "$generator"
 examples=(../../Tests/Process/{GRPC,Recovery,Redis} ../../Tests/Tools/Drill ../../examples)
-"$environment/bin/ruff" check --config pyproject.toml --quiet "${examples[@]}"
-"$environment/bin/ruff" format --config pyproject.toml --quiet --check "${examples[@]}"
+check "$environment/bin/ruff" check --config pyproject.toml --quiet "${examples[@]}"
+check "$environment/bin/ruff" format --config pyproject.toml --quiet --check "${examples[@]}"
 measure=(--target-version py39 ../../Benchmarks/measure ../../Tests/Support/harness ../../Tests/Process/Threads)
-"$environment/bin/ruff" check --config pyproject.toml --quiet "${measure[@]}"
-"$environment/bin/ruff" format --config pyproject.toml --quiet --check "${measure[@]}"
-"$environment/bin/mypy"
-"${tests[@]}"
-"$environment/bin/pytest" --quiet --config-file pyproject.toml ../../Tests/Tools/Drill
+check "$environment/bin/ruff" check --config pyproject.toml --quiet "${measure[@]}"
+check "$environment/bin/ruff" format --config pyproject.toml --quiet --check "${measure[@]}"
+check "$environment/bin/mypy"
+check "${tests[@]}"
+check "$environment/bin/pytest" --quiet --config-file pyproject.toml ../../Tests/Tools/Drill
+finish

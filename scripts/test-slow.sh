@@ -35,11 +35,11 @@ if ! $is_short; then
     chaos_server=$switches/shardkv
 
     step "simulation"
-    "$switches/Simulate" --histories 3000 --seed 1
+    check "$switches/Simulate" --histories 3000 --seed 1
 
     step "mutation tests of the rules"
     # Each rule needs only the histories up to its first violation.
-    "$switches/Simulate" --each-rule --histories 5000 --seed 1
+    check "$switches/Simulate" --each-rule --histories 5000 --seed 1
 fi
 
 # It comes last, so that the program in the build folder is the one for users.
@@ -51,21 +51,21 @@ beside .build/debug-build.log nice -n 19 swift build --build-tests "${debug_opti
 
 step "instructions per request"
 # To accept a higher count, run: python3 Benchmarks/measure instructions --save
-python3 Benchmarks/measure instructions
+check python3 Benchmarks/measure instructions
 
 step "measuring tool"
-python3 Benchmarks/measure test
+check python3 Benchmarks/measure test
 
 step "C client under sanitizers"
-SHARDKV_FUZZ_ITERATIONS=2000 make -C clients/c --silent check-sanitizers
+SHARDKV_FUZZ_ITERATIONS=2000 check make -C clients/c --silent check-sanitizers
 # valgrind takes some thirty times as long for the same.
-$is_short || SHARDKV_FUZZ_ITERATIONS=300 make -C clients/c --silent check-valgrind
+$is_short || SHARDKV_FUZZ_ITERATIONS=300 check make -C clients/c --silent check-valgrind
 
 step "recovery"
-scripts/test-recovery.sh "$@"
+check scripts/test-recovery.sh "$@"
 
 step "Redis port"
-scripts/test-redis.sh "$@"
+check scripts/test-redis.sh "$@"
 
 step "rest of the debug build"
 wait "$job" || fail "the debug build failed: $(cat .build/debug-build.log)"
@@ -80,19 +80,19 @@ slow_swift_tests() {
 
 step "slow Swift tests; beside them the rest of the gRPC tests"
 beside .build/grpc.log scripts/test-grpc.sh --rest
-slow_swift_tests
-wait "$job" || fail "the gRPC tests failed: $(cat .build/grpc.log)"
+check slow_swift_tests
+wait "$job" || failed_steps+=("the gRPC tests: $(cat .build/grpc.log)")
 tail -n 3 .build/grpc.log
 
 step "mutation tests of the Python client"
-SHARDKV_FAKE_CLUSTER=$PWD/.build/debug/shardkv-fake-cluster scripts/test-python.sh --rest
+SHARDKV_FAKE_CLUSTER=$PWD/.build/debug/shardkv-fake-cluster check scripts/test-python.sh --rest
 
 step "small drill"
-scripts/drill.sh --small
+check scripts/drill.sh --small
 
 step "fuzzing"
-.build/debug/Fuzz --binary "$SHARDKV_BINARY" --seconds "$fuzz_seconds" --seed 1
+check .build/debug/Fuzz --binary "$SHARDKV_BINARY" --seconds "$fuzz_seconds" --seed 1
 
 step "chaos"
-SHARDKV_CHAOS=1 SHARDKV_BINARY=$chaos_server "${swift_tests[@]}" --filter "$chaos_tests"
-step
+SHARDKV_CHAOS=1 SHARDKV_BINARY=$chaos_server check "${swift_tests[@]}" --filter "$chaos_tests"
+finish

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Lint, generated sources, one debug build without warnings, the unit tests, and the tests of real processes and
 # clients. Each step says how long it took. scripts/test-slow.sh has the rest, such as Tests/slow-tests.txt.
+# Only a failed build ends the run early.
 #
 #   scripts/test.sh [--quick]
 #
@@ -19,14 +20,14 @@ install_missing protoc-c:protobuf-c-compiler protoc:protobuf-compiler shellcheck
 export SHARDKV_FUZZ_ITERATIONS=${SHARDKV_FUZZ_ITERATIONS:-2000}
 
 step "lint"
-swift format lint --strict --parallel -r --configuration .swift-format Package.swift Sources Tests \
+check swift format lint --strict --parallel -r --configuration .swift-format Package.swift Sources Tests \
     examples/swift clients/swift-server/{Package.swift,Sources,Tests}
-shellcheck -x scripts/*.sh clients/python/tools/*.sh .ci/run packaging/shardkv-install
+check shellcheck -x scripts/*.sh clients/python/tools/*.sh .ci/run packaging/shardkv-install
 
 step "generated sources"
-scripts/generate-proto.sh --check
-clients/python/tools/generate-proto.sh --check
-python3 proto/conformance/generator --check
+check scripts/generate-proto.sh --check
+check clients/python/tools/generate-proto.sh --check
+check python3 proto/conformance/generator --check
 
 step "build"
 swift build --build-tests "${debug_options[@]}"
@@ -34,7 +35,9 @@ tests=("${swift_tests[@]}" --skip "$(slow_test_patterns | paste -sd '|')")
 with_processes='IntegrationTests|KVRegistryTests'
 if [ -n "$quick" ]; then
     step "tests without processes"
-    exec "${tests[@]}" --skip "$with_processes"
+    check "${tests[@]}" --skip "$with_processes"
+    finish
+    exit
 fi
 
 step "programs that the tests start"
@@ -42,14 +45,14 @@ provide_etcd
 export SHARDKV_BINARY=$PWD/.build/debug/shardkv SHARDKV_FAKE_CLUSTER=$PWD/.build/debug/shardkv-fake-cluster
 
 clients() {
-    step_name=""
+    step_name="" failed_steps=()
     step "Python client"
-    scripts/test-python.sh --short
+    check scripts/test-python.sh --short
     step "gRPC port"
-    scripts/test-grpc.sh --short
+    check scripts/test-grpc.sh --short
     step "C client"
-    make -C clients/c --silent check
-    step
+    check make -C clients/c --silent check
+    finish
 }
 
 # The tests with processes mostly wait, so the others run in the time that they leave.
@@ -57,17 +60,14 @@ step "Swift tests with processes; beside them the other Swift tests, and those o
 beside .build/unit-tests.log nice -n 10 "${tests[@]}" --skip "$with_processes"
 unit_tests=$job
 beside .build/clients.log clients
-failed=()
 "${tests[@]}" --filter "$with_processes" 2>&1 | tee .build/process-tests.log ||
-    failed+=("the Swift tests with processes")
-wait "$unit_tests" || failed+=("the Swift tests without processes")
-wait "$job" || failed+=("the clients' tests")
+    failed_steps+=("the Swift tests with processes")
+wait "$unit_tests" || failed_steps+=("the Swift tests without processes")
+wait "$job" || failed_steps+=("the clients' tests")
 cat .build/unit-tests.log .build/clients.log
-step
 logs=(.build/process-tests.log .build/unit-tests.log)
-if [ ${#failed[@]} -gt 0 ]; then
-    printf '== failed: %s\n' "${failed[@]}"
-    grep -h '^✘' "${logs[@]}" | cut -c -2000 || true
-fi
+status=0
+finish || status=1
+[ $status -eq 0 ] || grep -h '^✘' "${logs[@]}" | cut -c -2000 || true
 for log in "${logs[@]}"; do grep 'Test run with' "$log" | tail -n 1; done
-[ ${#failed[@]} -eq 0 ]
+[ $status -eq 0 ]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import re
 import subprocess
@@ -10,7 +11,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
-from harness import reserved_port
+from harness import Process, eventually, reserved_port
 from servers import BINARY
 from test_examples import PAGE, ROOT, blocks, play
 
@@ -60,3 +61,36 @@ def test_the_first_session_the_examples_and_the_python_program(tmp_path: Path) -
         assert README.count("```") == 2 * 4, "a new block needs a test; ReadmeTests.swift runs the Swift block"
         (program,) = blocks("python", here(README))
         assert printed(sys.executable, "-c", f"{program}print(color, visits)") == "b'green' 2\n"
+
+
+@pytest.mark.skipif(not BINARY, reason="SHARDKV_BINARY does not name the server's program")
+def test_a_second_run_mentions_the_lost_data_and_prints_no_error(tmp_path: Path) -> None:
+    def run() -> str:
+        with Process(ROOT / "scripts/run-cluster.sh", shard_map, environment=variables) as script:
+            eventually("it is ready", lambda: "Ctrl-C" in script.output or not script.is_running, 120)
+            script.terminate()
+            assert (script.finish(), script.errors) == (0, "")
+            return script.output
+
+    shard_map, variables = tmp_path / "map.json", {"XDG_STATE_HOME": str(tmp_path), "TMPDIR": str(tmp_path)}
+    with reserved_port() as port:
+        node = {"address": "127.0.0.1", "port": port.getsockname()[1]}
+        shard_map.write_text(json.dumps({"numShards": 1, "nodes": {"n1": node}, "shards": {"1": ["n1"]}}))
+        assert ["an earlier run lost" in run() for _ in range(2)] == [False, True]
+
+
+def with_script_functions(commands: str) -> subprocess.CompletedProcess[str]:
+    script = f"set -euo pipefail; source scripts/requirements.sh; {commands}"
+    return subprocess.run(["bash", "-c", script], cwd=ROOT, capture_output=True, text=True)
+
+
+def test_a_failed_suite_fails_the_run_but_skips_no_other() -> None:
+    run = with_script_functions("step first; check false; step second; check echo ran; finish")
+    assert (run.returncode, run.stdout, re.findall("failed: (.*)", run.stderr)) == (1, "ran\n", ["first"])
+
+
+@pytest.mark.parametrize("state, package", [("installed", "libluajit2"), ("not-installed", "libluajit")])
+def test_the_scripts_keep_the_installed_luajit_and_remove_no_package(state: str, package: str) -> None:
+    host = f'dpkg-query() {{ echo {state}; }}; pkg-config() {{ [ "$2" != luajit ]; }}; apt-get() {{ :; }}'
+    run = with_script_functions(f'{host}; as_root() {{ echo "$@"; }}; install_missing')
+    assert re.search(f"apt-get install .*--no-remove .* {package}-5.1-dev", run.stderr)
