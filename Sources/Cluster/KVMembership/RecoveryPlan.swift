@@ -14,7 +14,7 @@ struct CopyReport: Sendable, Hashable {
 /// wins, and which writes may be lost (R10). A copy's position is the version of the last write that it has applied.
 ///
 /// A view is a numbered list of the shard's replicas, and each version contains the number of the view in which it was
-/// written. Tags such as R10 and S12 name rules of docs/replication.md.
+/// written. Tags such as R10 name rules of docs/replication.md.
 struct RecoveryPlan: Sendable {
     /// The nodes and disks that an operator has declared permanently lost, with `shardkv recover`.
     struct WriteOffs: Sendable {
@@ -82,7 +82,7 @@ struct RecoveryPlan: Sendable {
         self.awaited = awaited.sorted()
         hasLostAllMembers = notYetRestarted.isEmpty
 
-        // The shard may continue without unreachable nodes if its writes are durable by default and enough members have
+        // The shard may continue without unreachable nodes if its writes are durable and enough members have
         // reported their copies, which then have all durable writes. An absent member cannot serve meanwhile: it would
         // need a read lease from processes that have restarted, or a new view, which would conflict with this
         // recovery's.
@@ -124,8 +124,8 @@ struct RecoveryPlan: Sendable {
     }
 
     /// Picks the best copy by these criteria, in order: it is known to have every acknowledged write; it has the
-    /// greatest position; it is consistent (neither catching up nor damaged); it has the newest record; it has pending
-    /// Sets that clients sent directly to all replicas; the shard map lists its node first.
+    /// greatest position; it is consistent (neither catching up nor damaged); it has the newest record; the shard map
+    /// lists its node first.
     private static func choose(
         _ reports: [String: CopyReport],
         vouchers: [Voucher],
@@ -135,13 +135,12 @@ struct RecoveryPlan: Sendable {
     ) -> Winner? {
         let candidates = reports.sorted { $0.key < $1.key }.map { node, report in
             let (copy, position) = (report.copy, report.copy.position)
-            let loss = loss(with: copy, at: node, vouchers: vouchers, in: view)
+            let loss = loss(with: copy, vouchers: vouchers, in: view)
             let rank = (
                 loss == nil ? 1 : 0,
                 position.version,
                 position.isMixed || position.version.isNone ? 0 : 1,
                 copy.newest,
-                copy.hasWitnessedSets ? 1 : 0,
                 -(owners.firstIndex(of: node) ?? owners.count)
             )
             return (winner: Winner(node: node, position: position.version, loss: loss), rank: rank)
@@ -151,22 +150,13 @@ struct RecoveryPlan: Sendable {
     }
 
     /// Returns the kind of data loss that continuing with this copy may cause, or nil if nothing is lost.
-    private static func loss(with copy: CopyState, at node: String, vouchers: [Voucher], in view: ShardView)
+    private static func loss(with copy: CopyState, vouchers: [Voucher], in view: ShardView)
         -> ShardView.Loss.Kind?
     {
         let version = copy.position.version
         if copy.position.isMixed { return copy.newest.isNone ? .everything : .mixedCopy }
         let covered = vouchers.filter { $0.copy.position.version <= version }
         if covered.isEmpty || view.hasAbandoned(copy.newest) { return version.isNone ? .everything : .olderCopy }
-        if view.durableWrites == .all { return nil }
-        // A Set that a client sent directly to all replicas may be acknowledged before the primary has replicated it,
-        // so the position does not cover it. If an intact voucher has such Sets, the copy must itself be an intact
-        // voucher's, or come from a later view, whose primary executed them first (S12).
-        let isIntact = vouchers.contains { $0.node == node && $0.isIntact }
-        let hasAll = covered.contains { voucher in
-            voucher.isIntact
-                && (isIntact || !voucher.copy.hasWitnessedSets || voucher.copy.position.version.view < version.view)
-        }
-        return hasAll ? nil : .recentWrites
+        return view.durableWrites == .all || covered.contains(where: \.isIntact) ? nil : .recentWrites
     }
 }

@@ -106,8 +106,6 @@ struct Replica: Sendable {
         /// An operator has acknowledged the losses up to this view.
         var acknowledgedThrough: UInt64 = 0
         var raise = Raise.none
-        /// When a write last asked for a durability level below `durable`, or nil if none has.
-        var loweredAt: MonotonicTime?
     }
 
     let shard: Int

@@ -205,11 +205,6 @@ package struct ReplicationCoordinator: Sendable {
             guard self[shard].view?.number == view, self[shard].primary?.raise == .flushing else { return }
             let retryAt = now + known.times.heartbeat
             update(shard) { $0.primary?.raise = isDone ? .flushed : .due(retryAt) }
-        case .levelLowered(let shards):
-            for shard in shards {
-                self[shard].primary?.loweredAt = now
-                if self[shard].view?.durableWrites == .all { queue.mark(shard) }
-            }
         case .setAside(let shard):
             guard case .beingSetAside(let erases)? = self[shard].outsider?.copy else { return }
             if erases { eraseCopy(shard) } else { update(shard) { $0.outsider?.copy = .wasSetAside } }
@@ -243,7 +238,7 @@ package struct ReplicationCoordinator: Sendable {
     }
 
     /// Hands shards over to the primaries that the map prefers (S7), which balances the load because a primary does
-    /// most of a write's work. Also queues the shards whose writes can all be made durable again (R18).
+    /// most of a write's work. Also queues the shards whose writes can be made durable (R18).
     private mutating func visitPrimaries() {
         guard now >= visitPrimariesAt else { return }
         visitPrimariesAt = now + known.times.heartbeat
@@ -606,8 +601,7 @@ package struct ReplicationCoordinator: Sendable {
                     shard: shard,
                     version: copy.position.version,
                     isMixed: copy.position.isMixed,
-                    newestVersion: copy.newest,
-                    hasWitnessedSets: copy.hasWitnessedSets
+                    newestVersion: copy.newest
                 )
             )
         }
@@ -620,8 +614,7 @@ package struct ReplicationCoordinator: Sendable {
             for found in response.positions {
                 let copy = CopyState(
                     position: CopyPosition(version: found.version, isMixed: found.isMixed),
-                    newest: found.newestVersion,
-                    hasWitnessedSets: found.hasWitnessedSets
+                    newest: found.newestVersion
                 )
                 reports[found.shard] = CopyReport(
                     incarnation: response.incarnation,

@@ -6,7 +6,7 @@ package import KVWire
 /// An event that a `ReplicationCoordinator` processes. A view is the numbered list of a shard's replicas, and a kept
 /// copy is the data that a node retains after leaving a view.
 ///
-/// A step is the handling of one input. Tags such as S13 name rules of docs/replication.md.
+/// A step is the handling of one input. Tags such as R10 name rules of docs/replication.md.
 package enum ReplicationInput: Sendable {
     /// Entries of the registry: either all of them, or those that changed.
     case registry([RegistryEntry])
@@ -46,8 +46,6 @@ package enum ReplicationInput: Sendable {
     case diskFailed([Int])
     /// The outcome of the action `flush`. `isDone` tells whether all replicas of this view flushed the shard's writes.
     case flushed(shard: Int, view: UInt64, isDone: Bool)
-    /// Writes to these shards have asked for a durability level below `durable`.
-    case levelLowered([Int])
     /// The shard's kept copy has been saved as a backup.
     case setAside(shard: Int)
     /// The shard needs a view whose number is above this one. Only the primary acts on it.
@@ -102,14 +100,10 @@ package struct CopyState: Sendable, Hashable {
     /// The version of the newest record or log entry. It exceeds `position` only in a copy that was catching up or is
     /// damaged.
     package var newest: Version
-    /// Whether the copy holds Sets that clients sent directly to all replicas, and that have not yet arrived through
-    /// the primary's replication log (S13).
-    package var hasWitnessedSets: Bool
 
-    package init(position: CopyPosition = CopyPosition(), newest: Version = .none, hasWitnessedSets: Bool = false) {
+    package init(position: CopyPosition = CopyPosition(), newest: Version = .none) {
         self.position = position
         self.newest = max(newest, position.version)
-        self.hasWitnessedSets = hasWitnessedSets
     }
 }
 

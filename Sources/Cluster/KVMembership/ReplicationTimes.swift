@@ -27,9 +27,6 @@ package struct ReplicationTimes: Sendable {
     /// After a power cut, how long the recovery of a shard with durable writes waits for absent nodes before it
     /// continues without them.
     package var absence: UInt64 { 30 * lease }
-    /// How long a shard waits after the last write with a lower durability level before it makes all writes durable
-    /// again.
-    package var loweredLevel: UInt64 { 60 * lease }
     /// About how often the timers run.
     package static let tick: UInt64 = 50
     /// If a process's timers have not run for this long, it assumes that it was paused.

@@ -300,23 +300,20 @@ struct ViewRules {
 
     /// Whether this node is the primary, and should begin to make all of the shard's writes durable.
     var shouldRaise: Bool {
-        guard let primary = replica.primary, primary.raise == .none, known.isDurable, let view = replica.view,
-            view.durableWrites != .all, !view.hasTooFewMembers, view.replicas.allSatisfy(\.hasDisk)
-        else { return false }
-        return view.durableWrites == .onRequest
-            || known.now >= (primary.loweredAt ?? replica.learnedAt) + known.times.loweredLevel
+        guard replica.primary?.raise == Replica.Primary.Raise.none, known.isDurable, let view = replica.view else {
+            return false
+        }
+        return view.durableWrites != .all && !view.hasTooFewMembers && view.replicas.allSatisfy(\.hasDisk)
     }
 
     private func durableWrites(after view: ShardView, in next: ShardView, _ primary: Replica.Primary)
         -> ShardView.DurableWrites
     {
         guard known.isDurable else { return .onRequest }
-        let isLowered = primary.loweredAt.map { known.now < $0 + known.times.loweredLevel } ?? false
-        let wanted: ShardView.DurableWrites = isLowered ? .byDefault : .all
         // Raise the durability level only if `next` has its minimum of members. With fewer, a recovery could rely on
         // a replica that has left the view, and that replica has not flushed its log.
         let hasFlushed = primary.raise == .flushed && next.members.count >= minMembers(of: next)
-        return hasFlushed || view.durableWrites == .all ? wanted : view.durableWrites
+        return hasFlushed ? .all : view.durableWrites
     }
 
     // MARK: Fields derived from the replica list

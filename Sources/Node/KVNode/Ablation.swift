@@ -4,8 +4,7 @@ import KVMembership
 /// docs/replication.md, and describes the bug that the switch introduces.
 ///
 /// A view is a shard's replica list, and its members are the in-sync replicas. A member's read lease needs a grant from
-/// every other replica. The call table deduplicates retries. A witness is a replica that holds a Set sent directly by a
-/// replicating client until the primary replicates it.
+/// every other replica. The call table deduplicates retries.
 ///
 /// An entry is one write in a shard's replication log, and is committed once all replicas have it. A recovery restarts
 /// a shard that has lost all members from one node's copy; a copy's position is its last version.
@@ -72,9 +71,6 @@ package enum Ablation: String, Sendable, CaseIterable {
     case failedDisk = "failed-disk"
     /// R18: a view says that all writes are durable before the replicas have flushed the earlier ones.
     case raisedLevel = "raised-level"
-    /// R18: a write that asks for less durability is acknowledged before its flush, although the view says that all
-    /// writes are durable.
-    case loweredLevel = "lowered-level"
     /// S1: a write whose condition fails makes no entry.
     case entryForEveryWrite = "entry-for-every-write"
     /// S1: each replica expires values by its own clock.
@@ -100,8 +96,6 @@ package enum Ablation: String, Sendable, CaseIterable {
     case floor
     /// S5: a shard that has lost its call table accepts calls from before the loss.
     case lossFloor = "loss-floor"
-    /// S6: a witness serves a read of a key for which it holds a pending Set.
-    case witnessRead = "witness-read"
     /// S6: a primary without a lease answers reads without committing an empty entry to confirm that it is still the
     /// primary.
     case emptyEntry = "empty-entry"
@@ -116,27 +110,6 @@ package enum Ablation: String, Sendable, CaseIterable {
     /// S9: a joining replica becomes a member as soon as it has copied the records, without waiting for a commit in its
     /// view.
     case caughtUp = "caught-up"
-    /// S10: a witness accepts a Set that names any view.
-    case witnessView = "witness-view"
-    /// S10: a replica accepts a direct Set while an earlier write of the same key is pending.
-    case witnessConflict = "witness-conflict"
-    /// S10: a replica accepts a direct Set while a call on several keys is uncommitted.
-    case severalKeys = "several-keys"
-    /// S10: a replica accepts a direct Set while a read-only call on several keys is uncommitted.
-    case severalKeysRead = "several-keys-read"
-    /// S11: a witness forgets a Set as soon as it has passed it to the primary.
-    case witnessKeeps = "witness-keeps"
-    /// S11: a witness never passes a Set to the primary.
-    case witnessPasses = "witness-passes"
-    /// S12: a new primary discards its witnessed Sets instead of executing them.
-    case replay
-    /// S12: a new primary executes a client's witnessed Sets in reverse order.
-    case replayOrder = "replay-order"
-    /// S13: a replica that is dropped discards its witnessed Sets.
-    case keptWitness = "kept-witness"
-    /// S14: a read of several keys that finds an uncommitted record waits only for that record's commit, instead of
-    /// appending an entry of its own.
-    case orderedRead = "ordered-read"
     /// W1: a member removes tombstones that a watcher will need after its pass over the table.
     case passTombstones = "pass-tombstones"
     /// W2: a watcher gets changes before they are committed.

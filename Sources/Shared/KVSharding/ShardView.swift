@@ -97,12 +97,10 @@ package struct ShardView: Sendable, Hashable {
     }
 
     /// Which of the shard's acknowledged writes are on the disks of all members (R18). The primary keeps this promise
-    /// even if a write requests a lower durability level, so a recovery can rely on it.
+    /// even if the cluster's level has just been lowered, so a recovery can rely on it.
     package enum DurableWrites: String, Sendable {
-        /// Only the writes that asked to be durable.
+        /// No write is promised to be on disk.
         case onRequest
-        /// All writes except those that asked for a lower durability level.
-        case byDefault
         case all
     }
 

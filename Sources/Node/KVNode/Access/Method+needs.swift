@@ -21,8 +21,8 @@ extension Method {
         // Each command of a Run is then checked against the caller's ACL: see `RunACL`.
         case .run: .permission(.read)
         case .get, .getShardContents, .scan, .watch: .permission(.read)
-        case .set, .delete, .replicateSet, .raiseVersions, .increment, .touch, .transact, .lock: .permission(.write)
-        case .heartbeat, .store, .gather, .passOn, .getPositions, .getCommits: .membership
+        case .set, .delete, .raiseVersions, .increment, .touch, .transact, .lock: .permission(.write)
+        case .heartbeat, .store, .gather, .getPositions, .getCommits: .membership
         case .recover, .changeSettings: .permission(.administer)
         default: Method.all.contains { $0.method == self } ? .permission(.administer) : .nothing
         }
@@ -37,7 +37,7 @@ extension Method {
     /// may call it.
     var namesItsKeys: Bool {
         switch self {
-        case .get, .set, .delete, .replicateSet, .increment, .touch, .transact, .lock, .scan, .watch, .run: true
+        case .get, .set, .delete, .increment, .touch, .transact, .lock, .scan, .watch, .run: true
         default: false
         }
     }

@@ -73,11 +73,7 @@ struct ContentsService {
         guard loop.table.hasLease(request.shard, now: now) else { return false }
         // A page token is valid only at the replica that issued it. So requests that nodes may forward (routed ones)
         // are always answered by the primary.
-        if isRouted && !loop.withStream(request.shard, { $0.role.isPrimary }) { return false }
-        // Do not start a scan while a Set that a client sent directly to this replica is still unapplied. It may
-        // already be acknowledged, and a scan must show all writes acknowledged before it began.
-        return PageToken(request.pageToken) != nil
-            || !loop.table.gate(request.shard).pointee.hasWitnessed.load(ordering: .acquiring)
+        return !isRouted || loop.withStream(request.shard) { $0.role.isPrimary }
     }
 
     /// Answers with a page of a snapshot. The page token has the snapshot's id and the number of pages so far. Each

@@ -19,32 +19,10 @@ struct CopyMark: Sendable {
     var suspects: [[UInt8]: Version] = [:]
     /// Whether the expiry times came from disk, and have not been checked against another replica's clock.
     var hasDiskDeadlines = false
-    /// The Sets that clients sent directly to the replica, and that were still pending when it was last in sync.
-    var sets: [KeptSet] = []
     /// An upper bound on the start times of all calls applied to the copy, in wall-clock milliseconds, or nil if it is
     /// unknown. If the shard is recovered from the copy, a call (a client's write) that began later cannot be a retry
     /// of one of them (S5).
     var callCeiling: UInt64?
-}
-
-/// A Set that a replicating client sent directly to this replica. It may have been acknowledged although the primary
-/// never replicated it here, so it is kept with the copy (S13).
-struct KeptSet: Sendable {
-    let request: SetRequest
-    /// When the replica received the Set, which is when its time to live began.
-    let takenAt: MonotonicTime
-
-    func taken(at time: WallTime) -> KeptSet {
-        KeptSet(request: request, takenAt: MonotonicTime(milliseconds: time.milliseconds))
-    }
-
-    /// Returns the Set with its time to live reduced by the time since `takenAt`.
-    func request(at now: MonotonicTime) -> SetRequest {
-        var aged = request
-        let elapsed = Int64(clamping: now.milliseconds(since: takenAt))
-        if request.ttlMilliseconds > 0 { aged.ttlMilliseconds = max(1, request.ttlMilliseconds - elapsed) }
-        return aged
-    }
 }
 
 /// The data of a shard that this node does not currently serve. It is left from a dropped replica, or was loaded from
@@ -59,7 +37,7 @@ struct KeptCopy: Sendable {
     /// process has used it.
     var isByWallClock = false
 
-    var state: CopyState { CopyState(position: position, newest: newest, hasWitnessedSets: !mark.sets.isEmpty) }
+    var state: CopyState { CopyState(position: position, newest: newest) }
 }
 
 /// The node's kept copies, each retained until a better copy is complete (R15). They change only under the replication
@@ -80,14 +58,7 @@ extension ShardStream {
         guard let store else { return nil }
         // A joining replica may have copied records before it has received any entry from the primary.
         let floor = last.isNone && store.statistics.liveCount > 0 ? Version(view: view, count: 0) : .none
-        return CopyState(position: position, newest: max(last, floor), hasWitnessedSets: !keptSets.isEmpty)
-    }
-
-    /// The pending Sets to keep if the replica is dropped now (S13). A rejoining replica retains its earlier ones until
-    /// it has caught up.
-    var keptSets: [KeptSet] {
-        guard role.isMember else { return loggedPosition.isMixed ? mark?.sets ?? [] : [] }
-        return keeps(.keptWitness) ? witnessed.sets.map { KeptSet(request: $0.request, takenAt: $0.takenAt) } : []
+        return CopyState(position: position, newest: max(last, floor))
     }
 
     /// The current value for `CopyMark.callCeiling`. It is nil unless the replica is in sync and has applied the first
@@ -97,7 +68,7 @@ extension ShardStream {
     /// The `CopyMark` to keep with this replica's records if it is dropped now.
     var markAtEnd: CopyMark {
         var next = role.isMember ? CopyMark(version: commit, isExact: true) : mark ?? CopyMark(version: .none)
-        (next.sets, next.callCeiling) = (keptSets, callCeiling)
+        next.callCeiling = callCeiling
         guard let (entries, _) = entries(from: tail.start, maxBytes: .max) else { return next }
         StreamEntry.forEach(in: entries) { entry in
             entry.forEachRecord { record, _ in next.suspects[Array(record.key)] = entry.header.version }

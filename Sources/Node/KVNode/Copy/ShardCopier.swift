@@ -163,7 +163,6 @@ struct ShardCopier: Sendable {
         if !page.calls.isEmpty {
             let isMerged = replica.replicas.withStream(shard) { stream in
                 guard stream.generation == replica.generation else { return false }
-                defer { stream.releaseWitnessed() }
                 return page.calls.withUnsafeBytes {
                     stream.calls.merge($0, in: stream.store) { node.budget.admitsLargeResult }
                 }

@@ -45,30 +45,3 @@ extension CleanStop {
         self.init(intactSince: first, callCeilings: numbers.dropFirst().map { $0 == .max ? nil : $0 })
     }
 }
-
-/// A Set that a client sent directly to this replica, and that the primary had not yet replicated here when the process
-/// shut down (S13). It stays valid as long as the shard's copy on disk stays at the version `position`, even if later
-/// processes crash.
-struct SavedSet {
-    /// The Set, with its arrival time converted to the wall clock.
-    let set: KeptSet
-    /// The position of the shard's copy at the shutdown.
-    let position: Version
-
-    var bytes: [UInt8] {
-        let request = self.set.request.encoded()
-        return NodeNote.bytes([position.rawValue, self.set.takenAt.milliseconds, UInt64(request.count)]) + request
-    }
-
-    static func all(in note: [UInt8]?) -> [SavedSet] {
-        var (sets, rest) = ([SavedSet](), (note ?? [])[...])
-        while case let header = NodeNote.numbers(Array(rest.prefix(24))), header.count == 3 {
-            let encoded = rest.dropFirst(24).prefix(Int(clamping: header[2]))
-            guard let request = encoded.withUnsafeBytes({ try? SetRequest(decoding: $0) }) else { break }
-            let set = KeptSet(request: request, takenAt: MonotonicTime(milliseconds: header[1]))
-            sets.append(SavedSet(set: set, position: Version(rawValue: header[0])))
-            rest = rest[encoded.endIndex...]
-        }
-        return sets
-    }
-}

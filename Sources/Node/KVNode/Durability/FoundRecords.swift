@@ -113,10 +113,6 @@ package struct FoundRecords: Sendable {
             )
         }
         let stop = report.hasEverything ? CleanStop(logReplay.notes[NodeNote.cleanStop]) : nil
-        for saved in SavedSet.all(in: logReplay.notes[NodeNote.savedSets]) {
-            let shard = saved.set.request.key.withUnsafeBytes(routing.shard(of:))
-            if copies[shard]?.position.version == saved.position { copies[shard]?.mark.sets.append(saved.set) }
-        }
         for (shard, ceiling) in zip(1..., stop?.callCeilings ?? []) { copies[shard]?.mark.callCeiling = ceiling }
         self.copies = copies
         incarnation = DiskLabel(logReplay.notes[NodeNote.label])?.incarnation ?? 0

@@ -96,24 +96,11 @@ final class NodeDisk: Sendable {
         return log.records.flush(now: node.environment.now.milliseconds)
     }
 
-    /// Saves the state that only a clean stop preserves:
-    /// - the Sets that clients sent directly to this node and that are not applied yet (S13);
-    /// - the start time of each shard's newest write, so that a recovery need not reject later writes as possible
-    ///   retries (S5).
+    /// Saves the start time of each shard's newest write, which only a clean stop preserves. A recovery then need not
+    /// reject later writes as possible retries (S5).
     func noteCleanStop() {
         guard let log else { return }
         let stop = membership.withCoordinator { coordinator in
-            let sets = (1...node.shardCount).flatMap { shard in
-                let copy = replicas.keptCopy(of: shard)
-                let (sets, position) =
-                    copy.map { ($0.mark.sets, $0.position) }
-                    ?? replicas.withStream(shard) { ($0.keptSets, $0.loggedPosition) }
-                return sets.map { set in
-                    let set = copy?.isByWallClock == true ? set : set.taken(at: log.byWallClock(set.takenAt))
-                    return SavedSet(set: set, position: position.version)
-                }
-            }
-            log.records.setNote(NodeNote.savedSets, to: sets.flatMap(\.bytes))
             let ceilings = (1...node.shardCount).map {
                 replicas.keptCopy(of: $0)?.mark.callCeiling ?? replicas.withStream($0) { $0.callCeiling }
             }

@@ -7,8 +7,6 @@ enum NodeNote {
     static let label = "label"
     /// See `CleanStop`.
     static let cleanStop = "clean-stop"
-    /// See `SavedSet`.
-    static let savedSets = "saved-sets"
     /// The number of shards, and whether keys have hash tags.
     static let routing = "routing"
     /// About how many records each shard has.

@@ -60,10 +60,7 @@ final class BatchDecoder {
             let key = get.pointee.key.view
             if verdict == .limited, !access.allows(key, to: .read, on: request.connection) { return .denied }
             return locate(key) { .get(get, $0) }
-        case .set, .replicateSet, .passOn:
-            guard let set = decoder.set(request.payload) else { return .refused(.malformed) }
-            if request.method != .set, !set.pointee.isReplicable { return .refused(.invalid(.notReplicable)) }
-            mutation = .set(set)
+        case .set: mutation = decoder.set(request.payload).map { .set($0) }
         case .delete: mutation = decoder.delete(request.payload).map { .delete($0) }
         case .increment: mutation = decoder.increment(request.payload).map { .increment($0) }
         case .touch: mutation = decoder.touch(request.payload).map { .touch($0) }
@@ -79,10 +76,7 @@ final class BatchDecoder {
         if verdict == .limited, !mutation.allKeys(satisfy: { access.allows($0, to: .write, on: request.connection) }) {
             return .denied
         }
-        // PassOn forwards a Set that a client sent directly to another replica. The client may already consider it
-        // done, so no size limit may reject it now.
-        let limits = request.method == .passOn ? Limits(maxKeyBytes: .max, maxValueBytes: .max) : settings.limits
-        return command(mutation, within: limits)
+        return command(mutation, within: settings.limits)
     }
 
     private func command(_ mutation: Mutation, within limits: Limits) -> Command {

@@ -147,7 +147,7 @@ struct ColdMethod: Sendable {
     ]
 
     /// The methods other than writes that are on the hot path, and so need no handler here.
-    private static let hot: Set<Method> = [.get, .replicateSet, .store]
+    private static let hot: Set<Method> = [.get, .replicateSet, .passOn, .store]
 
     /// Returns the handlers of all methods off the hot path. It traps if a method of the generated service descriptors
     /// has none, which reveals the omission at startup.

@@ -124,8 +124,6 @@ package final class NodeHandler: RequestHandler {
         let refusal: Refusal?
         switch commands[index] {
         case .get(let get, let target): refusal = reads.read(get, at: target, exchange)
-        case .write(.set(let set), let target) where exchange.request.pointee.method == .replicateSet:
-            refusal = writes.replicate(set, at: target, exchange)
         case .write(.lock(let lock, _), let target): refusal = locks.lock(lock, at: target, exchange)
         case .write(let mutation, let target):
             refusal = writes.write(mutation, at: target.place, of: target.shard, exchange)

@@ -21,17 +21,14 @@ final class ReadService {
     }
 
     /// Answers a Get. The fast path locks only the key's stripe, a part of the shard's hash table. It applies if the
-    /// caller allows a stale read. It also applies if the replica has a lease and no pending direct Sets, and the
-    /// record is committed and not expired.
+    /// caller allows a stale read. It also applies if the replica has a lease, and the record is committed and not
+    /// expired.
     func read(_ get: UnsafePointer<Kv__GetRequest>, at target: Target, _ exchange: Exchange) -> Refusal? {
         let gate = loop.table.gate(target.shard)
         target.stripe.lock()
-        // Check for witnessed Sets (sent here directly by clients, and not yet applied) before reading the record. Such
-        // a Set is forgotten only once it is in the table, so this order cannot miss it.
         let isClear =
             gate.pointee.store.load(ordering: .sequentiallyConsistent) == target.store
             && loop.table.hasLease(target.shard, now: exchange.now)
-            && !gate.pointee.hasWitnessed.load(ordering: .acquiring)
         let record = target.stripe.find(get.pointee.key.view, hash: target.place.hash)
         let isSettled =
             record.map {
@@ -114,8 +111,7 @@ final class ReadService {
         stripe.lock()
         defer { stripe.unlock() }
         let record = stripe.find(key, hash: place.hash)
-        let isWitnessed = stream.keeps(.witnessRead) && stream.witnessed.set(of: key, hash: place.hash) != nil
-        guard stream.role.isPrimary || hasLease && !isExpired && !isWitnessed else {
+        guard stream.role.isPrimary || hasLease && !isExpired else {
             return .forPrimary(valueBytes: record?.value.count ?? 0)
         }
         needed = max(needed, record?.version ?? .none)

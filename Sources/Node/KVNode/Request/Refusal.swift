@@ -11,7 +11,6 @@ import KVWire
 enum Refusal: Error {
     /// An error in the request itself, regardless of the cluster's state.
     enum Mistake: String {
-        case notReplicable = "a replicated Set needs a call id, and has no condition and no options: use Set"
         case malformedRequestID =
             "request_id must be a UUIDv7, or 32 hexadecimal digits that begin with the time in milliseconds as 12 digits"
         case callWithoutClient = "the field call has no client: leave it out, and set request_id to a new UUIDv7"
@@ -26,7 +25,7 @@ enum Refusal: Error {
         case malformedCommands = "the commands must be RESP arrays of bulk strings"
         case withoutHashTags = "Redis commands need a cluster with hashTags, or with one shard"
         case emptyOperation = "an operation of the transaction has no request"
-        case operationWithCall = "an operation has an id or a durability: give them to the transaction"
+        case operationWithCall = "an operation has an id: give it to the transaction"
     }
 
     case malformed

@@ -68,9 +68,7 @@ final class RequestRouter {
                 forwarder.read(try GetShardContentsRequest(decoding: request.payload), for: caller())
             case .lock: forward(try LockRequest(decoding: request.payload), request, of: shard, now: now)
             default:
-                guard request.method != .passOn, let type = request.method.writeRequest else {
-                    return .notHosted(shard: shard)
-                }
+                guard let type = request.method.writeRequest else { return .notHosted(shard: shard) }
                 let write = try type.init(decoding: request.payload)
                 forwarder.write(write, for: caller())
             }

@@ -29,7 +29,7 @@ package final class NodeSettings: Sendable {
         publish(value)
     }
 
-    /// The durability level of writes that do not specify one.
+    /// The durability level of all writes.
     @inline(__always)
     package var durability: ClusterSettings.Durability {
         switch level.load(ordering: .relaxed) {
@@ -63,16 +63,6 @@ package final class NodeSettings: Sendable {
     package var fault: String? { known.withLock { $0.fault } }
 
     var report: SettingsReport { known.withLock { SettingsReport($0.value, revision: $0.revision) } }
-
-    /// Whether the answer to a write of this level waits for the disks.
-    @inline(__always)
-    func isDurable(_ level: DurabilityLevel) -> Bool {
-        switch level {
-        case .ofServer: durability == .durable
-        case .durable: true
-        case .logged, .memory: false
-        }
-    }
 
     /// Applies the cluster's settings if `entries` contains a newer revision of them.
     func take(_ entries: [RegistryEntry]) {

@@ -155,14 +155,9 @@ final class LocalReplicas: Sendable {
     func tick(notifying step: (ReplicationInput) -> Void) {
         let context = node.streamContext
         table.settings.clockOffset.set(wall: node.environment.wall, at: context.now)
-        let keepsHouse = beginHousekeeping(now: context.now)
-        if keepsHouse { table.settings.interests.forgetUnused(now: context.now) }
-        var lowered: [Int] = []
-        defer { if !lowered.isEmpty { step(.levelLowered(lowered)) } }
+        guard beginHousekeeping(now: context.now) else { return }
+        table.settings.interests.forgetUnused(now: context.now)
         for shard in 1...node.shardCount where table.store(shard) != nil {
-            if table.gate(shard).pointee.hasLoweredWrite.exchange(false, ordering: .relaxed) { lowered.append(shard) }
-            if table.gate(shard).pointee.hasWitnessed.load(ordering: .relaxed) { passOnOverdueSets(of: shard) }
-            guard keepsHouse else { continue }
             let usedUpView = withStream(shard) { stream in
                 stream.runHousekeeping(context)
                 return stream.needsNewView ? stream.view : nil
@@ -176,18 +171,6 @@ final class LocalReplicas: Sendable {
         guard now >= housekeepingAt.load(ordering: .relaxed) else { return false }
         housekeepingAt.store(now + Housekeeping.period, ordering: .relaxed)
         return true
-    }
-
-    /// Forwards to the primary the Sets that clients sent directly to this replica, and that the primary has not
-    /// replicated in time (S11). The responses are ignored, because this replica must keep each Set until it is
-    /// replicated here.
-    private func passOnOverdueSets(of shard: Int) {
-        guard let primary = directory.view(of: shard)?.members.first?.node else { return }
-        let now = node.environment.now
-        for request in withStream(shard, { $0.overdueSets(now: now, retryAt: now + node.times.silence) }) {
-            node.environment.send(PassOnRequest(request), to: primary, timeoutMilliseconds: UInt32(node.times.silence))
-            { _ in }
-        }
     }
 }
 

@@ -11,10 +11,6 @@ struct ReadGate: ~Copyable {
     /// docs/replication.md).
     let readsUntil = Atomic(MonotonicTime.zero)
     let commit = Atomic<UInt64>(0)
-    /// Whether the replica holds a Set from a replicating client that the primary has not yet replicated.
-    let hasWitnessed = Atomic(false)
-    /// Whether a write has asked for less durability than the shard provides, since the last timer tick (R18).
-    let hasLoweredWrite = Atomic(false)
 }
 
 /// The replication state of all shards, each under its own lock. Owned by a `Node`.

@@ -11,12 +11,9 @@ struct Write {
     /// Whether the id is a `request_id`. Such a caller cannot adjust the id's time to the shard's clock.
     var hasRequestID = false
     var isDurable = false
-    /// Whether a replica got this Set directly from a replicating client. The client may consider it done, so no limit
-    /// may refuse it (rule S12 of docs/replication.md).
-    var isWitnessed = false
     /// Whether this node assigned the id, because the caller sent none.
     var isNamedHere = false
-    /// The reason why the disks cannot provide the write's durability level, if any.
+    /// The reason why the disks cannot accept a durable write, if any.
     var diskRefusal: Refusal?
     /// The bytes of this shard's responses that the event loop holds back until their commit, plus the size of this
     /// request if the loop keeps it for a retry. They count towards the shard's memory limit.
@@ -108,7 +105,7 @@ extension ShardStream {
     ) throws(Refusal) {
         let renews = !hasJoiningReplica || !keeps(.wholeRecords)
         let (totals, isSingle) = (draft.totals(response, renews: renews), draft.count == 1)
-        if !write.isWitnessed, let refusal = refusal(of: totals, isSingle: isSingle) {
+        if let refusal = refusal(of: totals, isSingle: isSingle) {
             // A change of deadline is normally replicated without the value (`renews`), but a joining replica may lack
             // the value and must be sent it. If the entry is too large only for that reason, report "not ready",
             // because a retry after the join will succeed.
@@ -119,7 +116,7 @@ extension ShardStream {
         }
         let bytes =
             tail.count + totals.entryBytes + write.heldBytes + (draft.hasReferences ? draft.maxBytes(of: response) : 0)
-        guard write.isWitnessed || settings.budget.admits(shardBytes: bytes) else { throw .overloaded }
+        guard settings.budget.admits(shardBytes: bytes) else { throw .overloaded }
         let hasEntry = response.pointee.condition_failed == 0 || keeps(.entryForEveryWrite)
         // Encode the response now, because applying the entry may overwrite the stored values that it points to.
         if draft.hasReferences || !hasEntry { reply?.send(response, maxBytes: draft.maxBytes(of: response)) }
@@ -127,20 +124,18 @@ extension ShardStream {
 
         var header = header
         header.digest = write.digest
-        if !isSingle, keeps(.severalKeysRead) || totals.recordCount > 0 { header.flags.insert(.severalKeys) }
+        if !isSingle { header.flags.insert(.severalKeys) }
         let start = tail.append(count: totals.entryBytes)
         draft.write(header, response, renews: renews, to: start)
         let entry = StreamEntry(start: start)
         tail.removeLast(totals.entryBytes - entry.bytes)
         let place = isSingle ? draft.items.pointee.place : nil
-        guard applyLast(entry, at: place, ignoresLimit: !isSingle || write.isWitnessed, context) else {
+        guard applyLast(entry, at: place, ignoresLimit: !isSingle, context) else {
             precondition(isSingle, "the system has no memory for the rest of a transaction")
             throw .memoryFull
         }
         if !draft.hasReferences { reply?.send(encoded: entry.result.response) }
         replicate()
-        // Announce the commit promptly: replicas decline direct Sets while a call on several keys is uncommitted (S10).
-        if !isSingle, !write.isDurable { announceCommit(of: last) }
     }
 
     /// Returns the earlier result of a retried write, or a refusal. Returns nil if the write should be executed.
@@ -160,7 +155,7 @@ extension ShardStream {
         case .reused: return .refused(.idReused)
         case .new: break
         }
-        guard !write.isWitnessed, let refusal = refusal(of: write, context) ?? write.diskRefusal else { return nil }
+        guard let refusal = refusal(of: write, context) ?? write.diskRefusal else { return nil }
         return .refused(refusal)
     }
 
@@ -278,23 +273,19 @@ extension ShardStream {
         for item in UnsafeBufferPointer(start: draft.items, count: draft.count) {
             // A draft that only reads writes nothing but the tombstones of expired values.
             if item.isWritten, keeps(.primaryExpires) { expired.append(Array(item.key)) }
-            if witnessed.set(of: item.key, hash: item.place.hash) != nil, keeps(.witnessRead) { return nil }
         }
-        let isOrdered = draft.count > 1 && keeps(.orderedRead)
-        if hasLease || !keeps(.emptyEntry), expired.isEmpty, newest <= commit || !isOrdered { return newest }
+        if hasLease || !keeps(.emptyEntry), expired.isEmpty { return newest }
         guard role.isPrimary else { return nil }
         // `expire` stops early only for lack of room. If there is still room afterwards, it has handled every key.
         expire(expired, context)
         guard hasRoom else { throw .overloaded }
-        append(flags: isOrdered ? .severalKeys : [], context)
-        if isOrdered { announceCommit(of: last) }
+        append(context)
         return last
     }
 
     // MARK: Entries without a call
 
-    /// Starts a view (a new replica list) as its primary: executes the pending Sets from replicating clients (S12), and
-    /// then appends the view's empty opening entry (S1).
+    /// Starts a view (a new replica list) as its primary, by appending the view's empty opening entry (S1).
     mutating func open(_ replicaState: ReplicaState, _ context: StreamContext) {
         let counted = keeps(.joiningCounts) ? replicaState.others : replicaState.redirect.members.map(\.node)
         followers = replicaState.others.map { Follower(node: $0, counts: counted.contains($0)) }
@@ -303,7 +294,6 @@ extension ShardStream {
         // the floor to reject every call that may still be in flight.
         let hasLostCalls = replicaState.hasEarlierStream && last.count == 0 && keeps(.lossFloor)
         showCopy(stream: replicaState.streamStart, now: context.now)
-        replayWitnessed(context)
         var floor = hasLostCalls ? (settings.wall(at: context.now) + CallTimes.afterLoss).milliseconds : 0
         // If the shard was recovered from a copy with all earlier writes, no call that began after that copy's newest
         // one has taken effect, so the floor need not be higher.

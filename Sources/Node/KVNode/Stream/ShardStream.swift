@@ -110,7 +110,7 @@ struct ShardStream: ~Copyable {
     private(set) var hasEnoughMembers = true
     /// Whether a replica is still copying the shard, and so may lack stored values.
     private(set) var hasJoiningReplica = false
-    private var durableWrites = ShardView.DurableWrites.onRequest
+    private(set) var durableWrites = ShardView.DurableWrites.onRequest
 
     /// The newest entry's version, or `.none` if this replica has no position in the stream yet.
     var last = Version.none
@@ -121,14 +121,11 @@ struct ShardStream: ~Copyable {
     private(set) var acknowledged = Version.none
     /// The version of the first opening entry of a view that includes this replica, or `.none` until it is applied.
     private(set) var opening = Version.none
-    /// The newest entry whose call has read or written several keys.
-    private var severalKeys = Version.none
     /// The entries after `commit`.
     var tail = ByteFIFO()
     var calls: CallTable
     /// The bytes that are currently charged to the node's memory budget for this replica.
     private var counted = (calls: 0, stream: 0)
-    var witnessed = WitnessedSets()
     var snapshots: [ShardSnapshot] = []
     /// How far the old data with which this replica started can be trusted, or nil if it started empty.
     var mark: CopyMark?
@@ -175,7 +172,6 @@ struct ShardStream: ~Copyable {
         log = settings.log.map { ShardLog($0, shard: shard) }
         calls = CallTable(seed: settings.seed)
         gate.pointee.commit.store(0, ordering: .releasing)
-        gate.pointee.hasWitnessed.store(false, ordering: .releasing)
     }
 
     /// Updates the node's memory budget with the replica's usage.
@@ -183,7 +179,7 @@ struct ShardStream: ~Copyable {
     /// - Parameter isEnding: whether the replica is being removed from this node, which releases all of its usage.
     @inline(__always)
     mutating func countBytes(isEnding: Bool = false) {
-        let now = isEnding ? (calls: 0, stream: 0) : (calls: calls.bytes, stream: tail.capacity + witnessed.bytes)
+        let now = isEnding ? (calls: 0, stream: 0) : (calls: calls.bytes, stream: tail.capacity)
         if now.calls != counted.calls { settings.budget.calls.add(now.calls - counted.calls, ordering: .relaxed) }
         if now.stream != counted.stream { settings.budget.streams.add(now.stream - counted.stream, ordering: .relaxed) }
         counted = now
@@ -243,10 +239,7 @@ struct ShardStream: ~Copyable {
         hasJoiningReplica = !next.redirect.joining.isEmpty
         hasEnoughMembers = next.tooFewMembers == nil || !keeps(.minMembers)
         if next.role.isMember || next.isFirstMember {
-            if last.view < next.streamStart {
-                begin(in: next.streamStart)
-                witnessAgain(mark?.sets ?? [], after: startPosition.version, context)
-            }
+            if last.view < next.streamStart { begin(in: next.streamStart) }
             mark = nil
             complete()
             completionIsFlushed()
@@ -263,22 +256,16 @@ struct ShardStream: ~Copyable {
     private mutating func begin(in view: UInt64) {
         calls = CallTable(seed: settings.seed)
         inheritedCallCeiling = phase == .unchanged && !startPosition.isMixed ? mark?.callCeiling : nil
-        witnessed = WitnessedSets()
         snapshots = []
         opening = .none
         last = Version(view: view, count: 0)
         phase = .exact
         log?.append(.isAt(last))
         raiseCommit(to: last)
-        releaseWitnessed()
     }
 
     /// Whether a joining replica has committed its opening entry, which it needs to become a member (S9).
     var isCaughtUp: Bool { !opening.isNone && commit >= opening || !keeps(.caughtUp) }
-
-    /// Whether a call on several keys is uncommitted. Direct Sets from replicating clients are declined meanwhile, or a
-    /// reader could see such a Set and then miss the earlier call at another replica (S10).
-    var awaitsSeveralKeys: Bool { severalKeys > commit && keeps(.severalKeys) }
 
     // MARK: Entries
 
@@ -309,7 +296,6 @@ struct ShardStream: ~Copyable {
             else { return }
             apply(entry, shift: shift, context)
         }
-        if !witnessed.isEmpty { releaseWitnessed() }
     }
 
     /// Copies an entry into the tail, with its deadlines by this node's clock, and applies it.
@@ -374,7 +360,6 @@ struct ShardStream: ~Copyable {
             return false
         }
         last = header.version
-        if hasSeveralKeys { severalKeys = last }
         if !hasRecords { logWithoutRecords(header) } else if isLoggedTogether { log?.appendRecords(of: entry) }
         if settings.isObserved, role.isPrimary { show(entry, now: context.now) }
         guard header.call.isNone else { return true }
@@ -431,16 +416,6 @@ struct ShardStream: ~Copyable {
     }
 
     // MARK: The disk
-
-    /// Whether the view forces a write to be durable although its own level does not. If the write asked for a lower
-    /// level, the node later proposes a view that allows it (R18).
-    @inline(__always)
-    func raises(_ level: DurabilityLevel) -> Bool {
-        if case .onRequest = durableWrites { return false }
-        if case .ofServer = level { return true }
-        gate.pointee.hasLoweredWrite.store(true, ordering: .relaxed)
-        return durableWrites == .all && keeps(.loweredLevel)
-    }
 
     /// Records the start of a flush of all entries so far. Pass the result to `end` when the flush has finished.
     mutating func beginFlush() -> ShardFlush {

@@ -30,7 +30,6 @@ enum Mutation {
     /// The fields that all writes have.
     struct Options {
         var view: UInt64 = 0
-        var durability = DurabilityLevel.ofServer
         fileprivate var callField: UnsafeMutablePointer<Kv__CallId>?
         /// The `request_id` field, or nil if it is empty.
         fileprivate var requestID: UnsafePointer<CChar>?
@@ -71,21 +70,20 @@ enum Mutation {
         func options(
             _ view: UInt64,
             _ call: UnsafeMutablePointer<Kv__CallId>?,
-            _ level: Kv__Durability,
             _ id: UnsafeMutablePointer<CChar>?
         ) -> Options {
             let requestID = id?.pointee == 0 ? nil : UnsafePointer(id)
-            return Options(view: view, durability: DurabilityLevel(level), callField: call, requestID: requestID)
+            return Options(view: view, callField: call, requestID: requestID)
         }
         return switch self {
-        case .set(let it): options(it.pointee.view, it.pointee.call, it.pointee.durability, it.pointee.request_id)
-        case .delete(let it): options(it.pointee.view, it.pointee.call, it.pointee.durability, it.pointee.request_id)
-        case .increment(let it): options(it.pointee.view, it.pointee.call, it.pointee.durability, it.pointee.request_id)
-        case .touch(let it): options(it.pointee.view, it.pointee.call, it.pointee.durability, it.pointee.request_id)
-        case .transact(let it): options(it.pointee.view, it.pointee.call, it.pointee.durability, it.pointee.request_id)
-        case .lock(let it, _): options(it.pointee.view, it.pointee.call, it.pointee.durability, it.pointee.request_id)
+        case .set(let it): options(it.pointee.view, it.pointee.call, it.pointee.request_id)
+        case .delete(let it): options(it.pointee.view, it.pointee.call, it.pointee.request_id)
+        case .increment(let it): options(it.pointee.view, it.pointee.call, it.pointee.request_id)
+        case .touch(let it): options(it.pointee.view, it.pointee.call, it.pointee.request_id)
+        case .transact(let it): options(it.pointee.view, it.pointee.call, it.pointee.request_id)
+        case .lock(let it, _): options(it.pointee.view, it.pointee.call, it.pointee.request_id)
         case .run(let executor):
-            { options($0.pointee.view, $0.pointee.call, $0.pointee.durability, $0.pointee.request_id) }(
+            { options($0.pointee.view, $0.pointee.call, $0.pointee.request_id) }(
                 executor.takeUnretainedValue().request
             )
         case .get: Options()
@@ -141,7 +139,7 @@ extension Method {
     /// The request type of a write method, or nil for any other method.
     var writeRequest: (any MutationRequest.Type)? {
         switch self {
-        case .set, .passOn: SetRequest.self
+        case .set: SetRequest.self
         case .delete: DeleteRequest.self
         case .increment: IncrementRequest.self
         case .touch: TouchRequest.self
@@ -188,12 +186,6 @@ extension Kv__Condition {
         default: test_case != KV__CONDITION__TEST_VALUE
         }
     }
-}
-
-extension Kv__SetRequest {
-    /// Whether a client may send this Set directly to all replicas: it has a call id, reads nothing and returns nothing
-    /// (rule S10 of docs/replication.md).
-    var isReplicable: Bool { condition == nil && with_version | with_old_value | keep_ttl == 0 && call != nil }
 }
 
 // MARK: What each write does

@@ -7,13 +7,12 @@ import KVCore
 /// id (rule S5 of docs/replication.md).
 ///
 /// It omits the fields that may differ between attempts: the number of the replica list (view) that the caller knows,
-/// the durability, and a Lock's wait and ticket. All nodes compute the same hash. It detects accidental reuse of an id,
+/// and a Lock's wait and ticket. All nodes compute the same hash. It detects accidental reuse of an id,
 /// and is no defence against an attacker who knows another caller's id.
 struct RequestDigest: BitwiseCopyable {
     private var state: UInt64 = 0
 
-    /// A digest that matches every request. It is used for a Set that a replica replays for a replicating client,
-    /// because the replica may have shortened its time to live.
+    /// A digest that matches every request. It is used for a write that arrived without an id.
     static var unknown: RequestDigest { RequestDigest() }
 
     private init() {}

@@ -42,7 +42,7 @@ extension Kv__TransactRequest {
             guard let mutation = operation.pointee.mutation else { throw .invalid(.emptyOperation) }
             try mutation.check(rules)
             let options = mutation.options
-            if options.hasID || options.durability != .ofServer { throw .invalid(.operationWithCall) }
+            if options.hasID { throw .invalid(.operationWithCall) }
             note(mutation.key)
         }
         if shards.differ { throw .severalShards }

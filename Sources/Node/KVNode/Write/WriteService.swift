@@ -28,17 +28,16 @@ final class WriteService {
         var write = Write(
             call: options.call,
             hasRequestID: options.hasRequestID,
-            isDurable: settings.isDurable(options.durability),
-            isWitnessed: exchange.request.pointee.method == .passOn,
+            isDurable: settings.durability == .durable,
             isNamedHere: !options.hasID
         )
-        if options.hasID, !write.isWitnessed { write.digest = RequestDigest(mutation, call: write.call) }
+        if options.hasID { write.digest = RequestDigest(mutation, call: write.call) }
         var need: HeldAnswers.Need = write.isDurable ? .disks : .members
         let (context, start) = (StreamContext(now: exchange.now), exchange.output.count)
         // Identifies the local replica whose commit the answer waits for, or is nil if the answer can be sent at once.
         var holder: UInt64?
         let execution = loop.withStream(shard) { stream -> ShardStream.Execution in
-            let isRaised = !write.isDurable && stream.raises(options.durability)
+            let isRaised = !write.isDurable && stream.durableWrites == .all
             if isRaised { (write.isDurable, need) = (true, .disks) }
             write.heldBytes =
                 responder.heldBytes(of: shard, need)
@@ -47,9 +46,9 @@ final class WriteService {
                 let began = max(stream.settings.wall(at: context.now).milliseconds, stream.calls.floor &+ 1)
                 write.call = responder.nameCall(of: shard, need, began: began)
             }
-            write.diskRefusal = diskRefusal(options.durability, isDurable: write.isDurable, in: stream)
+            if write.isDurable { write.diskRefusal = diskRefusal(in: stream) }
             // If the disks refuse a write that is durable only because the shard's view (its configuration) demands it,
-            // ask the caller to retry: a new view will soon allow the requested level (R18).
+            // ask the caller to retry: a new view will soon allow the cluster's lower level (R18).
             if isRaised, write.diskRefusal != nil { write.diskRefusal = .notReady(shard: shard) }
             let reply = Reply(frames: frames, output: exchange.output, requestID: exchange.id)
             let execution = stream.execute(mutation, at: place, as: write, context, reply: reply)
@@ -87,44 +86,12 @@ final class WriteService {
         }
     }
 
-    /// Handles a Set that the client has sent to all replicas (S10). The primary executes it, and every other replica
-    /// keeps it until the stream delivers it. Both answer at once.
-    @inline(never)
-    func replicate(_ set: UnsafePointer<Kv__SetRequest>, at target: Target, _ exchange: Exchange) -> Refusal? {
-        let (options, hash) = (Mutation.set(set).options, target.place.hash)
-        let write = Write(call: options.call, digest: RequestDigest(.set(set), call: options.call))
-        let context = StreamContext(now: exchange.now)
-        let (level, isDurable) = (options.durability, settings.isDurable(options.durability))
-        let isTaken = loop.withStream(target.shard) { stream in
-            guard !isDurable, !stream.raises(level), diskRefusal(level, isDurable: false, in: stream) == nil,
-                !stream.awaitsSeveralKeys
-            else { return false }
-            guard stream.role.isPrimary else {
-                return stream.witness(set, hash: hash, as: write, level: level, view: options.view, context)
-            }
-            guard options.view == stream.view, !stream.awaitsWrite(of: set.pointee.key.view, hash: hash),
-                case .done(let version, let isRepeated) = stream.execute(
-                    .set(set),
-                    at: target.place,
-                    as: write,
-                    context
-                )
-            else { return false }
-            return !isRepeated || version <= stream.acknowledged
-        }
-        let response = ReplicateSetResponse(isTaken: isTaken, isDurable: isDurable && level == .ofServer)
-        frames.response(exchange.id, response, to: exchange.output)
-        return nil
-    }
-
-    /// Why the replicas' disks cannot accept a `logged` or `durable` write now, or nil if they can.
+    /// Why the replicas' disks cannot accept a durable write now, or nil if they can.
     @inline(__always)
-    private func diskRefusal(_ level: DurabilityLevel, isDurable: Bool, in stream: borrowing ShardStream) -> Refusal? {
-        if case .logged = level {} else if !isDurable { return nil }
+    private func diskRefusal(in stream: borrowing ShardStream) -> Refusal? {
         guard let log = loop.node.log, stream.replicaState?.withoutDisk.isEmpty ?? true else {
             return .noDisk(shard: stream.shard)
         }
-        guard isDurable else { return nil }
         if log.records.state != .healthy || loop.node.disk.isStalled(log) {
             // Accept the write if this replica may leave the shard: the failed flush makes it leave, and the next
             // primary answers the retry (R17).
