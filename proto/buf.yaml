@@ -12,9 +12,9 @@ lint:
     PACKAGE_DIRECTORY_MATCH: [kv.proto, admin.proto, peer.proto]
     PACKAGE_VERSION_SUFFIX: [kv.proto, admin.proto, peer.proto]
     SERVICE_SUFFIX: [kv.proto]
-    # Writes share WriteResponse, the result that replicas keep for a retry. ReplicateSet and PassOn carry a Set, and
-    # WatchStream a Watch. GetPolicy and ChangePolicy both return Policy.
-    RPC_REQUEST_RESPONSE_UNIQUE: [kv.proto, admin.proto, peer.proto]
-    RPC_REQUEST_STANDARD_NAME: [kv.proto, peer.proto]
+    # Writes share WriteResponse, the result that replicas keep for a retry. WatchStream carries a Watch.
+    # GetPolicy and ChangePolicy both return Policy.
+    RPC_REQUEST_RESPONSE_UNIQUE: [kv.proto, admin.proto]
+    RPC_REQUEST_STANDARD_NAME: [kv.proto]
     # As above. Also, GetView and ChangeSettings return View and Settings, which other messages contain.
     RPC_RESPONSE_STANDARD_NAME: [kv.proto, admin.proto, peer.proto]

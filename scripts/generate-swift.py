@@ -49,8 +49,6 @@ FIELD_NAMES = {
     "RecoverRequest.without": "without node",
     "RecoverResponse.message": "text",
     "RemovalReport.in_force": "isInForce",
-    "ReplicateSetResponse.durable": "isDurable",
-    "ReplicateSetResponse.taken": "isTaken",
     "ShardStatus.epoch": "view",
     "StoreRequest.flush": "flushes",
     "StoreRequest.now_ms": "now",
@@ -60,7 +58,7 @@ FIELD_NAMES = {
 }
 # What an omitted enum field means.
 CASE_NAMES = {
-    "DURABILITY_UNSPECIFIED": "ofServer",
+    "DURABILITY_UNSPECIFIED": "sameLevel",
     "PART_UNSPECIFIED": "records",
     "PLACEMENT_MODE_UNSPECIFIED": "sameMode",
     "RECOVERY_OUTCOME_UNSPECIFIED": "noRecovery",

@@ -3799,6 +3799,38 @@ const ProtobufCEnumDescriptor kv__shard_state__descriptor =
   kv__shard_state__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };
+static const ProtobufCEnumValue kv__durability__enum_values_by_number[4] =
+{
+  { "DURABILITY_UNSPECIFIED", "KV__DURABILITY__DURABILITY_UNSPECIFIED", 0 },
+  { "DURABILITY_DURABLE", "KV__DURABILITY__DURABILITY_DURABLE", 1 },
+  { "DURABILITY_LOGGED", "KV__DURABILITY__DURABILITY_LOGGED", 2 },
+  { "DURABILITY_MEMORY", "KV__DURABILITY__DURABILITY_MEMORY", 3 },
+};
+static const ProtobufCIntRange kv__durability__value_ranges[] = {
+{0, 0},{0, 4}
+};
+static const ProtobufCEnumValueIndex kv__durability__enum_values_by_name[4] =
+{
+  { "DURABILITY_DURABLE", 1 },
+  { "DURABILITY_LOGGED", 2 },
+  { "DURABILITY_MEMORY", 3 },
+  { "DURABILITY_UNSPECIFIED", 0 },
+};
+const ProtobufCEnumDescriptor kv__durability__descriptor =
+{
+  PROTOBUF_C__ENUM_DESCRIPTOR_MAGIC,
+  "kv.Durability",
+  "Durability",
+  "Kv__Durability",
+  "kv",
+  4,
+  kv__durability__enum_values_by_number,
+  4,
+  kv__durability__enum_values_by_name,
+  1,
+  kv__durability__value_ranges,
+  NULL,NULL,NULL,NULL   /* reserved[1234] */
+};
 static const ProtobufCEnumValue kv__placement_mode__enum_values_by_number[3] =
 {
   { "PLACEMENT_MODE_UNSPECIFIED", "KV__PLACEMENT_MODE__PLACEMENT_MODE_UNSPECIFIED", 0 },

@@ -322,49 +322,94 @@ void   kv__write_response__free_unpacked
   assert(message->base.descriptor == &kv__write_response__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
-void   kv__replicate_set_response__init
-                     (Kv__ReplicateSetResponse         *message)
+void   kv__replicate_request__init
+                     (Kv__ReplicateRequest         *message)
 {
-  static const Kv__ReplicateSetResponse init_value = KV__REPLICATE_SET_RESPONSE__INIT;
+  static const Kv__ReplicateRequest init_value = KV__REPLICATE_REQUEST__INIT;
   *message = init_value;
 }
-size_t kv__replicate_set_response__get_packed_size
-                     (const Kv__ReplicateSetResponse *message)
+size_t kv__replicate_request__get_packed_size
+                     (const Kv__ReplicateRequest *message)
 {
-  assert(message->base.descriptor == &kv__replicate_set_response__descriptor);
+  assert(message->base.descriptor == &kv__replicate_request__descriptor);
   return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
 }
-size_t kv__replicate_set_response__pack
-                     (const Kv__ReplicateSetResponse *message,
+size_t kv__replicate_request__pack
+                     (const Kv__ReplicateRequest *message,
                       uint8_t       *out)
 {
-  assert(message->base.descriptor == &kv__replicate_set_response__descriptor);
+  assert(message->base.descriptor == &kv__replicate_request__descriptor);
   return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
 }
-size_t kv__replicate_set_response__pack_to_buffer
-                     (const Kv__ReplicateSetResponse *message,
+size_t kv__replicate_request__pack_to_buffer
+                     (const Kv__ReplicateRequest *message,
                       ProtobufCBuffer *buffer)
 {
-  assert(message->base.descriptor == &kv__replicate_set_response__descriptor);
+  assert(message->base.descriptor == &kv__replicate_request__descriptor);
   return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
 }
-Kv__ReplicateSetResponse *
-       kv__replicate_set_response__unpack
+Kv__ReplicateRequest *
+       kv__replicate_request__unpack
                      (ProtobufCAllocator  *allocator,
                       size_t               len,
                       const uint8_t       *data)
 {
-  return (Kv__ReplicateSetResponse *)
-     protobuf_c_message_unpack (&kv__replicate_set_response__descriptor,
+  return (Kv__ReplicateRequest *)
+     protobuf_c_message_unpack (&kv__replicate_request__descriptor,
                                 allocator, len, data);
 }
-void   kv__replicate_set_response__free_unpacked
-                     (Kv__ReplicateSetResponse *message,
+void   kv__replicate_request__free_unpacked
+                     (Kv__ReplicateRequest *message,
                       ProtobufCAllocator *allocator)
 {
   if(!message)
     return;
-  assert(message->base.descriptor == &kv__replicate_set_response__descriptor);
+  assert(message->base.descriptor == &kv__replicate_request__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   kv__receipt__init
+                     (Kv__Receipt         *message)
+{
+  static const Kv__Receipt init_value = KV__RECEIPT__INIT;
+  *message = init_value;
+}
+size_t kv__receipt__get_packed_size
+                     (const Kv__Receipt *message)
+{
+  assert(message->base.descriptor == &kv__receipt__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t kv__receipt__pack
+                     (const Kv__Receipt *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &kv__receipt__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t kv__receipt__pack_to_buffer
+                     (const Kv__Receipt *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &kv__receipt__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Kv__Receipt *
+       kv__receipt__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Kv__Receipt *)
+     protobuf_c_message_unpack (&kv__receipt__descriptor,
+                                allocator, len, data);
+}
+void   kv__receipt__free_unpacked
+                     (Kv__Receipt *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &kv__receipt__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   kv__delete_request__init
@@ -1778,7 +1823,7 @@ const ProtobufCMessageDescriptor kv__condition__descriptor =
   (ProtobufCMessageInit) kv__condition__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__set_request__field_descriptors[11] =
+static const ProtobufCFieldDescriptor kv__set_request__field_descriptors[10] =
 {
   {
     "key",
@@ -1836,18 +1881,6 @@ static const ProtobufCFieldDescriptor kv__set_request__field_descriptors[11] =
     0,   /* quantifier_offset */
     offsetof(Kv__SetRequest, call),
     &kv__call_id__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "durability",
-    6,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_ENUM,
-    0,   /* quantifier_offset */
-    offsetof(Kv__SetRequest, durability),
-    &kv__durability__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
@@ -1915,22 +1948,22 @@ static const ProtobufCFieldDescriptor kv__set_request__field_descriptors[11] =
 };
 static const unsigned kv__set_request__field_indices_by_name[] = {
   4,   /* field[4] = call */
-  6,   /* field[6] = condition */
-  5,   /* field[5] = durability */
-  9,   /* field[9] = keep_ttl */
+  5,   /* field[5] = condition */
+  8,   /* field[8] = keep_ttl */
   0,   /* field[0] = key */
-  10,   /* field[10] = request_id */
+  9,   /* field[9] = request_id */
   2,   /* field[2] = ttl_ms */
   1,   /* field[1] = value */
   3,   /* field[3] = view */
-  8,   /* field[8] = with_old_value */
-  7,   /* field[7] = with_version */
+  7,   /* field[7] = with_old_value */
+  6,   /* field[6] = with_version */
 };
-static const ProtobufCIntRange kv__set_request__number_ranges[2 + 1] =
+static const ProtobufCIntRange kv__set_request__number_ranges[3 + 1] =
 {
   { 1, 0 },
-  { 9, 7 },
-  { 0, 11 }
+  { 7, 5 },
+  { 9, 6 },
+  { 0, 10 }
 };
 const ProtobufCMessageDescriptor kv__set_request__descriptor =
 {
@@ -1940,10 +1973,10 @@ const ProtobufCMessageDescriptor kv__set_request__descriptor =
   "Kv__SetRequest",
   "kv",
   sizeof(Kv__SetRequest),
-  11,
+  10,
   kv__set_request__field_descriptors,
   kv__set_request__field_indices_by_name,
-  2,  kv__set_request__number_ranges,
+  3,  kv__set_request__number_ranges,
   (ProtobufCMessageInit) kv__set_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -2153,58 +2186,135 @@ const ProtobufCMessageDescriptor kv__write_response__descriptor =
   (ProtobufCMessageInit) kv__write_response__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__replicate_set_response__field_descriptors[2] =
+static const ProtobufCFieldDescriptor kv__replicate_request__field_descriptors[3] =
 {
   {
-    "taken",
+    "shard",
     1,
     PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
+    PROTOBUF_C_TYPE_INT32,
     0,   /* quantifier_offset */
-    offsetof(Kv__ReplicateSetResponse, taken),
+    offsetof(Kv__ReplicateRequest, shard),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "durable",
+    "write_method",
     2,
     PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
+    PROTOBUF_C_TYPE_UINT32,
     0,   /* quantifier_offset */
-    offsetof(Kv__ReplicateSetResponse, durable),
+    offsetof(Kv__ReplicateRequest, write_method),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "write",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ReplicateRequest, write),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const unsigned kv__replicate_set_response__field_indices_by_name[] = {
-  1,   /* field[1] = durable */
-  0,   /* field[0] = taken */
+static const unsigned kv__replicate_request__field_indices_by_name[] = {
+  0,   /* field[0] = shard */
+  2,   /* field[2] = write */
+  1,   /* field[1] = write_method */
 };
-static const ProtobufCIntRange kv__replicate_set_response__number_ranges[1 + 1] =
+static const ProtobufCIntRange kv__replicate_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 2 }
+  { 0, 3 }
 };
-const ProtobufCMessageDescriptor kv__replicate_set_response__descriptor =
+const ProtobufCMessageDescriptor kv__replicate_request__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "kv.ReplicateSetResponse",
-  "ReplicateSetResponse",
-  "Kv__ReplicateSetResponse",
+  "kv.ReplicateRequest",
+  "ReplicateRequest",
+  "Kv__ReplicateRequest",
   "kv",
-  sizeof(Kv__ReplicateSetResponse),
-  2,
-  kv__replicate_set_response__field_descriptors,
-  kv__replicate_set_response__field_indices_by_name,
-  1,  kv__replicate_set_response__number_ranges,
-  (ProtobufCMessageInit) kv__replicate_set_response__init,
+  sizeof(Kv__ReplicateRequest),
+  3,
+  kv__replicate_request__field_descriptors,
+  kv__replicate_request__field_indices_by_name,
+  1,  kv__replicate_request__number_ranges,
+  (ProtobufCMessageInit) kv__replicate_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__delete_request__field_descriptors[7] =
+static const ProtobufCFieldDescriptor kv__receipt__field_descriptors[3] =
+{
+  {
+    "view",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__Receipt, view),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "version",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__Receipt, version),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "response",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Kv__Receipt, response),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__receipt__field_indices_by_name[] = {
+  2,   /* field[2] = response */
+  1,   /* field[1] = version */
+  0,   /* field[0] = view */
+};
+static const ProtobufCIntRange kv__receipt__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor kv__receipt__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.Receipt",
+  "Receipt",
+  "Kv__Receipt",
+  "kv",
+  sizeof(Kv__Receipt),
+  3,
+  kv__receipt__field_descriptors,
+  kv__receipt__field_indices_by_name,
+  1,  kv__receipt__number_ranges,
+  (ProtobufCMessageInit) kv__receipt__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__delete_request__field_descriptors[6] =
 {
   {
     "key",
@@ -2238,18 +2348,6 @@ static const ProtobufCFieldDescriptor kv__delete_request__field_descriptors[7] =
     0,   /* quantifier_offset */
     offsetof(Kv__DeleteRequest, call),
     &kv__call_id__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "durability",
-    4,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_ENUM,
-    0,   /* quantifier_offset */
-    offsetof(Kv__DeleteRequest, durability),
-    &kv__durability__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
@@ -2293,17 +2391,17 @@ static const ProtobufCFieldDescriptor kv__delete_request__field_descriptors[7] =
 };
 static const unsigned kv__delete_request__field_indices_by_name[] = {
   2,   /* field[2] = call */
-  4,   /* field[4] = condition */
-  3,   /* field[3] = durability */
+  3,   /* field[3] = condition */
   0,   /* field[0] = key */
-  6,   /* field[6] = request_id */
+  5,   /* field[5] = request_id */
   1,   /* field[1] = view */
-  5,   /* field[5] = with_old_value */
+  4,   /* field[4] = with_old_value */
 };
-static const ProtobufCIntRange kv__delete_request__number_ranges[1 + 1] =
+static const ProtobufCIntRange kv__delete_request__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 7 }
+  { 5, 3 },
+  { 0, 6 }
 };
 const ProtobufCMessageDescriptor kv__delete_request__descriptor =
 {
@@ -2313,10 +2411,10 @@ const ProtobufCMessageDescriptor kv__delete_request__descriptor =
   "Kv__DeleteRequest",
   "kv",
   sizeof(Kv__DeleteRequest),
-  7,
+  6,
   kv__delete_request__field_descriptors,
   kv__delete_request__field_indices_by_name,
-  1,  kv__delete_request__number_ranges,
+  2,  kv__delete_request__number_ranges,
   (ProtobufCMessageInit) kv__delete_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -2397,7 +2495,7 @@ const ProtobufCMessageDescriptor kv__delete_response__descriptor =
   (ProtobufCMessageInit) kv__delete_response__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__increment_request__field_descriptors[9] =
+static const ProtobufCFieldDescriptor kv__increment_request__field_descriptors[8] =
 {
   {
     "key",
@@ -2460,18 +2558,6 @@ static const ProtobufCFieldDescriptor kv__increment_request__field_descriptors[9
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "durability",
-    6,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_ENUM,
-    0,   /* quantifier_offset */
-    offsetof(Kv__IncrementRequest, durability),
-    &kv__durability__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
     "limit",
     7,
     PROTOBUF_C_LABEL_NONE,
@@ -2511,18 +2597,18 @@ static const ProtobufCFieldDescriptor kv__increment_request__field_descriptors[9
 static const unsigned kv__increment_request__field_indices_by_name[] = {
   1,   /* field[1] = amount */
   4,   /* field[4] = call */
-  5,   /* field[5] = durability */
   0,   /* field[0] = key */
-  6,   /* field[6] = limit */
-  7,   /* field[7] = request_id */
+  5,   /* field[5] = limit */
+  6,   /* field[6] = request_id */
   2,   /* field[2] = ttl_ms */
   3,   /* field[3] = view */
-  8,   /* field[8] = zero_allowed */
+  7,   /* field[7] = zero_allowed */
 };
-static const ProtobufCIntRange kv__increment_request__number_ranges[1 + 1] =
+static const ProtobufCIntRange kv__increment_request__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 9 }
+  { 7, 5 },
+  { 0, 8 }
 };
 const ProtobufCMessageDescriptor kv__increment_request__descriptor =
 {
@@ -2532,14 +2618,14 @@ const ProtobufCMessageDescriptor kv__increment_request__descriptor =
   "Kv__IncrementRequest",
   "kv",
   sizeof(Kv__IncrementRequest),
-  9,
+  8,
   kv__increment_request__field_descriptors,
   kv__increment_request__field_indices_by_name,
-  1,  kv__increment_request__number_ranges,
+  2,  kv__increment_request__number_ranges,
   (ProtobufCMessageInit) kv__increment_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__touch_request__field_descriptors[9] =
+static const ProtobufCFieldDescriptor kv__touch_request__field_descriptors[8] =
 {
   {
     "key",
@@ -2602,18 +2688,6 @@ static const ProtobufCFieldDescriptor kv__touch_request__field_descriptors[9] =
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "durability",
-    6,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_ENUM,
-    0,   /* quantifier_offset */
-    offsetof(Kv__TouchRequest, durability),
-    &kv__durability__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
     "condition",
     7,
     PROTOBUF_C_LABEL_NONE,
@@ -2652,19 +2726,19 @@ static const ProtobufCFieldDescriptor kv__touch_request__field_descriptors[9] =
 };
 static const unsigned kv__touch_request__field_indices_by_name[] = {
   4,   /* field[4] = call */
-  6,   /* field[6] = condition */
-  5,   /* field[5] = durability */
+  5,   /* field[5] = condition */
   0,   /* field[0] = key */
-  8,   /* field[8] = persist */
-  7,   /* field[7] = request_id */
+  7,   /* field[7] = persist */
+  6,   /* field[6] = request_id */
   2,   /* field[2] = ttl_ms */
   3,   /* field[3] = view */
   1,   /* field[1] = with_value */
 };
-static const ProtobufCIntRange kv__touch_request__number_ranges[1 + 1] =
+static const ProtobufCIntRange kv__touch_request__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 9 }
+  { 7, 5 },
+  { 0, 8 }
 };
 const ProtobufCMessageDescriptor kv__touch_request__descriptor =
 {
@@ -2674,10 +2748,10 @@ const ProtobufCMessageDescriptor kv__touch_request__descriptor =
   "Kv__TouchRequest",
   "kv",
   sizeof(Kv__TouchRequest),
-  9,
+  8,
   kv__touch_request__field_descriptors,
   kv__touch_request__field_indices_by_name,
-  1,  kv__touch_request__number_ranges,
+  2,  kv__touch_request__number_ranges,
   (ProtobufCMessageInit) kv__touch_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -2822,7 +2896,7 @@ const ProtobufCMessageDescriptor kv__transact_request__operation__descriptor =
   (ProtobufCMessageInit) kv__transact_request__operation__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__transact_request__field_descriptors[7] =
+static const ProtobufCFieldDescriptor kv__transact_request__field_descriptors[6] =
 {
   {
     "checks",
@@ -2885,18 +2959,6 @@ static const ProtobufCFieldDescriptor kv__transact_request__field_descriptors[7]
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "durability",
-    6,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_ENUM,
-    0,   /* quantifier_offset */
-    offsetof(Kv__TransactRequest, durability),
-    &kv__durability__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
     "request_id",
     7,
     PROTOBUF_C_LABEL_NONE,
@@ -2912,16 +2974,16 @@ static const ProtobufCFieldDescriptor kv__transact_request__field_descriptors[7]
 static const unsigned kv__transact_request__field_indices_by_name[] = {
   4,   /* field[4] = call */
   0,   /* field[0] = checks */
-  5,   /* field[5] = durability */
   2,   /* field[2] = otherwise */
-  6,   /* field[6] = request_id */
+  5,   /* field[5] = request_id */
   1,   /* field[1] = then */
   3,   /* field[3] = view */
 };
-static const ProtobufCIntRange kv__transact_request__number_ranges[1 + 1] =
+static const ProtobufCIntRange kv__transact_request__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 7 }
+  { 7, 5 },
+  { 0, 6 }
 };
 const ProtobufCMessageDescriptor kv__transact_request__descriptor =
 {
@@ -2931,14 +2993,14 @@ const ProtobufCMessageDescriptor kv__transact_request__descriptor =
   "Kv__TransactRequest",
   "kv",
   sizeof(Kv__TransactRequest),
-  7,
+  6,
   kv__transact_request__field_descriptors,
   kv__transact_request__field_indices_by_name,
-  1,  kv__transact_request__number_ranges,
+  2,  kv__transact_request__number_ranges,
   (ProtobufCMessageInit) kv__transact_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__lock_request__field_descriptors[9] =
+static const ProtobufCFieldDescriptor kv__lock_request__field_descriptors[8] =
 {
   {
     "key",
@@ -3001,18 +3063,6 @@ static const ProtobufCFieldDescriptor kv__lock_request__field_descriptors[9] =
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "durability",
-    6,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_ENUM,
-    0,   /* quantifier_offset */
-    offsetof(Kv__LockRequest, durability),
-    &kv__durability__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
     "wait_ms",
     7,
     PROTOBUF_C_LABEL_NONE,
@@ -3051,19 +3101,19 @@ static const ProtobufCFieldDescriptor kv__lock_request__field_descriptors[9] =
 };
 static const unsigned kv__lock_request__field_indices_by_name[] = {
   4,   /* field[4] = call */
-  5,   /* field[5] = durability */
   0,   /* field[0] = key */
   1,   /* field[1] = owner */
-  8,   /* field[8] = request_id */
-  7,   /* field[7] = ticket */
+  7,   /* field[7] = request_id */
+  6,   /* field[6] = ticket */
   2,   /* field[2] = ttl_ms */
   3,   /* field[3] = view */
-  6,   /* field[6] = wait_ms */
+  5,   /* field[5] = wait_ms */
 };
-static const ProtobufCIntRange kv__lock_request__number_ranges[1 + 1] =
+static const ProtobufCIntRange kv__lock_request__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 9 }
+  { 7, 5 },
+  { 0, 8 }
 };
 const ProtobufCMessageDescriptor kv__lock_request__descriptor =
 {
@@ -3073,10 +3123,10 @@ const ProtobufCMessageDescriptor kv__lock_request__descriptor =
   "Kv__LockRequest",
   "kv",
   sizeof(Kv__LockRequest),
-  9,
+  8,
   kv__lock_request__field_descriptors,
   kv__lock_request__field_indices_by_name,
-  1,  kv__lock_request__number_ranges,
+  2,  kv__lock_request__number_ranges,
   (ProtobufCMessageInit) kv__lock_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -3195,7 +3245,7 @@ const ProtobufCMessageDescriptor kv__run_request__acl__descriptor =
   (ProtobufCMessageInit) kv__run_request__acl__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__run_request__field_descriptors[13] =
+static const ProtobufCFieldDescriptor kv__run_request__field_descriptors[12] =
 {
   {
     "database",
@@ -3253,18 +3303,6 @@ static const ProtobufCFieldDescriptor kv__run_request__field_descriptors[13] =
     0,   /* quantifier_offset */
     offsetof(Kv__RunRequest, call),
     &kv__call_id__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "durability",
-    6,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_ENUM,
-    0,   /* quantifier_offset */
-    offsetof(Kv__RunRequest, durability),
-    &kv__durability__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
@@ -3355,24 +3393,24 @@ static const ProtobufCFieldDescriptor kv__run_request__field_descriptors[13] =
   },
 };
 static const unsigned kv__run_request__field_indices_by_name[] = {
-  12,   /* field[12] = acls */
-  8,   /* field[8] = atomic */
+  11,   /* field[11] = acls */
+  7,   /* field[7] = atomic */
   4,   /* field[4] = call */
   1,   /* field[1] = commands */
   0,   /* field[0] = database */
-  5,   /* field[5] = durability */
   2,   /* field[2] = partition */
-  9,   /* field[9] = read_only */
-  6,   /* field[6] = request_id */
-  7,   /* field[7] = resp3 */
+  8,   /* field[8] = read_only */
+  5,   /* field[5] = request_id */
+  6,   /* field[6] = resp3 */
   3,   /* field[3] = view */
-  11,   /* field[11] = watched */
-  10,   /* field[10] = with_version */
+  10,   /* field[10] = watched */
+  9,   /* field[9] = with_version */
 };
-static const ProtobufCIntRange kv__run_request__number_ranges[1 + 1] =
+static const ProtobufCIntRange kv__run_request__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 13 }
+  { 7, 5 },
+  { 0, 12 }
 };
 const ProtobufCMessageDescriptor kv__run_request__descriptor =
 {
@@ -3382,10 +3420,10 @@ const ProtobufCMessageDescriptor kv__run_request__descriptor =
   "Kv__RunRequest",
   "kv",
   sizeof(Kv__RunRequest),
-  13,
+  12,
   kv__run_request__field_descriptors,
   kv__run_request__field_indices_by_name,
-  1,  kv__run_request__number_ranges,
+  2,  kv__run_request__number_ranges,
   (ProtobufCMessageInit) kv__run_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -4881,38 +4919,6 @@ const ProtobufCMessageDescriptor kv__member__descriptor =
   (ProtobufCMessageInit) kv__member__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCEnumValue kv__durability__enum_values_by_number[4] =
-{
-  { "DURABILITY_UNSPECIFIED", "KV__DURABILITY__DURABILITY_UNSPECIFIED", 0 },
-  { "DURABILITY_DURABLE", "KV__DURABILITY__DURABILITY_DURABLE", 1 },
-  { "DURABILITY_LOGGED", "KV__DURABILITY__DURABILITY_LOGGED", 2 },
-  { "DURABILITY_MEMORY", "KV__DURABILITY__DURABILITY_MEMORY", 3 },
-};
-static const ProtobufCIntRange kv__durability__value_ranges[] = {
-{0, 0},{0, 4}
-};
-static const ProtobufCEnumValueIndex kv__durability__enum_values_by_name[4] =
-{
-  { "DURABILITY_DURABLE", 1 },
-  { "DURABILITY_LOGGED", 2 },
-  { "DURABILITY_MEMORY", 3 },
-  { "DURABILITY_UNSPECIFIED", 0 },
-};
-const ProtobufCEnumDescriptor kv__durability__descriptor =
-{
-  PROTOBUF_C__ENUM_DESCRIPTOR_MAGIC,
-  "kv.Durability",
-  "Durability",
-  "Kv__Durability",
-  "kv",
-  4,
-  kv__durability__enum_values_by_number,
-  4,
-  kv__durability__enum_values_by_name,
-  1,
-  kv__durability__value_ranges,
-  NULL,NULL,NULL,NULL   /* reserved[1234] */
-};
 static const ProtobufCMethodDescriptor kv__kv__method_descriptors[16] =
 {
   { "Get", &kv__get_request__descriptor, &kv__get_response__descriptor },
@@ -4929,7 +4935,7 @@ static const ProtobufCMethodDescriptor kv__kv__method_descriptors[16] =
   { "GetShardMap", &kv__get_shard_map_request__descriptor, &kv__get_shard_map_response__descriptor },
   { "GetView", &kv__get_view_request__descriptor, &kv__view__descriptor },
   { "Authenticate", &kv__authenticate_request__descriptor, &kv__authenticate_response__descriptor },
-  { "ReplicateSet", &kv__set_request__descriptor, &kv__replicate_set_response__descriptor },
+  { "Replicate", &kv__replicate_request__descriptor, &kv__receipt__descriptor },
   { "Run", &kv__run_request__descriptor, &kv__write_response__descriptor },
 };
 const unsigned kv__kv__method_indices_by_name[] = {
@@ -4941,7 +4947,7 @@ const unsigned kv__kv__method_indices_by_name[] = {
   12,        /* GetView */
   4,        /* Increment */
   7,        /* Lock */
-  14,        /* ReplicateSet */
+  14,        /* Replicate */
   15,        /* Run */
   8,        /* Scan */
   1,        /* Set */
@@ -5073,10 +5079,10 @@ void kv__kv__authenticate(ProtobufCService *service,
   assert(service->descriptor == &kv__kv__descriptor);
   service->invoke(service, 13, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
-void kv__kv__replicate_set(ProtobufCService *service,
-                           const Kv__SetRequest *input,
-                           Kv__ReplicateSetResponse_Closure closure,
-                           void *closure_data)
+void kv__kv__replicate(ProtobufCService *service,
+                       const Kv__ReplicateRequest *input,
+                       Kv__Receipt_Closure closure,
+                       void *closure_data)
 {
   assert(service->descriptor == &kv__kv__descriptor);
   service->invoke(service, 14, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);

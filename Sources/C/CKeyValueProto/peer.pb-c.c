@@ -1528,7 +1528,7 @@ const ProtobufCMessageDescriptor kv__get_positions_request__descriptor =
   (ProtobufCMessageInit) kv__get_positions_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__get_positions_response__position__field_descriptors[5] =
+static const ProtobufCFieldDescriptor kv__get_positions_response__position__field_descriptors[4] =
 {
   {
     "shard",
@@ -1578,21 +1578,8 @@ static const ProtobufCFieldDescriptor kv__get_positions_response__position__fiel
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
-  {
-    "has_witnessed_sets",
-    5,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
-    0,   /* quantifier_offset */
-    offsetof(Kv__GetPositionsResponse__Position, has_witnessed_sets),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
 };
 static const unsigned kv__get_positions_response__position__field_indices_by_name[] = {
-  4,   /* field[4] = has_witnessed_sets */
   2,   /* field[2] = mixed */
   3,   /* field[3] = newest_version */
   0,   /* field[0] = shard */
@@ -1601,7 +1588,7 @@ static const unsigned kv__get_positions_response__position__field_indices_by_nam
 static const ProtobufCIntRange kv__get_positions_response__position__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 5 }
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor kv__get_positions_response__position__descriptor =
 {
@@ -1611,7 +1598,7 @@ const ProtobufCMessageDescriptor kv__get_positions_response__position__descripto
   "Kv__GetPositionsResponse__Position",
   "kv",
   sizeof(Kv__GetPositionsResponse__Position),
-  5,
+  4,
   kv__get_positions_response__position__field_descriptors,
   kv__get_positions_response__position__field_indices_by_name,
   1,  kv__get_positions_response__position__number_ranges,
@@ -1873,23 +1860,21 @@ const ProtobufCMessageDescriptor kv__get_commits_response__descriptor =
   (ProtobufCMessageInit) kv__get_commits_response__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCMethodDescriptor kv__peer_service__method_descriptors[7] =
+static const ProtobufCMethodDescriptor kv__peer_service__method_descriptors[6] =
 {
   { "Introduce", &kv__introduce_request__descriptor, &kv__introduce_response__descriptor },
   { "Heartbeat", &kv__heartbeat_request__descriptor, &kv__heartbeat_response__descriptor },
   { "Store", &kv__store_request__descriptor, &kv__store_response__descriptor },
   { "Gather", &kv__gather_request__descriptor, &kv__gather_response__descriptor },
-  { "PassOn", &kv__set_request__descriptor, &kv__set_response__descriptor },
   { "GetPositions", &kv__get_positions_request__descriptor, &kv__get_positions_response__descriptor },
   { "GetCommits", &kv__get_commits_request__descriptor, &kv__get_commits_response__descriptor },
 };
 const unsigned kv__peer_service__method_indices_by_name[] = {
   3,        /* Gather */
-  6,        /* GetCommits */
-  5,        /* GetPositions */
+  5,        /* GetCommits */
+  4,        /* GetPositions */
   1,        /* Heartbeat */
   0,        /* Introduce */
-  4,        /* PassOn */
   2         /* Store */
 };
 const ProtobufCServiceDescriptor kv__peer_service__descriptor =
@@ -1899,7 +1884,7 @@ const ProtobufCServiceDescriptor kv__peer_service__descriptor =
   "PeerService",
   "Kv__PeerService",
   "kv",
-  7,
+  6,
   kv__peer_service__method_descriptors,
   kv__peer_service__method_indices_by_name
 };
@@ -1935,21 +1920,13 @@ void kv__peer_service__gather(ProtobufCService *service,
   assert(service->descriptor == &kv__peer_service__descriptor);
   service->invoke(service, 3, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
-void kv__peer_service__pass_on(ProtobufCService *service,
-                               const Kv__SetRequest *input,
-                               Kv__SetResponse_Closure closure,
-                               void *closure_data)
-{
-  assert(service->descriptor == &kv__peer_service__descriptor);
-  service->invoke(service, 4, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
 void kv__peer_service__get_positions(ProtobufCService *service,
                                      const Kv__GetPositionsRequest *input,
                                      Kv__GetPositionsResponse_Closure closure,
                                      void *closure_data)
 {
   assert(service->descriptor == &kv__peer_service__descriptor);
-  service->invoke(service, 5, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 4, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void kv__peer_service__get_commits(ProtobufCService *service,
                                    const Kv__GetCommitsRequest *input,
@@ -1957,7 +1934,7 @@ void kv__peer_service__get_commits(ProtobufCService *service,
                                    void *closure_data)
 {
   assert(service->descriptor == &kv__peer_service__descriptor);
-  service->invoke(service, 6, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 5, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void kv__peer_service__init (Kv__PeerService_Service *service,
                              Kv__PeerService_ServiceDestroy destroy)

@@ -22,8 +22,8 @@ package protocol CallPlan: Sendable {
     /// - Parameter number: the zero-based index of the request among all those that `next` has returned.
     mutating func ended(_ number: Int, _ result: Result<Request.Response, RPCError>, _ context: CallContext)
 
-    /// Reports the result of an `offer` step. Offers and requests are numbered in one sequence.
-    mutating func offerEnded(_ number: Int, _ result: Result<ReplicateSetResponse, RPCError>)
+    /// Reports the answer to a `replicate` step, and returns whether it has decided the call.
+    mutating func received(_ receipt: Receipt) -> Bool
 
     /// Releases the plan's resources when the call has succeeded or failed. No other method is called afterwards.
     mutating func close()
@@ -34,15 +34,16 @@ package protocol CallPlan: Sendable {
 
 extension CallPlan {
     package var hold: Hold? { nil }
-    package func offerEnded(_ number: Int, _ result: Result<ReplicateSetResponse, RPCError>) {}
+    package func received(_ receipt: Receipt) -> Bool { false }
     package func close() {}
 }
 
 package enum CallStep<Request: Sendable, Output: Sendable>: Sendable {
     /// Send the request to the node, then ask for the next step.
     case ask(node: String, Request)
-    /// Like `ask`, for a Set that the client sends to every replica itself.
-    case offer(node: String, ReplicateSetRequest)
+    /// Send a copy of the write to a member other than the primary, then ask for the next step. Copies are not
+    /// numbered, and the plan does not learn of their errors.
+    case replicate(node: String, ReplicateRequest)
     /// Wait until the given time or, if it is nil, until a request completes.
     /// - Parameter looksForView: whether to poll other nodes for a newer view of the shard meanwhile.
     case wait(until: UInt64?, looksForView: Bool = false)

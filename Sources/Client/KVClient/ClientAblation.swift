@@ -6,8 +6,8 @@
         /// Disables S5: the client restarts a write with a new call id after a `tooOld` error, although an earlier
         /// attempt may have been executed.
         case onlyCopy = "only-copy"
-        /// Disables S10: a Set that the client sends to all replicas succeeds as soon as the primary has accepted it.
-        case allWitness = "all-witness"
+        /// Disables S10: a replicated write succeeds at the first receipt.
+        case allReceipts = "all-receipts"
     }
 
     extension ClusterClient {

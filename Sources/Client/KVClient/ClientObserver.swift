@@ -10,6 +10,8 @@ package protocol ClientObserver: Sendable {
     func hedged()
     /// Called when a later request of a read succeeds while an earlier one is still in flight.
     func hedgeWon()
+    /// Called when a replicated write ends on the followers' receipts, before the primary has answered.
+    func endedOnReceipts()
     /// Called when a failing node is ejected, so that reads avoid it. `returned` reports the end of the ejection.
     func ejected(_ node: String)
     func returned(_ node: String)

@@ -17,9 +17,8 @@ extension ClusterClient {
     ) -> @Sendable () -> Void {
         do throws(CallFailure) {
             let now = time.monotonicMilliseconds
-            let replicates = replicatedSets?.admit(request, now: now) ?? false
-            _ = try admit(request, replicates: replicates)
-            let call = call(request, timeoutMilliseconds, replicates: replicates, began: now)
+            _ = try admit(request)
+            let call = call(request, timeoutMilliseconds, began: now)
             call.start(completion)
             return call.cancel
         } catch {
@@ -35,11 +34,10 @@ extension ClusterClient {
         timeoutMilliseconds: UInt64
     ) async throws(CallFailure) -> MutationResponse {
         let now = time.monotonicMicroseconds
-        let replicates = replicatedSets?.admit(request, now: now / 1000) ?? false
-        guard let route = try admit(request, replicates: replicates), !replicates, timeoutMilliseconds > 0,
+        guard let route = try admit(request), !replicatesWrites, timeoutMilliseconds > 0,
             Request.method != .lock
         else {
-            return try await end(of: call(request, timeoutMilliseconds, replicates: replicates, began: now / 1000))
+            return try await end(of: call(request, timeoutMilliseconds, began: now / 1000))
         }
         var request = request
         request.call = calls.begin(route.shard)
@@ -71,18 +69,19 @@ extension ClusterClient {
             route: route,
             follow: follow
         )
-        return try await end(of: call(request, timeoutMilliseconds, replicates: false, began: now / 1000, opening))
+        return try await end(of: call(request, timeoutMilliseconds, began: now / 1000, opening))
     }
 
     /// Validates a new write, and counts it towards the retry budget.
     /// - Returns: the write's route, or nil if there is no shard map yet.
-    private func admit(_ request: some MutationRequest, replicates: Bool) throws(CallFailure) -> Route? {
+    private func admit(_ request: some MutationRequest) throws(CallFailure) -> Route? {
         try Self.check(key: request.key)
         retryBudget.count()
         guard let route = try route(of: request.key) else { return nil }
-        if !route.isConfirmed, replicates { askForRouting(along: route) }
         // Fetch the shard's view (its current replicas). Without it writes succeed too, but need extra hops.
-        if !route.hasView, replicates || route.nodes[0].isSilent {
+        // A silent follower sends no receipts, and may have been replaced.
+        let lacksReceipts = replicatesWrites && (!route.hasView || route.nodes.contains(where: \.isSilent))
+        if lacksReceipts || !route.hasView && route.nodes[0].isSilent {
             refreshView(of: route.shard, from: route.nodes[Int(route.nextTurn() % UInt64(route.nodes.count))].name)
         }
         return route
@@ -93,7 +92,6 @@ extension ClusterClient {
     private func call<Request: MutationRequest>(
         _ request: Request,
         _ timeoutMilliseconds: UInt64,
-        replicates: Bool,
         began: UInt64,
         _ opening: RunningCall<WritePlan<Request>, Sender, Time>.Opening? = nil
     ) -> RunningCall<WritePlan<Request>, Sender, Time> {
@@ -101,7 +99,7 @@ extension ClusterClient {
         let plan = WritePlan(
             request,
             calls: calls,
-            replicates: replicates,
+            replicates: replicatesWrites,
             deadline: saturatingSum(hold?.end ?? began, timeoutMilliseconds),
             attemptMilliseconds: attemptMilliseconds,
             hold: hold

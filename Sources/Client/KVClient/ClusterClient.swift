@@ -16,8 +16,8 @@ package final class ClusterClient<Sender: ClusterSender, Time: ClientTime>: Send
     package let nodes: NodeTable
     package let retryBudget: SharedRetryBudget
     let calls: CallIDs
-    /// Decides which Sets go to all replicas at once. It is nil unless the client was created with `replicatesSets`.
-    let replicatedSets: ReplicatedSets?
+    let replicatesWrites: Bool
+    private let receiptEnds = Atomic(0)
     let balancer: any Balancer
     let attemptMilliseconds: UInt64
     let random: RandomSource
@@ -39,8 +39,7 @@ package final class ClusterClient<Sender: ClusterSender, Time: ClientTime>: Send
     ///   - attemptMilliseconds: how long a call waits for one node before it tries to fail over.
     ///   - hedgeMilliseconds: the longest that a hedged read waits before it asks a second replica.
     ///   - limitsRetries: pass false to disable the retry budget, in order to measure its effect.
-    ///   - replicatesSets: send a Set to all replicas at once, where the protocol allows it (S10).
-    ///   - reportDurable: is called the first time that `replicatesSets` cannot apply because a Set is durable.
+    ///   - replicatesWrites: send each write to all members at once, and accept their receipts (S10).
     ///   - observer: receives events for metrics.
     package init(
         map: ShardMap?,
@@ -54,8 +53,7 @@ package final class ClusterClient<Sender: ClusterSender, Time: ClientTime>: Send
         hedgeMilliseconds: UInt64 = 50,
         random: RandomSource = .system,
         limitsRetries: Bool = true,
-        replicatesSets: Bool = false,
-        reportDurable: @escaping @Sendable () -> Void = {},
+        replicatesWrites: Bool = false,
         observer: (any ClientObserver)? = nil
     ) {
         self.nodes = nodes
@@ -66,11 +64,19 @@ package final class ClusterClient<Sender: ClusterSender, Time: ClientTime>: Send
         routing = Mutex(Routing(map, epoch: epoch, nodes: nodes, random: random))
         mapFetch = MapFetch(seeds: seeds)
         calls = CallIDs(time: time, random: random)
-        replicatedSets = replicatesSets ? ReplicatedSets(reportDurable: reportDurable) : nil
+        self.replicatesWrites = replicatesWrites
         self.sender = sender
         self.time = time
         self.balancer = balancer
         self.attemptMilliseconds = attemptMilliseconds
+    }
+
+    /// How many writes have ended on the followers' receipts, before the primary answered.
+    package var writesEndedOnReceipts: Int { receiptEnds.load(ordering: .relaxed) }
+
+    func countEndOnReceipts() {
+        receiptEnds.add(1, ordering: .relaxed)
+        observer?.endedOnReceipts()
     }
 
     /// The current shard map, or nil if it has not been fetched yet.

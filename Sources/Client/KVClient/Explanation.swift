@@ -29,8 +29,7 @@ package struct Explanation {
 
 extension ClusterClient {
     /// Describes how a key is routed. It first fetches the shard map, if there is none yet, and the shard's current
-    /// replicas. A replicating client also asks how the servers map keys to shards, so that it can send the key's next
-    /// Set to all replicas.
+    /// replicas.
     package func explain(_ key: [UInt8], timeoutMilliseconds: UInt64) async throws(CallFailure) -> Explanation {
         try Self.check(key: key)
         let map = try await fetchedMap(timeoutMilliseconds: timeoutMilliseconds)
@@ -41,11 +40,6 @@ extension ClusterClient {
                 continue
             }
             learn(view)
-            if replicatedSets != nil,
-                let response = try? await send(GetShardMapRequest(), to: node, timeoutMilliseconds: timeoutMilliseconds)
-            {
-                confirm(by: response)
-            }
             break
         }
         guard let route = try route(of: key) else { preconditionFailure("there is a map") }

@@ -77,27 +77,6 @@ extension ClusterClient {
         if hasMoved { noticeEpoch(epoch + 1) }
     }
 
-    /// Asks a node in the background how the servers map keys to shards, unless that is known or was asked recently.
-    /// The client may send a Set to all replicas itself only if it uses the same mapping (rule S10 in
-    /// docs/replication.md).
-    func askForRouting(along route: Route) {
-        // Rate-limit these requests under the shard number 0, which no real shard has.
-        guard routing.withLock({ $0.ofServers == nil }),
-            viewSearch.mayRefresh(0, now: time.monotonicMilliseconds, interval: attemptMilliseconds)
-        else { return }
-        let node = route.nodes[Int(route.nextTurn() % UInt64(route.nodes.count))].name
-        let timeout = UInt32(clamping: Self.fetchMilliseconds)
-        _ = sender.start(GetShardMapRequest(), to: node, timeoutMilliseconds: timeout) { result in
-            if case .success(let response) = result { self.confirm(by: response) }
-        }
-    }
-
-    func confirm(by response: GetShardMapResponse) {
-        if let map = try? ShardMap(json: response.json) { confirm(by: map) }
-    }
-
-    func confirm(by serversMap: ShardMap) { routing.withLock { $0.confirm(by: serversMap) } }
-
     /// Fetches the shard map from the first server that answers.
     private func fetchMap() {
         let known = shardMap?.nodeNames ?? []
@@ -124,7 +103,6 @@ extension ClusterClient {
 
     private func take(_ response: GetShardMapResponse) {
         guard let map = try? ShardMap(json: response.json) else { preconditionFailure("`fault` has found a valid map") }
-        confirm(by: map)
         follow(map, epoch: response.epoch)
         for view in response.views { learn(view) }
         mapFetch.ended(nil)

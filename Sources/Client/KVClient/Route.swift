@@ -7,15 +7,10 @@ package final class Route: Sendable {
     package let shard: Int
     /// The replicas that serve the shard, with the primary first. The list may be empty.
     package let nodes: [NodeState]
-    /// The view's joining replicas, which receive new writes while they are still copying the older data.
-    let joining: [String]
     /// The view's number, or `View.Number.unknown` if no server has reported a view.
     package let view: UInt64
     /// A number that changes when the primary restarts, or 0 if it is unknown.
     let primaryIncarnation: UInt64
-    /// Whether a server has confirmed that it maps keys to shards as the client does. Only then may the client send a
-    /// Set to all replicas itself (rule S10 in docs/replication.md).
-    let isConfirmed: Bool
     /// All nodes that the client knows. Any of them can report the newest view if the replicas are unreachable.
     private let everyone: [String]
     /// A counter that balancers use as a round-robin position or as a random seed.
@@ -24,19 +19,15 @@ package final class Route: Sendable {
     package init(
         shard: Int,
         nodes: [NodeState],
-        joining: [String] = [],
         view: UInt64 = View.Number.unknown,
         primaryIncarnation: UInt64 = 0,
-        isConfirmed: Bool = false,
         everyone: [String] = [],
         turn: UInt64 = 0
     ) {
         self.shard = shard
         self.nodes = nodes
-        self.joining = joining
         self.view = view
         self.primaryIncarnation = primaryIncarnation
-        self.isConfirmed = isConfirmed
         self.everyone = everyone
         self.turn = Atomic(turn)
     }

@@ -9,8 +9,6 @@ package struct Routing: Sendable {
     package private(set) var map: ShardMap?
     /// The map's version number, or 0 if it is unknown.
     package private(set) var epoch: UInt64
-    /// How the servers map keys to shards, or nil if no server has reported it.
-    private(set) var ofServers: KeyRouting?
     private var views: [Int: View] = [:]
     /// The cached routes, indexed by shard number minus 1. Each is built on first use.
     private var routes: [Route?]
@@ -47,10 +45,8 @@ package struct Routing: Sendable {
         let route = Route(
             shard: shard,
             nodes: members.map { nodes.state(of: $0) },
-            joining: view?.joining.map(\.node) ?? [],
             view: view?.number ?? View.Number.unknown,
             primaryIncarnation: view?.members.first?.incarnation ?? 0,
-            isConfirmed: map.routing == ofServers,
             everyone: nodeNames,
             turn: random.next()
         )
@@ -71,12 +67,6 @@ package struct Routing: Sendable {
         nodeNames = map.nodeNames
         views = views.filter { map.shards.contains($0.key) }
         routes = Array(repeating: nil, count: map.numShards)
-    }
-
-    /// Records how the servers map keys to shards.
-    mutating func confirm(by serversMap: ShardMap) {
-        ofServers = serversMap.routing
-        routes = Array(repeating: nil, count: routes.count)
     }
 
     /// Stores a view that a server has reported, if it is newer than the known one.

@@ -96,21 +96,9 @@ final class RunningCall<Plan: CallPlan, Sender: ClusterSender, Time: ClientTime>
                 if !inFlight.isEmpty, Plan.Request.method == .get { client.observer?.hedged() }
                 let opening = state.withLock { $0.opening.take() }
                 send(request, number, following: opening?.follow, now: now / 1000) { answer in
-                    self.ended(number, answer) { $0.ended(number, answer, $1) }
+                    self.ended(number, answer)
                 }
-            case .offer(let node, let request):
-                send(request, number, following: nil, now: now / 1000) { answer in
-                    if case .success(let response) = answer {
-                        let now = self.client.time.monotonicMilliseconds
-                        self.client.replicatedSets?.learn(from: response, to: request, now: now)
-                        // The replica may have declined because the shard's replicas have changed. The response to an
-                        // ordinary Set would not reveal that, so ask for them.
-                        if !response.isTaken, !response.isDurable, let route = try? self.newestRoute() {
-                            self.client.refreshView(of: route.shard, from: node)
-                        }
-                    }
-                    self.ended(number, answer) { plan, _ in plan.offerEnded(number, answer) }
-                }
+            case .replicate(let node, let copy): replicate(copy, to: node, now: now)
             case .wait(let time, let looksForView):
                 if let time { wake(at: time, now: now / 1000) }
                 // Run the plan again if polling has just started, because a newer view may have arrived before it did.
@@ -133,10 +121,7 @@ final class RunningCall<Plan: CallPlan, Sender: ClusterSender, Time: ClientTime>
                 let node = client.nodes.state(of: name)
                 let request = SentRequest(Plan.Request.method, to: node, at: now, isHeld: state.plan.hold != nil)
                 state.attempts.append(CallAttempt(request: state.opening?.request ?? request))
-            case .offer(let name, _):
-                let request = SentRequest(.replicateSet, to: client.nodes.state(of: name), at: now)
-                state.attempts.append(CallAttempt(request: request))
-            case .wait, .end: break
+            case .replicate, .wait, .end: break
             }
             return (step, state.attempts.count - 1)
         }
@@ -179,16 +164,32 @@ final class RunningCall<Plan: CallPlan, Sender: ClusterSender, Time: ClientTime>
         if isLeft { cancel() }
     }
 
-    private func ended<Response>(
-        _ number: Int,
-        _ answer: Result<Response, RPCError>,
-        tell: (inout Plan, CallContext) -> Void
-    ) {
-        let request = state.withLock { state in
-            state.attempts[number].isInFlight = false
-            state.attempts[number].cancel = nil
-            return state.attempts[number].request
+    /// Sends a copy of the write to a follower. The follower holds it until the write arrives from the primary, so its
+    /// latency says nothing about that follower. It is never cancelled, because a follower holds it only briefly.
+    private func replicate(_ copy: ReplicateRequest, to node: String, now: UInt64) {
+        let sent = SentRequest(.replicate, to: client.nodes.state(of: node), at: now, isHeld: true)
+        let (deadline, view) = state.withLock { ($0.plan.deadline, $0.route?.view ?? 0) }
+        let (shard, timeout) = (copy.shard, UInt32(clamping: max(1, deadline - min(deadline, now / 1000))))
+        client.began(sent)
+        _ = client.sender.start(copy, to: node, timeoutMilliseconds: timeout) { [self] answer in
+            record(answer, to: sent)
+            guard case .success(let receipt) = answer else { return }
+            // The primary accepts a write with any view, so its answer would not reveal the newer one.
+            if receipt.view > view { client.refreshView(of: shard, from: node) }
+            let isDecided = state.withLock { state in
+                guard case .running = state.phase, state.plan.received(receipt) else { return false }
+                // The primary's answer is about to arrive, so cancelling that request would only cost a message.
+                state.attempts[0].cancel = nil
+                return true
+            }
+            guard isDecided else { return }
+            client.countEndOnReceipts()
+            advance()
         }
+    }
+
+    /// Updates the health and the statistics of the node that got `request`.
+    private func record<Response>(_ answer: Result<Response, RPCError>, to request: SentRequest) {
         switch answer {
         case .success:
             request.node.heard()
@@ -197,10 +198,19 @@ final class RunningCall<Plan: CallPlan, Sender: ClusterSender, Time: ClientTime>
             if !error.isSilence, error.code != .cancelled { request.node.heard() }
             client.failed(request, error)
         }
+    }
+
+    private func ended(_ number: Int, _ answer: Answer) {
+        let request = state.withLock { state in
+            state.attempts[number].isInFlight = false
+            state.attempts[number].cancel = nil
+            return state.attempts[number].request
+        }
+        record(answer, to: request)
         let (route, now) = (try? newestRoute(), client.time.monotonicMilliseconds)
         let (isRunning, hasOvertaken) = state.withLock { state in
             guard case .running = state.phase, let route = route ?? state.route else { return (false, false) }
-            tell(&state.plan, client.context(route, now: now))
+            state.plan.ended(number, answer, client.context(route, now: now))
             return (true, state.attempts[..<number].contains { $0.isInFlight })
         }
         if hasOvertaken, request.method == .get, case .success = answer { client.observer?.hedgeWon() }

@@ -6,18 +6,8 @@ internal import KVWire
 ///
 /// Every attempt carries the same call id, so the write takes effect once. If the primary does not answer, the client
 /// looks for a newer view (list of the shard's replicas), and also takes a detour: it sends the call to another
-/// replica, which forwards it. A replicating client first offers a Set to all replicas (S10).
+/// replica, which forwards it. A replicating client also sends its first attempt to the other members (S10).
 struct WritePlan<Request: MutationRequest>: CallPlan {
-    /// The progress of sending a Set directly to all replicas, which precedes any attempt through the primary.
-    private struct Offer {
-        let request: ReplicateSetRequest
-        var unasked: ArraySlice<String>
-        /// The number of replicas that have not accepted the Set yet.
-        var missing: Int
-        /// When the call falls back to an ordinary Set through the primary.
-        var until: UInt64
-    }
-
     let deadline: UInt64
     let hold: Hold?
     #if ABLATIONS
@@ -31,7 +21,7 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
     private var shard: Int?
 
     private var attempts: [WriteAttempt] = []
-    private var offer: Offer?
+    private var receipts: Receipts?
     /// Whether an earlier attempt may have taken effect, although the write has no result yet.
     private var isInDoubt = false
     /// The error with which the shard refused the call id as too old. The write may restart with a new id only if all
@@ -52,8 +42,7 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
 
     /// - Parameters:
     ///   - request: the write. If it has no call id yet, it gets one from `calls`.
-    ///   - replicates: whether to offer the request to all replicas first. If so, it must be a plain Set, without a
-    ///     condition or a result.
+    ///   - replicates: whether to send the request to all members, and accept their receipts as its answer.
     ///   - attemptMilliseconds: how long to wait for the primary before polling for a newer view.
     init(
         _ request: Request,
@@ -87,7 +76,7 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
         if context.now >= deadline { return .end(.failure(failure(.noAnswer))) }
         if tooOld != nil { return .wait(until: deadline) }
         if request.call.isNone { request.call = calls.begin(shard) }
-        if replicates, let step = offerStep(context) { return step }
+        if let node = receipts?.nextFollower(), let receipts { return .replicate(node: node, receipts.copy) }
 
         let (node, path) = primary(context.route)
         guard let last = attempts.last(where: { $0.node == node && $0.path == path }) else {
@@ -122,22 +111,13 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
         }
     }
 
-    mutating func offerEnded(_ number: Int, _ result: Result<ReplicateSetResponse, RPCError>) {
-        attempts[number].isInFlight = false
-        if case .failure(let error) = result, error.mayHaveExecuted { isInDoubt = true }
-        guard case .success(let response) = result, response.isTaken else {
-            offer?.until = 0
-            return
-        }
-        // A replica that has accepted the Set passes it on to the primary, so the Set may take effect even if another
-        // attempt is refused.
-        isInDoubt = true
-        offer?.missing -= 1
+    mutating func received(_ receipt: Receipt) -> Bool {
         #if ABLATIONS
-            // Request 0 is the offer to the primary.
-            if ablations.contains(.allWitness), number == 0 { offer?.missing = 0 }
+            if ablations.contains(.allReceipts) { receipts?.settleForOne() }
         #endif
-        if offer?.missing == 0 { outcome = .success(MutationResponse()) }
+        guard outcome == nil, let response = receipts?.add(receipt) else { return false }
+        outcome = .success(response)
+        return true
     }
 
     func failure(_ error: RPCError) -> CallFailure {
@@ -149,7 +129,7 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
 
     mutating func close() {
         if !request.call.isNone { calls.end(request.call) }
-        request.call = .none
+        (request.call, receipts) = (.none, nil)
     }
 
     private var mayHaveHappened: Bool { isInDoubt || attempts.contains { $0.isInFlight } }
@@ -180,6 +160,7 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
         attempts.append(WriteAttempt(node: node, path: path, view: context.route.view, sentAt: context.now))
         let isForwarded = path == .detour || isUnreachable && !context.route.hasView
         request.view = isForwarded ? View.Number.none : context.route.view
+        if replicates, hold == nil, attempts.count == 1 { receipts = Receipts(for: request, along: context.route) }
         return .ask(node: node, hold?.shorten(request, now: context.now) ?? request)
     }
 
@@ -201,23 +182,6 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
         if context.now < detourAt { return .wait(until: min(until, detourAt), looksForView: true) }
         detourAt = context.now + attemptMilliseconds
         return ask(idle[detours.count % idle.count], .detour, context)
-    }
-
-    /// Returns the next step of offering the Set to all replicas, or nil to continue as an ordinary Set.
-    private mutating func offerStep(_ context: CallContext) -> CallStep<Request, MutationResponse>? {
-        let route = context.route
-        if attempts.isEmpty, route.hasView, route.isConfirmed, route.nodes.count + route.joining.count > 1,
-            var set = request as? SetRequest
-        {
-            set.view = route.view
-            let nodes = route.members + route.joining
-            let until = min(deadline, context.now + shortWait)
-            offer = Offer(request: ReplicateSetRequest(set), unasked: nodes[...], missing: nodes.count, until: until)
-        }
-        guard let offer, context.now < offer.until else { return nil }
-        guard let node = self.offer?.unasked.popFirst() else { return .wait(until: offer.until) }
-        attempts.append(WriteAttempt(node: node, path: .offer, view: offer.request.set.view, sentAt: context.now))
-        return .offer(node: node, offer.request)
     }
 
     private mutating func failed(_ attempt: WriteAttempt, _ error: RPCError, _ context: CallContext) {
@@ -278,8 +242,6 @@ private struct WriteAttempt {
         case primary(incarnation: UInt64)
         /// Through another replica, which forwards the request to the primary.
         case detour
-        /// Directly to one of the replicas, as a ReplicateSet request.
-        case offer
     }
 
     let node: String

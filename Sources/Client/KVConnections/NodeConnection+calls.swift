@@ -63,7 +63,7 @@ extension NodeConnection {
         var request = request
         let method = type(of: request).method
         if isRouted.load(ordering: .relaxed) {
-            guard method != .replicateSet else {
+            guard method != .replicate else {
                 completion(.failed(notRoutable))
                 return nil
             }

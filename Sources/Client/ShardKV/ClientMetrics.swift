@@ -22,6 +22,7 @@ final class ClientMetrics: ClientObserver {
     private let state = Mutex(State())
     private let hedges: Counter
     private let hedgesWon: Counter
+    private let receipts: Counter
     private let budget: Gauge
     private let exhaustions: Counter
 
@@ -29,6 +30,7 @@ final class ClientMetrics: ClientObserver {
         self.factory = factory
         hedges = Counter(label: "shardkv_client_hedges", factory: factory)
         hedgesWon = Counter(label: "shardkv_client_hedges_won", factory: factory)
+        receipts = Counter(label: "shardkv_client_receipts_won", factory: factory)
         budget = Gauge(label: "shardkv_client_budget", factory: factory)
         exhaustions = Counter(label: "shardkv_client_budget_exhausted", factory: factory)
     }
@@ -57,6 +59,8 @@ final class ClientMetrics: ClientObserver {
 
     func hedgeWon() { hedgesWon.increment() }
 
+    func endedOnReceipts() { receipts.increment() }
+
     func ejected(_ node: String) { counter("shardkv_client_ejections", node).increment() }
 
     func returned(_ node: String) { counter("shardkv_client_returns", node).increment() }
@@ -82,7 +86,7 @@ final class ClientMetrics: ClientObserver {
         switch method {
         case .get: "get"
         case .set: "set"
-        case .replicateSet: "replicate_set"
+        case .replicate: "replicate"
         case .delete: "delete"
         case .increment: "increment"
         case .touch: "touch"

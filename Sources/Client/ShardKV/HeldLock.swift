@@ -75,13 +75,12 @@ extension KeyValueStore {
         _ key: some ByteRepresentable,
         owner: String? = nil,
         ttl: Duration = .seconds(10),
-        wait: Duration? = nil,
-        durability: WriteOptions.Durability? = nil
+        wait: Duration? = nil
     ) async throws(ShardKVError) -> HeldLock {
         try KeyOperation.check(ttl: ttl)
         let suffix = (0..<2).map { _ in String(UInt64.random(in: 1 << 60 ... .max), radix: 16) }.joined()
         let value = owner.map { "\($0)/\(suffix)" } ?? suffix
-        let holder = LockHolder(store: self, key: key.bytes, ttl: ttl, durability: durability, owner: value.bytes)
+        let holder = LockHolder(store: self, key: key.bytes, ttl: ttl, owner: value.bytes)
         return HeldLock(try await holder.acquire(wait: wait), holder: holder)
     }
 
@@ -100,7 +99,6 @@ extension KeyValueStore {
     ///     still exclude each other.
     ///   - ttl: how long the lock outlives a holder that dies. Below 5 s, a failover may cost the holder its lock.
     ///   - wait: how long to wait for the lock. Zero tries once, and nil waits indefinitely.
-    ///   - durability: the durability level of the lock's writes, or nil for the store's default.
     ///   - body: runs in a child task.
     /// - Returns: what `body` returns.
     /// - Throws: DEADLINE_EXCEEDED if another owner kept the lock for the whole wait; ABORTED if the lock was lost
@@ -110,10 +108,9 @@ extension KeyValueStore {
         owner: String? = nil,
         ttl: Duration = .seconds(10),
         wait: Duration? = nil,
-        durability: WriteOptions.Durability? = nil,
         _ body: @escaping @Sendable (HeldLock) async throws -> Output
     ) async throws -> Output {
-        let lock = try await acquireLock(key, owner: owner, ttl: ttl, wait: wait, durability: durability)
+        let lock = try await acquireLock(key, owner: owner, ttl: ttl, wait: wait)
         let result = await withTaskGroup(of: Result<Output, any Error>?.self) { group in
             group.addTask {
                 _ = await lock.renewals.value
@@ -145,7 +142,6 @@ private struct LockHolder: Sendable {
     let store: any KeyValueStore
     let key: [UInt8]
     let ttl: Duration
-    let durability: WriteOptions.Durability?
     let owner: [UInt8]
 
     /// The part of the time to live on which the holder relies. The remainder gives it time to stop its work.
@@ -163,7 +159,7 @@ private struct LockHolder: Sendable {
                 let left = end.map { max(.zero, min(Self.longestWait, $0 - sent)) } ?? Self.longestWait
                 let claim = LockClaim(key: key, owner: owner, ttl: ttl, wait: left, ticket: ticket)
                 let outcome: LockClaim.Outcome
-                do { outcome = try await store.claim(claim, options: CallOptions(durability: durability)) } catch {
+                do { outcome = try await store.claim(claim, options: CallOptions()) } catch {
                     mayOwn = mayOwn || error.isIndeterminate
                     // Fail fast if the cluster has never answered, because its address may be wrong.
                     guard ticket != 0 || mayOwn else { throw error }
@@ -233,10 +229,10 @@ private struct LockHolder: Sendable {
     /// Releases the lock, even in a cancelled task. If the release fails, the lock expires by itself.
     /// - Returns: whether the caller was still the owner, or nil if the request failed.
     func release() async -> Bool? {
-        await Task { try? await store.delete(key, if: .value(owner), durability: durability) }.value
+        await Task { try? await store.delete(key, if: .value(owner)) }.value
     }
 
     private func renew(timeout: Duration?) async throws(ShardKVError) -> Bool {
-        try await store.touch(key, ttl: ttl, if: .value(owner), durability: durability, timeout: timeout)
+        try await store.touch(key, ttl: ttl, if: .value(owner), timeout: timeout)
     }
 }

@@ -51,9 +51,8 @@ extension KeyValueStore {
         _ key: some ByteRepresentable,
         json value: some Codable & Sendable,
         ttl: Duration? = nil,
-        durability: WriteOptions.Durability? = nil,
         timeout: Duration? = nil
     ) async throws(ShardKVError) {
-        try await set(key, JSONCoded(value), ttl: ttl, durability: durability, timeout: timeout)
+        try await set(key, JSONCoded(value), ttl: ttl, timeout: timeout)
     }
 }

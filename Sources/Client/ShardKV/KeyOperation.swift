@@ -23,8 +23,7 @@ public struct KeyOperation: Hashable, Sendable {
     public var condition = WriteOptions.Condition.none
     /// Whether the outcome includes the key's previous value, which is limited to 1 MiB. An increment returns no value.
     public var returnsValue = false
-    /// Whether the outcome of a set includes the new version. A client configured with `replicatesSets` sends a set
-    /// directly to all replicas only if this is false.
+    /// Whether the outcome of a set includes the new version.
     public var returnsVersion = true
 
     /// Reads a key in a transaction.

@@ -14,11 +14,10 @@ extension KeyValueStore {
     /// Stores many values; see `set`. If a key appears twice, either value may win.
     public func setMany(
         _ items: [ShardKVClient.Item],
-        durability: WriteOptions.Durability? = nil,
         timeout: Duration? = nil
     ) async -> [Result<Void, ShardKVError>] {
         let operations = items.map { KeyOperation.plainSet($0.key, $0.value, ttl: $0.ttl) }
-        let results = await performMany(operations, options: CallOptions(durability: durability, timeout: timeout))
+        let results = await performMany(operations, options: CallOptions(timeout: timeout))
         return results.map { $0.map { _ in } }
     }
 
@@ -26,10 +25,9 @@ extension KeyValueStore {
     /// - Returns: for each key, whether it had a value.
     public func deleteMany(
         _ keys: [some ByteRepresentable],
-        durability: WriteOptions.Durability? = nil,
         timeout: Duration? = nil
     ) async -> [Result<Bool, ShardKVError>] {
-        let options = CallOptions(durability: durability, timeout: timeout)
+        let options = CallOptions(timeout: timeout)
         return await performMany(keys.map { .delete($0) }, options: options).map { $0.map(\.wasFound) }
     }
 

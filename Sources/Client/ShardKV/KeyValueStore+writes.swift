@@ -1,6 +1,6 @@
 /// The writes of one key. Each is one call to the key's primary, and takes effect once.
 ///
-/// A `ttl` must be positive, or nil for a value that never expires. A nil `durability` or `timeout` selects the store's
+/// A `ttl` must be positive, or nil for a value that never expires. A nil `timeout` selects the store's
 /// default. A write that throws with `isIndeterminate` may have taken effect: read the key to find out.
 extension KeyValueStore {
     /// Stores a value, replacing the previous value and its time to live. `set(_:_:options:)` also returns the new
@@ -11,10 +11,9 @@ extension KeyValueStore {
         _ key: some ByteRepresentable,
         _ value: some ByteRepresentable,
         ttl: Duration? = nil,
-        durability: WriteOptions.Durability? = nil,
         timeout: Duration? = nil
     ) async throws(ShardKVError) {
-        _ = try await perform(.plainSet(key.bytes, value.bytes, ttl: ttl), durability, timeout)
+        _ = try await perform(.plainSet(key.bytes, value.bytes, ttl: ttl), timeout)
     }
 
     /// Stores a value if a condition holds.
@@ -30,7 +29,7 @@ extension KeyValueStore {
         options: WriteOptions
     ) async throws(ShardKVError) -> Entry.Version? {
         let set = KeyOperation.set(key, value, ttl: options.ttl, keepsTTL: options.keepsTTL, if: options.condition)
-        let result = try await perform(set, options.durability, options.timeout)
+        let result = try await perform(set, options.timeout)
         return result.isRefused ? nil : result.version
     }
 
@@ -41,13 +40,12 @@ extension KeyValueStore {
         _ key: some ByteRepresentable,
         _ value: some ByteRepresentable,
         ttl: Duration? = nil,
-        durability: WriteOptions.Durability? = nil,
         timeout: Duration? = nil
     ) async throws(ShardKVError) -> Entry.Version? {
         try await set(
             key,
             value,
-            options: WriteOptions(ttl: ttl, if: .absent, durability: durability, timeout: timeout)
+            options: WriteOptions(ttl: ttl, if: .absent, timeout: timeout)
         )
     }
 
@@ -59,10 +57,9 @@ extension KeyValueStore {
         _ value: some ByteRepresentable,
         ifVersion version: Entry.Version,
         ttl: Duration? = nil,
-        durability: WriteOptions.Durability? = nil,
         timeout: Duration? = nil
     ) async throws(ShardKVError) -> Entry.Version? {
-        let options = WriteOptions(ttl: ttl, if: .version(version), durability: durability, timeout: timeout)
+        let options = WriteOptions(ttl: ttl, if: .version(version), timeout: timeout)
         return try await set(key, value, options: options)
     }
 
@@ -74,10 +71,9 @@ extension KeyValueStore {
         expected: some ByteRepresentable,
         new value: some ByteRepresentable,
         ttl: Duration? = nil,
-        durability: WriteOptions.Durability? = nil,
         timeout: Duration? = nil
     ) async throws(ShardKVError) -> Bool {
-        try await !perform(.set(key, value, ttl: ttl, if: .equals(expected)), durability, timeout).isRefused
+        try await !perform(.set(key, value, ttl: ttl, if: .equals(expected)), timeout).isRefused
     }
 
     /// Stores a value, and returns the previous value.
@@ -94,11 +90,10 @@ extension KeyValueStore {
         ttl: Duration? = nil,
         keepsTTL: Bool = false,
         if condition: WriteOptions.Condition = .none,
-        durability: WriteOptions.Durability? = nil,
         timeout: Duration? = nil
     ) async throws(ShardKVError) -> [UInt8]? {
         let set = KeyOperation.set(key, value, ttl: ttl, keepsTTL: keepsTTL, if: condition, returnsValue: true)
-        return try await perform(set, durability, timeout).value
+        return try await perform(set, timeout).value
     }
 
     /// Removes a key's value. Of concurrent callers, only one gets true.
@@ -109,10 +104,9 @@ extension KeyValueStore {
     public func delete(
         _ key: some ByteRepresentable,
         if condition: WriteOptions.Condition = .none,
-        durability: WriteOptions.Durability? = nil,
         timeout: Duration? = nil
     ) async throws(ShardKVError) -> Bool {
-        let result = try await perform(.delete(key, if: condition), durability, timeout)
+        let result = try await perform(.delete(key, if: condition), timeout)
         return result.wasFound && !result.isRefused
     }
 
@@ -122,10 +116,9 @@ extension KeyValueStore {
     public func delete(
         _ key: some ByteRepresentable,
         ifVersion version: Entry.Version,
-        durability: WriteOptions.Durability? = nil,
         timeout: Duration? = nil
     ) async throws(ShardKVError) -> Bool {
-        try await !perform(.delete(key, if: .version(version)), durability, timeout).isRefused
+        try await !perform(.delete(key, if: .version(version)), timeout).isRefused
     }
 
     /// Removes a key's value, and returns it. Of concurrent callers, only one gets it.
@@ -133,10 +126,9 @@ extension KeyValueStore {
     ///   errors as `delete`.
     public func getAndDelete(
         _ key: some ByteRepresentable,
-        durability: WriteOptions.Durability? = nil,
         timeout: Duration? = nil
     ) async throws(ShardKVError) -> [UInt8]? {
-        try await perform(.delete(key, returnsValue: true), durability, timeout).value
+        try await perform(.delete(key, returnsValue: true), timeout).value
     }
 
     /// Gives a key's value a new time to live, and so a new version. It never restores a deleted or expired key.
@@ -147,10 +139,9 @@ extension KeyValueStore {
         _ key: some ByteRepresentable,
         ttl: Duration?,
         if condition: WriteOptions.Condition = .none,
-        durability: WriteOptions.Durability? = nil,
         timeout: Duration? = nil
     ) async throws(ShardKVError) -> Bool {
-        let result = try await perform(.touch(key, ttl: ttl, if: condition), durability, timeout)
+        let result = try await perform(.touch(key, ttl: ttl, if: condition), timeout)
         return result.wasFound && !result.isRefused
     }
 
@@ -163,10 +154,9 @@ extension KeyValueStore {
     public func getAndTouch(
         _ key: some ByteRepresentable,
         ttl: Duration?,
-        durability: WriteOptions.Durability? = nil,
         timeout: Duration? = nil
     ) async throws(ShardKVError) -> [UInt8]? {
-        try await perform(.touch(key, ttl: ttl, returnsValue: true), durability, timeout).value
+        try await perform(.touch(key, ttl: ttl, returnsValue: true), timeout).value
     }
 
     /// `getAndTouch` for text, `Data`, or a type of your own.
@@ -176,10 +166,9 @@ extension KeyValueStore {
         _ key: some ByteRepresentable,
         as type: Value.Type,
         ttl: Duration?,
-        durability: WriteOptions.Durability? = nil,
         timeout: Duration? = nil
     ) async throws(ShardKVError) -> Value? {
-        try Value.decode(await getAndTouch(key, ttl: ttl, durability: durability, timeout: timeout))
+        try Value.decode(await getAndTouch(key, ttl: ttl, timeout: timeout))
     }
 
     /// Adds to a counter: a whole number of 64 bits in decimal text. A key without a value counts as 0.
@@ -193,10 +182,9 @@ extension KeyValueStore {
         _ key: some ByteRepresentable,
         by amount: Int64 = 1,
         ttl: Duration? = nil,
-        durability: WriteOptions.Durability? = nil,
         timeout: Duration? = nil
     ) async throws(ShardKVError) -> Int64 {
-        try await perform(.increment(key, by: amount, ttl: ttl), durability, timeout).counter
+        try await perform(.increment(key, by: amount, ttl: ttl), timeout).counter
     }
 
     /// Adds to a counter, unless the sum would be above `limit` (or below it, for a negative amount).
@@ -211,17 +199,15 @@ extension KeyValueStore {
         by amount: Int64 = 1,
         limit: Int64,
         ttl: Duration? = nil,
-        durability: WriteOptions.Durability? = nil,
         timeout: Duration? = nil
     ) async throws(ShardKVError) -> KeyOperation.Outcome {
-        try await perform(.increment(key, by: amount, limit: limit, ttl: ttl), durability, timeout)
+        try await perform(.increment(key, by: amount, limit: limit, ttl: ttl), timeout)
     }
 
     private func perform(
         _ operation: KeyOperation,
-        _ durability: WriteOptions.Durability?,
         _ timeout: Duration?
     ) async throws(ShardKVError) -> KeyOperation.Outcome {
-        try await perform(operation, options: CallOptions(durability: durability, timeout: timeout))
+        try await perform(operation, options: CallOptions(timeout: timeout))
     }
 }

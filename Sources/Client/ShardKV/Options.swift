@@ -38,17 +38,6 @@ public struct WriteOptions: Hashable, Sendable {
         public static func equals(_ value: some ByteRepresentable) -> Condition { .value(value.bytes) }
     }
 
-    /// The minimum durability of a write. At every level, the write returns only when all replicas have it.
-    public enum Durability: String, CaseIterable, Sendable {
-        /// The write needs no disk, and does not wait for one.
-        case memory
-        /// The write reaches the disks within a second. It fails with FAILED_PRECONDITION if a replica has no data
-        /// directory.
-        case logged
-        /// The write returns when it is on all replicas' disks. It fails if a replica has no disk or a failing one.
-        case durable
-    }
-
     /// The time to live, which must be positive and is rounded up to whole milliseconds. If it is nil, the value never
     /// expires.
     public var ttl: Duration?
@@ -56,8 +45,6 @@ public struct WriteOptions: Hashable, Sendable {
     public var keepsTTL: Bool
     /// The condition that the key must meet.
     public var condition: Condition
-    /// The write's durability level, or nil for the store's default.
-    public var durability: Durability?
     /// The timeout of the whole call, or nil for the store's default.
     public var timeout: Duration?
 
@@ -66,27 +53,22 @@ public struct WriteOptions: Hashable, Sendable {
         ttl: Duration? = nil,
         keepsTTL: Bool = false,
         if condition: Condition = .none,
-        durability: Durability? = nil,
         timeout: Duration? = nil
     ) {
         self.ttl = ttl
         self.keepsTTL = keepsTTL
         self.condition = condition
-        self.durability = durability
         self.timeout = timeout
     }
 }
 
 /// The options that all kinds of writes have in common.
 public struct CallOptions: Hashable, Sendable {
-    /// The write's durability level, or nil for the store's default.
-    public var durability: WriteOptions.Durability?
     /// The timeout of the whole call, or nil for the store's default.
     public var timeout: Duration?
 
     /// Creates call options.
-    public init(durability: WriteOptions.Durability? = nil, timeout: Duration? = nil) {
-        self.durability = durability
+    public init(timeout: Duration? = nil) {
         self.timeout = timeout
     }
 }

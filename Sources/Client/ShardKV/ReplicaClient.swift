@@ -23,7 +23,7 @@ public struct ReplicaClient: KeyValueStore {
     public func perform(_ operation: KeyOperation, options: CallOptions) async throws(ShardKVError)
         -> KeyOperation.Outcome
     {
-        let request = try operation.mutation(client.durability(options))
+        let request = try operation.mutation()
         return KeyOperation.Outcome(try await write(request, options.timeout), of: operation)
     }
 
@@ -31,14 +31,14 @@ public struct ReplicaClient: KeyValueStore {
     public func commit(_ transaction: Transaction, options: CallOptions) async throws(ShardKVError)
         -> Transaction.Outcome
     {
-        let request = try TransactRequest(transaction, client.durability(options))
+        let request = try TransactRequest(transaction)
         return try Transaction.Outcome(await write(request, options.timeout), of: transaction)
     }
 
     /// See `KeyValueStore`.
     public func claim(_ claim: LockClaim, options: CallOptions) async throws(ShardKVError) -> LockClaim.Outcome {
         let timeout = claim.wait + (options.timeout ?? client.configuration.timeout)
-        return LockClaim.Outcome(try await write(LockRequest(claim, client.durability(options)), timeout))
+        return LockClaim.Outcome(try await write(LockRequest(claim), timeout))
     }
 
     /// See `KeyValueStore`.

@@ -38,8 +38,6 @@ extension ShardKVClient {
         public var timeout = Self.defaultTimeout
         /// How long a call waits for one node before it tries to fail over.
         public var attemptTimeout: Duration = .milliseconds(250)
-        /// The default durability level of writes, or nil for the cluster's level.
-        public var durability: WriteOptions.Durability?
         /// How reads are spread over the replicas.
         public var balancing: Balancing = .leastCost
         /// Whether a read asks a second replica if the first is unusually slow. Each call can override it.
@@ -50,11 +48,9 @@ extension ShardKVClient {
         /// Whether concurrent reads of one key share a request. Such a read may miss a write that was acknowledged
         /// after the shared request was sent.
         public var sharesReads: Bool = false
-        /// Whether the client sends a plain Set to all replicas at once, which saves one of its two round trips. It
-        /// costs more CPU, so it helps only where the replicas are in different zones. Writes that have a condition or
-        /// return a version still go through the primary. So do durable writes, and the client logs a warning at the
-        /// first one.
-        public var replicatesSets: Bool = false
+        /// Whether the client sends each write to all replicas at once, and returns on their receipts. That saves one
+        /// of a write's four network hops. It costs more CPU, so it helps only where the replicas are far apart.
+        public var replicatesWrites: Bool = false
         /// The backend for the client's metrics, such as `MetricsSystem.factory`, or nil to record no metrics.
         public var metricsFactory: (any MetricsFactory)?
         /// How many TCP connections all callers together use to each node.
@@ -65,8 +61,6 @@ extension ShardKVClient {
         public var token: Token?
         /// Low-level connection options. A server's internal client uses them to prove that it belongs to the cluster.
         package var connections = ConnectionOptions()
-        /// If set, receives warnings for the user instead of the logger.
-        package var note: (@Sendable (String) -> Void)?
         /// Whether the retry budget applies. It is disabled only to measure its effect.
         package var limitsRetries = true
 

@@ -22,14 +22,12 @@ extension ShardKVClient {
 
     /// Stores a value on all replicas of the key's shard, replacing the previous value and its time to live.
     ///
-    /// This method returns no version, so `Configuration.replicatesSets` applies to it. `set(_:_:options:)` returns the
-    /// version.
+    /// This method returns no version. `set(_:_:options:)` returns it.
     /// - Parameters:
     ///   - key: 1 byte to 64 KiB.
     ///   - value: 0 bytes to 64 MiB.
     ///   - ttl: the time to live, which must be positive and is rounded up to whole milliseconds. If it is nil, the
     ///     value never expires.
-    ///   - durability: the write's durability level, or nil for the configured default.
     ///   - timeout: the timeout of the whole call, or nil for the configured default.
     /// - Throws: INVALID_ARGUMENT for an empty key, a TTL that is not above zero, or a key or value that is too large;
     ///   otherwise a write error, see `ShardKVError`.
@@ -37,12 +35,10 @@ extension ShardKVClient {
         _ key: [UInt8],
         _ value: [UInt8],
         ttl: Duration? = nil,
-        durability: WriteOptions.Durability? = nil,
         timeout: Duration? = nil
     ) async throws(ShardKVError) {
         try KeyOperation.check(ttl: ttl)
-        let level = DurabilityLevel(durability ?? configuration.durability)
-        _ = try await write(SetRequest(key: key, value: value, ttlMilliseconds: ttl.onWire, durability: level), timeout)
+        _ = try await write(SetRequest(key: key, value: value, ttlMilliseconds: ttl.onWire), timeout)
     }
 
     /// Returns a client that sends every call to the given node, without failover or retries.

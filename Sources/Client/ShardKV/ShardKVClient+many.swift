@@ -27,7 +27,7 @@ extension ShardKVClient {
         let milliseconds = options.timeout?.milliseconds ?? timeoutMilliseconds
         return await many(operations) { operation, done in
             do throws(ShardKVError) {
-                let request = try operation.mutation(durability(options))
+                let request = try operation.mutation()
                 return cluster.write(request, timeoutMilliseconds: milliseconds) { result in
                     done(result.map { KeyOperation.Outcome($0, of: operation) }.mapError { ShardKVError($0) })
                 }

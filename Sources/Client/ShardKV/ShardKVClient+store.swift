@@ -19,7 +19,7 @@ extension ShardKVClient: KeyValueStore {
     public func perform(_ operation: KeyOperation, options: CallOptions) async throws(ShardKVError)
         -> KeyOperation.Outcome
     {
-        let request = try operation.mutation(durability(options))
+        let request = try operation.mutation()
         return KeyOperation.Outcome(try await write(request, options.timeout), of: operation)
     }
 
@@ -27,13 +27,13 @@ extension ShardKVClient: KeyValueStore {
     public func commit(_ transaction: Transaction, options: CallOptions) async throws(ShardKVError)
         -> Transaction.Outcome
     {
-        let request = try TransactRequest(transaction, durability(options))
+        let request = try TransactRequest(transaction)
         return try Transaction.Outcome(await write(request, options.timeout), of: transaction)
     }
 
     /// See `KeyValueStore`.
     public func claim(_ claim: LockClaim, options: CallOptions) async throws(ShardKVError) -> LockClaim.Outcome {
-        LockClaim.Outcome(try await write(LockRequest(claim, durability(options)), options.timeout))
+        LockClaim.Outcome(try await write(LockRequest(claim), options.timeout))
     }
 
     /// See `KeyValueStore`.
@@ -50,10 +50,6 @@ extension ShardKVClient: KeyValueStore {
         do throws(CallFailure) {
             return Watch.Batch(try await cluster.watch(WatchRequest(watch), timeoutMilliseconds: timeoutMilliseconds))
         } catch { throw ShardKVError(error) }
-    }
-
-    func durability(_ options: CallOptions) -> DurabilityLevel {
-        DurabilityLevel(options.durability ?? configuration.durability)
     }
 
     @inline(__always)

@@ -33,8 +33,7 @@ public final class ShardKVClient: Sendable {
     /// - Parameters:
     ///   - configuration: where the cluster is, and how to call it.
     ///   - eventLoopGroup: performs the I/O. The client never shuts it down.
-    ///   - logger: logs reloads of the shard map and the certificates, and warns once if `replicatesSets` cannot apply
-    ///     because Sets are durable.
+    ///   - logger: logs reloads of the shard map and the certificates.
     /// - Throws: INVALID_ARGUMENT if the shard map, or a file for TLS, cannot be read or is not valid.
     public init(
         configuration: Configuration,
@@ -86,11 +85,7 @@ public final class ShardKVClient: Sendable {
             attemptMilliseconds: configuration.attemptTimeout.milliseconds,
             hedgeMilliseconds: configuration.hedgeDelay.milliseconds,
             limitsRetries: configuration.limitsRetries,
-            replicatesSets: configuration.replicatesSets,
-            reportDurable: { [note = configuration.note] in
-                let text = "durable Sets go through the primary, so replicating them saves no round trip"
-                if let note { note(text) } else { logger.warning("\(text)") }
-            },
+            replicatesWrites: configuration.replicatesWrites,
             observer: metrics
         )
         // The capture is weak to avoid a cycle: the cluster client owns the connections, which retain this closure.
@@ -123,6 +118,8 @@ public final class ShardKVClient: Sendable {
 
     /// Whether the node's requests currently go through a bootstrap address to another node, which routes them.
     package func isRouted(_ node: String) -> Bool { connections.isRouted(node) }
+
+    package var writesEndedOnReceipts: Int { cluster.writesEndedOnReceipts }
 
     /// The number of finished requests, by node.
     package var readsByNode: [String: Int] {

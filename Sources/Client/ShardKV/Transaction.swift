@@ -98,10 +98,9 @@ extension KeyValueStore {
         if checks: [Transaction.Check] = [],
         then: [KeyOperation],
         otherwise: [KeyOperation] = [],
-        durability: WriteOptions.Durability? = nil,
         timeout: Duration? = nil
     ) async throws(ShardKVError) -> Transaction.Outcome {
         let transaction = Transaction(if: checks, then: then, otherwise: otherwise)
-        return try await commit(transaction, options: CallOptions(durability: durability, timeout: timeout))
+        return try await commit(transaction, options: CallOptions(timeout: timeout))
     }
 }

@@ -10,17 +10,6 @@ extension Duration? {
     fileprivate init(onWire milliseconds: Int64) { self = milliseconds == 0 ? nil : .milliseconds(milliseconds) }
 }
 
-extension DurabilityLevel {
-    init(_ level: WriteOptions.Durability?) {
-        switch level {
-        case nil: self = .ofServer
-        case .memory: self = .memory
-        case .logged: self = .logged
-        case .durable: self = .durable
-        }
-    }
-}
-
 extension WriteCondition {
     fileprivate init?(_ condition: WriteOptions.Condition) {
         switch condition {
@@ -57,18 +46,15 @@ extension Entry {
 
 extension KeyOperation {
     /// Returns the request that performs this operation outside a transaction.
-    func mutation(_ durability: DurabilityLevel) throws(ShardKVError) -> any MutationRequest {
+    func mutation() throws(ShardKVError) -> any MutationRequest {
         try check()
-        var mutation: any MutationRequest =
-            switch request {
-            case .set(let set): set
-            case .delete(let delete): delete
-            case .increment(let increment): increment
-            case .touch(let touch): touch
-            case .get: preconditionFailure("`check` refuses a get")
-            }
-        mutation.durability = durability
-        return mutation
+        return switch request {
+        case .set(let set): set
+        case .delete(let delete): delete
+        case .increment(let increment): increment
+        case .touch(let touch): touch
+        case .get: preconditionFailure("`check` refuses a get")
+        }
     }
 
     fileprivate var request: TransactRequest.Operation.Request {
@@ -106,13 +92,12 @@ extension KeyOperation.Outcome {
 }
 
 extension TransactRequest {
-    init(_ transaction: Transaction, _ durability: DurabilityLevel) throws(ShardKVError) {
+    init(_ transaction: Transaction) throws(ShardKVError) {
         try transaction.check()
         self.init(
             checks: transaction.checks.map { Check(key: $0.key, condition: WriteCondition($0.condition)) },
             then: transaction.then.map { Operation(request: $0.request) },
-            otherwise: transaction.otherwise.map { Operation(request: $0.request) },
-            durability: durability
+            otherwise: transaction.otherwise.map { Operation(request: $0.request) }
         )
     }
 }
@@ -130,12 +115,11 @@ extension Transaction.Outcome {
 }
 
 extension LockRequest {
-    init(_ claim: LockClaim, _ durability: DurabilityLevel) {
+    init(_ claim: LockClaim) {
         self.init(
             key: claim.key,
             owner: claim.owner,
             ttlMilliseconds: claim.ttl.signedMilliseconds,
-            durability: durability,
             waitMilliseconds: Int(clamping: claim.wait.milliseconds),
             ticket: claim.ticket
         )

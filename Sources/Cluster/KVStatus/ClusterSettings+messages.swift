@@ -5,7 +5,7 @@ package import KVWire
 extension DurabilityLevel {
     fileprivate init(setting: ClusterSettings.Durability?) {
         switch setting {
-        case nil: self = .ofServer
+        case nil: self = .sameLevel
         case .memory: self = .memory
         case .logged: self = .logged
         case .durable: self = .durable

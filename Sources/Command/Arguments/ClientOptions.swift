@@ -103,7 +103,6 @@ struct ClientOptions: ParsableArguments {
             var configuration = ShardKVClient.Configuration(shardMap: source)
             configuration.tls = security.tlsOptions
             configuration.token = token
-            configuration.note = { StandardStream.note("note: \($0)") }
             // Keep the user's addresses as gateways, which forward requests to nodes that cannot be reached directly,
             // even if `configure` replaces the source of the shard map.
             if let named = try? namedSource { configuration.connections.gateways = try named.gateways }

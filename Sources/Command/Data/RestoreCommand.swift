@@ -33,8 +33,6 @@ struct RestoreCommand: AsyncParsableCommand {
     @Flag(help: "Restore what is left of a damaged directory, or of a backup that was not finished.")
     var allowDamage = false
 
-    @OptionGroup var durability: DurabilityOption
-
     @OptionGroup var json: JSONOption
 
     @OptionGroup var options: ClientOptions
@@ -57,7 +55,7 @@ struct RestoreCommand: AsyncParsableCommand {
             throw CommandFailure("\(fault); add --allow-damage to restore what is left")
         }
         for fault in survey.faults { StandardStream.note("warning: \(fault)") }
-        let count = try await options.withClient(durability.apply) { client throws(CommandFailure) in
+        let count = try await options.withClient { client throws(CommandFailure) in
             try await Transfer.run(transferOptions) { transfer throws(CommandFailure) in
                 try await raiseVersions(above: survey.greatestVersion, client, transfer)
                 do throws(CommandFailure) { return try await set(archive.batches(survey), client, transfer) } catch {

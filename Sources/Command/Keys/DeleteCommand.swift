@@ -40,7 +40,7 @@ struct DeleteCommand: AsyncParsableCommand {
     @Flag(help: "Do not ask for confirmation.")
     var yes = false
 
-    @OptionGroup var durability: DurabilityOption
+    @OptionGroup var replicate: ReplicateOption
 
     @OptionGroup var json: JSONOption
 
@@ -50,6 +50,7 @@ struct DeleteCommand: AsyncParsableCommand {
         guard [key != nil, prefix != nil, all].count(where: \.self) == 1 else {
             throw ValidationError("Give one of <key>, --prefix and --all")
         }
+        try replicate.check(options)
         if prefix == "" { throw ValidationError("The prefix is empty; to remove all keys, give --all") }
         if key == nil, get || conditions.condition != .none {
             throw ValidationError("--get and conditions need a single key")
@@ -57,9 +58,10 @@ struct DeleteCommand: AsyncParsableCommand {
     }
 
     func run() async throws {
-        try await options.withAccess(durability.apply) { access in
+        try await options.withAccess(replicate.apply) { access in
             guard let key else { return try await deleteAll(access) }
             let delete = KeyOperation.delete(RawArgument.bytes(of: key), if: conditions.condition, returnsValue: get)
+            try await replicate.prepare(access.client, for: delete.key, options)
             let result = try await access.perform(delete)
             try json.print(KeyDocument(delete, result))
             if result.isRefused { throw CommandFailure.conditionFailed }

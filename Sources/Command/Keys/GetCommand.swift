@@ -38,20 +38,17 @@ struct GetCommand: AsyncParsableCommand {
     @Option(help: ArgumentHelp("Also give the value a new TTL: 250ms, 60s, 7d; or none.", valueName: "ttl"))
     var touch: TTLArgument?
 
-    @OptionGroup var durability: DurabilityOption
-
     @OptionGroup var json: JSONOption
 
     @OptionGroup var options: ClientOptions
 
     func validate() throws {
         if touch != nil, stale { throw ValidationError("Give either --touch or --stale") }
-        if touch == nil, durability.level != nil { throw ValidationError("--durability needs --touch") }
     }
 
     func run() async throws {
         let key = RawArgument.bytes(of: key)
-        let value = try await options.withAccess(durability.apply, staleAllowed: stale) { access in
+        let value = try await options.withAccess(staleAllowed: stale) { access in
             guard json.isOn || showTtl || showVersion || touch != nil else { return try await access.get(key) }
             let entry = try await entry(of: key, access)
             if let entry, showVersion { StandardStream.note("version \(entry.version)") }

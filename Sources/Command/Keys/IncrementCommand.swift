@@ -33,8 +33,6 @@ struct IncrementCommand: AsyncParsableCommand {
     @Option(parsing: .unconditional, help: "Refuse a sum above this; with a negative amount, below it.")
     var limit: Int64?
 
-    @OptionGroup var durability: DurabilityOption
-
     @OptionGroup var json: JSONOption
 
     @OptionGroup var options: ClientOptions
@@ -56,7 +54,7 @@ struct IncrementCommand: AsyncParsableCommand {
 
     func run() async throws {
         let increment = KeyOperation.increment(RawArgument.bytes(of: key), by: amount!, limit: limit, ttl: ttl)
-        let result = try await options.withAccess(durability.apply) { try await $0.perform(increment) }
+        let result = try await options.withAccess { try await $0.perform(increment) }
         try json.print(KeyDocument(increment, result), or: result.isRefused ? "" : "\(result.counter)\n")
         if result.isRefused, let limit {
             let end = result.ttl.map { "; it expires in \($0.shortDescription)" } ?? ""

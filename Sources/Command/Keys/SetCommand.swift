@@ -50,10 +50,7 @@ struct SetCommand: AsyncParsableCommand {
     @Flag(help: "Print the new version, as a line on standard error: 'version …'.")
     var showVersion = false
 
-    @Flag(help: "Send the Set to all replicas at once. That saves a round trip between zones, unless it is durable.")
-    var replicate = false
-
-    @OptionGroup var durability: DurabilityOption
+    @OptionGroup var replicate: ReplicateOption
 
     @OptionGroup var json: JSONOption
 
@@ -63,11 +60,7 @@ struct SetCommand: AsyncParsableCommand {
         if ifAbsent, conditions.condition != .none {
             throw ValidationError("Give either --if-absent or another condition")
         }
-        if replicate, !isPlain || options.node != nil {
-            throw ValidationError(
-                "--replicate does not go with a condition, --keep-ttl, --get, --show-version or --node"
-            )
-        }
+        try replicate.check(options)
         for word in ttlMilliseconds where word.hasPrefix("-") && Int64(word) == nil {
             throw UsageAdvice.unknownOption(word, of: Self.self)
         }
@@ -84,23 +77,14 @@ struct SetCommand: AsyncParsableCommand {
         }
     }
 
-    /// Whether the Set has no condition, does not keep the TTL, and returns nothing, as --replicate requires.
-    private var isPlain: Bool { !ifAbsent && conditions.condition == .none && !showVersion && !keepTtl && !get }
-
     func run() async throws {
         let value = value == "-" ? try StandardStream.readInput() : RawArgument.bytes(of: value)
         let ttl = ttl ?? ttlMilliseconds.first.flatMap(TTLArgument.init(milliseconds:))
-        let configure = { (configuration: inout ShardKVClient.Configuration) in
-            durability.apply(to: &configuration)
-            configuration.replicatesSets = replicate
-        }
         let (key, condition) = (RawArgument.bytes(of: key), ifAbsent ? .absent : conditions.condition)
         var set = KeyOperation.set(key, value, ttl: ttl?.duration, keepsTTL: keepTtl, if: condition, returnsValue: get)
-        set.returnsVersion = showVersion || json.isOn && !replicate
-        let result = try await options.withAccess(configure) { access in
-            // `explain` fetches the shard's replicas and the servers' key mapping, which the client needs before it can
-            // send a Set to all replicas itself.
-            if replicate { _ = try await access.client.explain(key, timeout: options.plainTimeout) }
+        set.returnsVersion = showVersion || json.isOn
+        let result = try await options.withAccess(replicate.apply) { access in
+            try await replicate.prepare(access.client, for: key, options)
             return try await access.perform(set)
         }
         try json.print(KeyDocument(set, result))

@@ -30,8 +30,6 @@ struct TouchCommand: AsyncParsableCommand {
 
     @OptionGroup var conditions: ConditionOptions
 
-    @OptionGroup var durability: DurabilityOption
-
     @OptionGroup var json: JSONOption
 
     @OptionGroup var options: ClientOptions
@@ -45,7 +43,7 @@ struct TouchCommand: AsyncParsableCommand {
     func run() async throws {
         let duration = (ttl ?? ttlOption)?.duration
         let touch = KeyOperation.touch(RawArgument.bytes(of: key), ttl: duration, if: conditions.condition)
-        let result = try await options.withAccess(durability.apply) { try await $0.perform(touch) }
+        let result = try await options.withAccess { try await $0.perform(touch) }
         try json.print(KeyDocument(touch, result))
         if result.isRefused { throw CommandFailure.conditionFailed }
         if !result.wasFound { throw CommandFailure("nothing has changed: the key has no value", exitCode: 1) }

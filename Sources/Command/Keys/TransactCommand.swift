@@ -24,8 +24,6 @@ struct TransactCommand: AsyncParsableCommand {
     @Argument(parsing: .allUnrecognized, help: "The transaction.")
     var words: [String] = []
 
-    @OptionGroup var durability: DurabilityOption
-
     @OptionGroup var json: JSONOption
 
     @OptionGroup var options: ClientOptions
@@ -53,7 +51,7 @@ struct TransactCommand: AsyncParsableCommand {
 
     func run() async throws {
         let transaction = try transaction()
-        let outcome = try await options.withAccess(durability.apply) { try await $0.commit(transaction) }
+        let outcome = try await options.withAccess { try await $0.commit(transaction) }
         let results = zip(outcome.succeeded ? transaction.then : transaction.otherwise, outcome.results)
         try StandardStream.output.writeReply(
             json.isOn

@@ -12,7 +12,6 @@ package protocol MutationRequest: RequestMessage where Response == MutationRespo
     var call: CallID { get set }
     /// The textual id that applications send instead of `call`.
     var requestID: String { get }
-    var durability: DurabilityLevel { get set }
 }
 
 extension MutationRequest {
@@ -60,13 +59,6 @@ extension GeneratedMessage {
     }
 }
 
-extension SetRequest {
-    /// Calls `body` with the request as a protobuf-c struct, which is valid only during the call.
-    package func withUnpacked<Result>(_ body: (UnsafePointer<Kv__SetRequest>) -> Result) -> Result {
-        withCMessage(body)
-    }
-}
-
 extension LockRequest {
     /// Calls `body` with the request as a protobuf-c struct, which is valid only during the call.
     package func withUnpacked<Result>(_ body: (UnsafePointer<Kv__LockRequest>) -> Result) -> Result {
@@ -74,36 +66,11 @@ extension LockRequest {
     }
 }
 
-/// A request with the payload of a SetRequest, but its own method.
-package protocol WrappedSetRequest: RequestMessage {
-    var set: SetRequest { get }
-    init(_ set: SetRequest)
-}
-
-extension WrappedSetRequest {
-    package var maxEncodedBytes: Int { self.set.maxEncodedBytes }
-    package func encode(to bytes: UnsafeMutableRawPointer) -> Int { set.encode(to: bytes) }
-    package init(decoding bytes: UnsafeRawBufferPointer) throws(RPCError) { self.init(try SetRequest(decoding: bytes)) }
-}
-
-/// A Set that the replicating client sends directly to all replicas of a shard in parallel.
-package struct ReplicateSetRequest: WrappedSetRequest, Hashable {
-    package typealias Response = ReplicateSetResponse
-    package static var method: Method { .replicateSet }
-
-    package var set: SetRequest
-
-    package init(_ set: SetRequest) { self.set = set }
-}
-
-/// A Set that a replica received directly from a replicating client, and now forwards to the primary.
-package struct PassOnRequest: WrappedSetRequest, Hashable {
-    package typealias Response = MutationResponse
-    package static var method: Method { .passOn }
-
-    package var set: SetRequest
-
-    package init(_ set: SetRequest) { self.set = set }
+extension ReplicateRequest {
+    /// The copy of `write` that a replicating client sends to the members other than the primary.
+    package init<Write: MutationRequest>(_ write: Write, shard: Int) {
+        self.init(shard: shard, writeMethod: .init(Write.method.rawValue), write: write.encoded())
+    }
 }
 
 extension CallID {

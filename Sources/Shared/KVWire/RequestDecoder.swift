@@ -46,7 +46,6 @@ package final class RequestDecoder {
         kv__get_request__unpack(allocator, payload.count, payload.start)
     }
 
-    /// Unpacks a SetRequest, which is the payload of Set, ReplicateSet and PassOn.
     package func set(_ payload: UnsafeRawBufferPointer) -> UnsafeMutablePointer<Kv__SetRequest>? {
         kv__set_request__unpack(allocator, payload.count, payload.start)
     }

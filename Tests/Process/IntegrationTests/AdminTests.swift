@@ -56,8 +56,8 @@ extension ProcessTests {
             let place = source == "--shardmap" ? cluster.mapPath : "127.0.0.1:\(cluster.port("n1"))"
             #expect(try await shardkv("set", "plain", "value", source, place).exitCode == 0)
             #expect(try await shardkv("set", "replicated", "value", "--replicate", source, place).exitCode == 0)
-            try await eventually("n2 has read one ReplicateSet") {
-                try ask(port, "GET /metrics").contains("\nshardkv_requests_total{method=\"ReplicateSet\"} 1\n")
+            try await eventually("n2 has read one Replicate") {
+                try ask(port, "GET /metrics").contains("\nshardkv_requests_total{method=\"Replicate\"} 1\n")
             }
         }
 

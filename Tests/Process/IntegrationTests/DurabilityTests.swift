@@ -91,7 +91,6 @@ extension ProcessTests {
             #expect(try await cluster.shell(["get old", "get new"]) == ["(nil)", "value"])
         }
 
-        /// The other servers write to their disks within a second: the cluster is killed before.
         @Test func aDurableWriteStaysDurableOnItsWayToThePrimary() async throws {
             let cluster = try Cluster.minimal(nodes: 3, shards: Self.owners, keepsData: true)
             try await cluster.waitReady()
@@ -101,11 +100,11 @@ extension ProcessTests {
                 for index in 0..<6 {
                     let key = Array("\(node)-\(index)".utf8)
                     do {
-                        _ = try await replica.set(key, key, options: WriteOptions(durability: .durable))
+                        try await replica.set(key, key)
                     } catch {
                         // A node that has no replica of the shard names those that have.
                         #expect(error.code == .notFound, "\(error)")
-                        _ = try await client.set(key, key, options: WriteOptions(durability: .durable))
+                        try await client.set(key, key)
                     }
                 }
             }
@@ -134,47 +133,29 @@ extension ProcessTests {
             func problems() async throws -> Bool {
                 try await shardkv("status", "--shardmap", cluster.mapPath).text.contains("the disk of n1")
             }
-            let client = try ShardKVClient(configuration: .init(shardMap: .file(path: cluster.mapPath)))
-            let key = Array("durable".utf8)
-            _ = try await client.set(key, key, options: WriteOptions(durability: .durable))
+            func setLevel(_ level: String) async throws {
+                #expect(try await cluster.run("settings", "--durability", level).exitCode == 0)
+            }
+            #expect(try await cluster.set("durable", "1").exitCode == 0)
 
             // Small files, such as the one with the server's own words, still grow.
             try await limit("4096")
             #expect(try await cluster.shell(["set a 1", "get a"]) == ["OK", "1"])
             try await eventually("the status tells of the disk") { try await problems() }
-            await #expect(throws: ShardKVError.self) {
-                _ = try await client.set(key, [1], options: WriteOptions(durability: .durable))
-            }
+            try await setLevel("durable")
+            #expect(try await cluster.set("durable", "2").exitCode != 0)
+            try await setLevel("logged")
             #expect(try await cluster.shell(["set b 2", "get b", "delete durable"]) == ["OK", "2", "OK"])
             #expect(cluster.server("n1").errors.contains("continues in memory"), "\(cluster.logs)")
 
             try await limit("unlimited")
             try await eventually("the disk has everything again") { try await !problems() }
-            _ = try await client.set([2], [2], options: WriteOptions(durability: .durable))
-            await client.close()
+            try await setLevel("durable")
+            #expect(try await cluster.set("c", "3").exitCode == 0)
             try await cluster.stopAll(SIGKILL)
             try cluster.start("n1")
             try await cluster.waitReady()
             #expect(try await cluster.shell(["get a", "get b", "get durable"]) == ["1", "2", "(nil)"])
-        }
-
-        @Test(arguments: [[1, 2], [2, 1]]) func aReplicaWithoutADiskTakesOnlyTheLevelMemory(owners: [Int]) async throws
-        {
-            let cluster = try Cluster.minimal(nodes: 2, shards: [owners], starts: false)
-            // Either node may be the first, which sets the cluster's level.
-            try cluster.start("n1", options: ["--data-dir", cluster.dataPath("n1"), "--durability", "memory"])
-            try cluster.start("n2")
-            try await cluster.waitReady()
-            for command in [["set", "k", "2"], ["delete", "k"], ["incr", "k"], ["set", "k", "2", "--node=n2"]] {
-                let run = { try await RunningProcess(command + ["--shardmap", cluster.mapPath, $0]).finish() }
-                #expect(try await cluster.set("k", "1").exitCode == 0)
-                for level in ["logged", "durable"] {
-                    let refused = try await run("--durability=\(level)")
-                    #expect(refused.errors.contains("there is none on n2: start all servers with --data-dir"))
-                }
-                #expect(try await cluster.get("k").text == "1")
-                #expect(try await run("--durability=memory").exitCode == 0)
-            }
         }
 
         @Test(arguments: ["logged", "durable"]) func aRemovedDirectoryTakesNoDurableWrite(level: String) async throws {
@@ -188,16 +169,13 @@ extension ProcessTests {
             try await eventually("it is removed") {
                 (try? FileManager.default.removeItem(atPath: cluster.dataPath("n1"))) != nil
             }
-            #expect(try await cluster.set("k", "v", "--durability=durable").exitCode != 0)
-            #expect(try await cluster.set("k", "v", "--durability=logged").exitCode == 0)
-            #expect(try await cluster.set("k", "v", "--durability=memory").exitCode == 0)
             #expect((try await cluster.set("k", "v").exitCode == 0) == (level == "logged"))
         }
 
         @Test func aDirectoryForgetsTheShardsThatHaveMovedAway() async throws {
             let cluster = try Cluster.minimal(nodes: 2, shards: [[1]], options: ["--log-level=debug"], keepsData: true)
             try await cluster.waitReady()
-            #expect(try await cluster.set("k", "v", "--durability=durable").exitCode == 0)
+            #expect(try await cluster.set("k", "v").exitCode == 0)
             try cluster.writeMap([[2]])
             try await eventually("n1 has left") { cluster.server("n1").errors.contains("shard 1: left") }
             try await cluster.stopAll(SIGTERM)
@@ -238,7 +216,7 @@ extension ProcessTests {
         @Test func oneCommandRecoversAllShardsThatWaitForANode() async throws {
             let cluster = try Cluster.minimal(nodes: 2, shards: [[1, 2], [2, 1]], keepsData: true)
             try await cluster.waitReady()
-            #expect(try await cluster.set("k", "v", "--durability=durable").exitCode == 0)
+            #expect(try await cluster.set("k", "v").exitCode == 0)
             cluster.server("n2").signal(SIGTERM)
             _ = try await cluster.server("n2").finish()
             cluster.server("n1").signal(SIGKILL)

@@ -68,7 +68,7 @@ extension ProcessTests {
             try await run("watch visits --existing --count 1", prints: "set visits 3")
             try await run("lock job -- echo held", prints: "held")
             try await run("explain visits", prints: "routed")
-            try await run("set color green --replicate --durability logged")
+            try await run("set color green --replicate")
             try await run("backup \(backup)", prints: "2 records")
             try await run("delete color")
             try await run("restore \(backup)", prints: "2 records")

@@ -20,7 +20,7 @@ RATES = {"get_qps": 100, "set_qps": 100, "max_pending": 8, "num_keys": 50, "time
 LOADS = {
     "a TTL of 300 ms": {"ttl": "300ms"},
     "replicated Sets": {"ttl": "none", "replicate": True},
-    "durable Sets": {"ttl": "none", "durability": "durable", "value_bytes": "2KiB"},
+    "large Sets": {"ttl": "none", "value_bytes": "2KiB"},
 }
 GRPC = "gRPC without call ids, at all nodes (responses of any status)"
 REPORT = """# Data races
@@ -105,7 +105,7 @@ def main() -> None:
     parser.add_argument("--result", type=Path)
     options = parser.parse_args()
     bare = {"shard_map": in_a_ring(3, 3), "etcd_members": 0, "secure": False, "admin": False}
-    with Cluster(**bare, grpc=True, options={"threads": 2, "durability": "logged"}, start=False) as cluster:
+    with Cluster(**bare, grpc=True, options={"threads": 2}, start=False) as cluster:
         for node in cluster.nodes.values():
             node.program = [options.server]
             node.environment["TSAN_OPTIONS"] = f"log_path={cluster.folder}/race history_size=4"

@@ -120,8 +120,8 @@ package struct RequestFuzzer: Sendable {
 
     private mutating func count(of field: ProtobufCFieldDescriptor, depth: Int) -> Int {
         if random.chance(0.03) { return 2 }
-        // Most Sets with one of these fields write nothing, or cannot be replicated by a client.
-        let rare = ["condition", "with_version", "with_old_value", "keep_ttl", "durability", "copy"]
+        // Most Sets with one of these fields write nothing.
+        let rare = ["condition", "with_version", "with_old_value", "keep_ttl", "copy"]
         let name = String(cString: field.name)
         if rare.contains(name) { return random.chance(0.2) ? 1 : 0 }
         // A transaction's operations have no call id, and a watch has only one beginning.

@@ -71,7 +71,7 @@ package struct History: Sendable {
                 }
                 // Every call that may have a lower number has ended by then.
                 let quiet = calls.lazy.filter { $0.span.begin <= write.call!.end }.map(\.call!.end).max()!
-                let later = calls.lazy.filter { $0.span.begin > quiet && $0.outcome == .done && !$0.call!.isReplicated }
+                let later = calls.lazy.filter { $0.span.begin > quiet && $0.outcome == .done }
                 closed[index].span.end = later.map(\.span.end).min() ?? Span.never
             }
         }

@@ -131,11 +131,9 @@ struct KeyChecker {
         var ends: [[UInt8]: UInt64] = [:]
         for operation in operations where operation.ttlMilliseconds > 0 && operation.outcome == .done {
             guard let value = operation.value else { continue }
-            let seen = numbers[value].flatMap { search.firstSeen[$0] }
-            guard let committed = operation.call?.isReplicated == true ? seen : operation.span.end else { continue }
             let life = Double(operation.ttlMilliseconds) * (1 + tolerance.drift) * 1000
             let late = tolerance.lateMilliseconds + tolerance.lateValues[value, default: 0]
-            ends[value] = committed + UInt64(life) + late * 1000
+            ends[value] = operation.span.end + UInt64(life) + late * 1000
         }
         for operation in operations {
             if case .read(let value?) = operation.action, let end = ends[value], operation.span.begin > end {

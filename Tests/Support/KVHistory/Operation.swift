@@ -29,13 +29,10 @@ package struct Operation: Sendable, Hashable {
         package var series: String
         /// When the client stopped sending it.
         package var end: UInt64
-        /// The client sent it to all replicas, so it may have been done before it was committed.
-        package var isReplicated: Bool
 
-        package init(series: String, end: UInt64, isReplicated: Bool = false) {
+        package init(series: String, end: UInt64) {
             self.series = series
             self.end = end
-            self.isReplicated = isReplicated
         }
     }
 

@@ -12,11 +12,8 @@ struct VersionChecker {
     func violation() -> Violation? {
         var ofValue: [[UInt8]: Operation] = [:]
         var ofVersion: [UInt64: Operation] = [:]
-        let revived = Set(readsOfReplayedSets())
-        let revivedValues = Set(revived.compactMap { $0.value })
         for operation in operations where operation.version != 0 {
-            let isRevived = revived.contains(operation)
-            if !isRevived, let other = ofValue[operation.value!], other.version != operation.version {
+            if let other = ofValue[operation.value!], other.version != operation.version {
                 return Violation(operation: operation, description: "a call took effect twice: \(other) \(operation)")
             }
             if let other = ofVersion[operation.version], other.value != operation.value {
@@ -25,13 +22,11 @@ struct VersionChecker {
                     description: "two values have one version: \(other) \(operation)"
                 )
             }
-            if !isRevived { ofValue[operation.value!] = operation }
+            ofValue[operation.value!] = operation
             ofVersion[operation.version] = operation
         }
         let versioned = operations.compactMap { operation -> Operation? in
             if operation.version != 0 { return operation }
-            // Nobody can tell which of the two versions it saw.
-            if !operation.isWrite, revivedValues.contains(operation.value!) { return nil }
             var operation = operation
             operation.version = ofValue[operation.value!]?.version ?? 0
             return operation.version == 0 ? nil : operation
@@ -44,14 +39,6 @@ struct VersionChecker {
             }
         }
         return firstDecrease(in: versioned)
-    }
-
-    /// A recovery executes the Sets of a witness under a new version. Their first effect is lost (S12).
-    private func readsOfReplayedSets() -> [Operation] {
-        operations.filter { $0.isWrite && $0.call?.isReplicated == true }.flatMap { write -> [Operation] in
-            guard let setback = setbacks.first(where: { !$0.precedes(write.span) }) else { return [] }
-            return operations.filter { !$0.isWrite && $0.value == write.value && !$0.span.precedes(setback) }
-        }
     }
 
     /// An operation with a lower version than one that had ended before it began.

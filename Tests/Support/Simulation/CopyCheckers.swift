@@ -44,17 +44,16 @@ final class CopyCheckers {
     /// A process has answered a request with success. That is a promise, even if the answer does not arrive.
     func note<Request: RequestMessage>(_ response: Request.Response, to request: Request, by process: SimulatedProcess)
     {
-        let replicated = request as? ReplicateSetRequest
-        guard let write = replicated?.set ?? request as? any MutationRequest else { return }
+        if let copy = request as? ReplicateRequest, let receipt = response as? Receipt {
+            return self[copy.shard].note(receipt, by: process.name)
+        }
+        guard let write = request as? any MutationRequest else { return }
         let checker = self[write.key.withUnsafeBytes { cluster.identity.routing.shard(of: $0) }]
         let call = StreamTree.Call(client: write.call.client, number: write.call.number)
-        let level = write.durability
-        if let response = response as? ReplicateSetResponse {
-            if response.isTaken { checker.noteTaken(call, in: write.view, by: process.name, level: level) }
-        } else if !write.call.isNone {
-            checker.noteAnswer(to: call, by: process.number, level: level)
+        if !write.call.isNone {
+            checker.noteAnswer(to: call, by: process.number)
         } else if write is SetRequest, let response = response as? MutationResponse, !response.isConditionFailed {
-            checker.noteAnswer(with: response.version, level: level)
+            checker.noteAnswer(with: response.version)
         }
     }
 

@@ -294,18 +294,14 @@ final class Faults {
         }
     }
 
-    /// R1: without a proof of membership nobody has a Set executed by a method for servers.
+    /// R1: without a proof of membership nobody may call a method for servers.
     private func intrude() {
         guard let name = anyNode() else { return }
         happened("stranger")
-        let request = SetRequest(
-            key: scenario.key(scenario.load.contents.key(&random)),
-            value: Array("a stranger's".utf8),
-            view: 1,
-            call: CallID(client: random.next() | 1, number: 0, firstOpen: 0, began: cluster.wall(name))
-        )
         let sender = SimulatedCluster.strangers.randomElement(using: &random)!
-        cluster.send(PassOnRequest(request), from: sender, to: name, timeoutMilliseconds: 1000) { _ in }
+        cluster.send(GetCommitsRequest(), from: sender, to: name, timeoutMilliseconds: 1000) { [cluster] result in
+            if case .success = result { cluster.faults.append("\(name) lets a stranger call a method for servers") }
+        }
     }
 
     // MARK: Maps and the registry

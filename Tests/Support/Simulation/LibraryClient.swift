@@ -13,11 +13,9 @@ package import KVWire
 package final class LibraryClient: StoreClient {
     package let name: String
     package let numbersCalls = true
-    package let replicatesSets: Bool
     private let client: ClusterClient<SimulatedSender, SimulatedTime>
 
-    package init(_ name: String, cluster: SimulatedCluster, map: ShardMap, replicatesSets: Bool) {
-        self.replicatesSets = replicatesSets
+    package init(_ name: String, cluster: SimulatedCluster, map: ShardMap, replicatesWrites: Bool) {
         self.name = name
         let random = Random(SeededRandom(seed: cluster.random.next()))
         client = ClusterClient(
@@ -25,7 +23,7 @@ package final class LibraryClient: StoreClient {
             sender: SimulatedSender(name, cluster: cluster),
             time: SimulatedTime(name, cluster: cluster),
             random: RandomSource { random.numbers.next() },
-            replicatesSets: replicatesSets
+            replicatesWrites: replicatesWrites
         )
     }
 

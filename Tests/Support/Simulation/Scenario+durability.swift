@@ -1,6 +1,5 @@
 internal import KVHistory
-package import KVSharding
-package import KVWire
+internal import KVSharding
 
 extension Scenario {
     /// A disk that needs time for what it writes, so that the log falls behind and may drop records.
@@ -19,7 +18,7 @@ extension Scenario {
         case runsCutOff
     }
 
-    /// Draws the levels of durability, the event loops, the disks' speeds, and the faults that end in a recovery.
+    /// Draws the level of durability, the event loops, the disks' speeds, and the faults that end in a recovery.
     mutating func drawDurability() {
         var random = SeededRandom.stream(40, of: seed)
         func pause(_ chance: Double) -> ClosedRange<Int>? {
@@ -29,7 +28,6 @@ extension Scenario {
         loopCount = random.chance(0.5) ? 1 : random.number(2...3)
         (rates.killOfAll, rates.stopsInTurn) = (pause(hasDisks ? 0.3 : 0.05), pause(0.2))
         isDurable = random.chance(0.65)
-        if random.chance(0.4) { load.namedLevelShare = random.chance(0.5) ? 0.1 : 0.6 }
         if random.chance(0.5) { flushMilliseconds = UInt64(random.number(100...500)) }
         guard hasDisks else { return }
         rates.level = pause(0.2)
@@ -49,11 +47,5 @@ extension Scenario {
             stallsCopies: false,
             outage: Outage.allCases.randomElement(using: &random)
         )
-    }
-
-    /// The level that one write names.
-    package func drawLevel(_ random: inout SeededRandom) -> DurabilityLevel {
-        guard random.chance(load.namedLevelShare) else { return .ofServer }
-        return hasDisks ? [.memory, .logged, .durable].randomElement(using: &random)! : .memory
     }
 }

@@ -49,8 +49,6 @@ package struct Scenario: Sendable {
         package var expiringShare: Double
         /// How long a call may take.
         package var callMilliseconds: Int
-        /// The share of the writes that name their own level of durability.
-        package var namedLevelShare = 0.0
     }
 
     /// A client that leaves everything to the servers.

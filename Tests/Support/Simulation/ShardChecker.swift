@@ -11,13 +11,7 @@ internal import KVWire
 /// - An acknowledged write is lost only in a recovery that reports it, and only if no copy is left that must have it.
 final class ShardChecker {
     private struct Acknowledgement {
-        enum Write {
-            case entry(Version)
-            /// All replicas of a view have taken it. Any entry of the call counts.
-            case replicatedSet(StreamTree.Call)
-        }
-
-        var write: Write
+        var version: Version
         var stream: UInt64
         var isDurable: Bool
         var instant: UInt64
@@ -38,7 +32,6 @@ final class ShardChecker {
         var oldTip: Version
         var root: Version
         var isMixed: Bool
-        /// Its opening entry, which follows the Sets that the primary had witnessed.
         var opening: Version?
     }
 
@@ -56,8 +49,8 @@ final class ShardChecker {
     private var lastEntries: [UInt64: Version] = [:]
     private var acknowledgements: [Acknowledgement] = []
     private var answeredCalls: Set<StreamTree.Call> = []
-    /// The nodes that have taken each replicated Set, by view.
-    private var takers: [StreamTree.Call: [UInt64: Set<String>]] = [:]
+    /// The nodes that have sent a receipt for each entry.
+    private var receipts: [Version: Set<String>] = [:]
     private var failures: [String] = []
     /// The recoveries, by kind.
     private(set) var counts: [String: Int] = [:]
@@ -156,34 +149,30 @@ final class ShardChecker {
     // MARK: Answers
 
     /// A process has answered a call. The first answer is that of a primary that has executed it, or has its entry.
-    func noteAnswer(to call: StreamTree.Call, by process: UInt64, level: DurabilityLevel) {
+    func noteAnswer(to call: StreamTree.Call, by process: UInt64) {
         guard var versions = tree.versionsOfCalls[call], answeredCalls.insert(call).inserted else { return }
         if versions.count > 1 {
             let branch = tree.branch(to: lastEntries[process] ?? .none)
             versions = versions.filter(branch.versions.contains)
         }
-        if let version = versions.max() { noteAnswer(with: version, level: level) }
+        if let version = versions.max() { noteAnswer(with: version) }
     }
 
-    func noteAnswer(with version: Version, level: DurabilityLevel) {
+    func noteAnswer(with version: Version) {
         guard let entry = tree.entries[version], !entry.keys.isEmpty else { return }
-        acknowledge(.entry(version), stream: entry.stream, level: level, since: entry.time)
-    }
-
-    /// S10: a replicated Set is done when all replicas of a view have taken it.
-    func noteTaken(_ call: StreamTree.Call, in number: UInt64, by node: String, level: DurabilityLevel) {
-        guard takers[call, default: [:]][number, default: []].insert(node).inserted, let view = views[number],
-            takers[call]?[number] == Set(view.replicas.map(\.node))
-        else { return }
-        acknowledge(.replicatedSet(call), stream: view.streamStart, level: level, since: cluster.now)
-    }
-
-    /// - Parameter since: when the write was executed. If the cluster's level has changed since, the lower one counts.
-    private func acknowledge(_ write: Acknowledgement.Write, stream: UInt64, level: DurabilityLevel, since: UInt64) {
-        let isDurable = level == .durable || level == .ofServer && cluster.durableSince ?? .max < since
+        // If the cluster's level has changed since the write was executed, the lower one counts.
+        let isDurable = cluster.durableSince ?? .max < entry.time
         acknowledgements.append(
-            Acknowledgement(write: write, stream: stream, isDurable: isDurable, instant: cluster.instant())
+            Acknowledgement(version: version, stream: entry.stream, isDurable: isDurable, instant: cluster.instant())
         )
+    }
+
+    /// S10: a write is acknowledged when all followers of a view have sent a receipt.
+    func note(_ receipt: Receipt, by node: String) {
+        guard !receipt.version.isNone, receipts[receipt.version, default: []].insert(node).inserted,
+            let view = views[receipt.view], receipts[receipt.version] == Set(view.members.dropFirst().map(\.node))
+        else { return }
+        noteAnswer(with: receipt.version)
     }
 
     // MARK: The verdict
@@ -219,22 +208,14 @@ final class ShardChecker {
         return isReported ? nil : "and does not report it"
     }
 
-    private func versions(of write: Acknowledgement) -> [Version] {
-        switch write.write {
-        case .entry(let version): [version]
-        case .replicatedSet(let call): tree.versionsOfCalls[call] ?? []
-        }
-    }
-
     private func has(_ write: Acknowledgement, _ branch: StreamTree.Branch) -> Bool {
-        versions(of: write).contains { tree.contains($0, in: branch) }
+        tree.contains(write.version, in: branch)
     }
 
     private func describe(_ write: Acknowledgement) -> String {
-        let kind = if case .replicatedSet = write.write { "replicated Set" } else { "write" }
-        let version = versions(of: write).first ?? .none
+        let version = write.version
         let keys = tree.names(of: tree.entries[version]?.keys ?? [])
-        return "the \(write.isDurable ? "durable " : "")\(kind) \(version.place) of \(keys) "
+        return "the \(write.isDurable ? "durable " : "")write \(version.place) of \(keys) "
             + "(acknowledged at \(write.instant / 1000 - SimulatedCluster.beginning))"
     }
 }

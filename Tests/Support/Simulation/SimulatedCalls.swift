@@ -355,7 +355,6 @@ final class SimulatedCalls {
             }
         }
         name(began: cluster.wall("caller"))
-        request.durability = scenario.drawLevel(&random)
         underWay += 1
         ask()
     }

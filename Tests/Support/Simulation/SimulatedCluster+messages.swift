@@ -91,7 +91,7 @@ extension SimulatedCluster {
         return page.copy == nil ? nil : page
     }
 
-    private static let writes: [Method] = [.set, .delete, .replicateSet, .increment, .touch, .transact, .lock, .run]
+    private static let writes: [Method] = [.set, .delete, .replicate, .increment, .touch, .transact, .lock, .run]
 
     private func observe<Request: RequestMessage>(_ request: Request, _ result: Result<Request.Response, RPCError>) {
         switch result {

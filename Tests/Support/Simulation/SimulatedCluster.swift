@@ -98,7 +98,7 @@ package final class SimulatedCluster: @unchecked Sendable {
     package private(set) var losses: [Loss] = []
     package private(set) var viewCount = 0
     /// What must not happen whatever becomes of the machines.
-    package private(set) var faults: [String] = []
+    package internal(set) var faults: [String] = []
 
     package init(
         seed: UInt64,

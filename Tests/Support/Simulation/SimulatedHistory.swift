@@ -77,7 +77,7 @@ package struct SimulatedHistory: Sendable {
                 name,
                 cluster: cluster,
                 map: cluster.map ?? scenario.lastMap,
-                replicatesSets: replicates
+                replicatesWrites: replicates
             )
         }
         let load = SimulatedLoad(scenario, cluster, clients)
@@ -145,9 +145,6 @@ package struct SimulatedHistory: Sendable {
         load.stop()
         // A call that began under faults may still fail.
         _ = cluster.run(atMost: 10_000) { load.underWay == 0 }
-        // Clocks stay wrong, so a client's first replicated Set at a new primary may end in doubt
-        // (docs/consistency.md).
-        if scenario.rates.clock != nil, !scenario.replicatingClients.isEmpty { _ = probe(cluster, load, clients) }
         report.failures += probe(cluster, load, clients)
         // R8 drops a replica unless two heartbeats in a row are answered within half a lease.
         cluster.network.conditions.delayMilliseconds = cluster.network.conditions.delayMilliseconds

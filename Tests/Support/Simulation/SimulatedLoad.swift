@@ -119,15 +119,13 @@ final class SimulatedLoad {
     ) {
         lastValue += 1
         let value = isDelete ? [] : scenario.load.contents.value("v\(lastValue)", &random)
-        let mayReplicate = client.replicatesSets && !isDelete && condition == nil && random.chance(0.9)
-        var request = SetRequest(
+        let request = SetRequest(
             key: key,
             value: value,
             ttlMilliseconds: Int64(life),
             condition: condition,
-            withVersion: !mayReplicate
+            withVersion: true
         )
-        request.durability = scenario.drawLevel(&random)
         let begin = cluster.instant()
         underWay += 1
         client.write(request, isDelete: isDelete, timeoutMilliseconds: callMilliseconds) { [self] end in
@@ -142,11 +140,7 @@ final class SimulatedLoad {
                 span: Span(begin, cluster.instant())
             )
             if client.numbersCalls {
-                operation.call = Operation.Call(
-                    series: client.name,
-                    end: operation.span.end,
-                    isReplicated: mayReplicate
-                )
+                operation.call = Operation.Call(series: client.name, end: operation.span.end)
             }
             switch end {
             case .done(let version):

@@ -5,7 +5,6 @@ internal import KVWire
 final class SmallestClient: StoreClient {
     let name: String
     let numbersCalls = false
-    let replicatesSets = false
     private let kind: Scenario.SmallClient
     private let cluster: SimulatedCluster
     private let nodes: [String]

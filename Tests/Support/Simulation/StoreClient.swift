@@ -6,17 +6,14 @@ package protocol StoreClient: AnyObject {
     var name: String { get }
     /// It numbers its calls, so that a later one closes the earlier ones.
     var numbersCalls: Bool { get }
-    /// It sends plain Sets to all replicas.
-    var replicatesSets: Bool { get }
     func get(_ key: [UInt8], timeoutMilliseconds: UInt64, _ done: @escaping (GetResponse?) -> Void)
     func write(_ request: SetRequest, isDelete: Bool, timeoutMilliseconds: UInt64, _ done: @escaping (WriteEnd) -> Void)
 }
 
 extension DeleteRequest {
-    /// With the key, the call, the condition and the level of a Set.
+    /// With the key, the call and the condition of a Set.
     init(like set: SetRequest) {
         self.init(key: set.key, call: set.call, condition: set.condition)
-        durability = set.durability
     }
 }
 

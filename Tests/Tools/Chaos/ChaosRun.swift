@@ -69,7 +69,7 @@ struct ChaosRun {
         var configuration = ShardKVClient.Configuration(shardMap: source)
         configuration.timeout = .seconds(seconds)
         configuration.hedging = number == 1
-        configuration.replicatesSets = scenario.replicatesSets
+        configuration.replicatesWrites = scenario.replicatesWrites
         return try ShardKVClient(configuration: configuration)
     }
 
@@ -86,8 +86,7 @@ struct ChaosRun {
                 store: clients[index],
                 caller: "c\(index + 1).\(caller)",
                 recorder: recorder,
-                series: "c\(index + 1)",
-                replicatesSets: scenario.replicatesSets
+                series: "c\(index + 1)"
             )
         }
         let pause = pauseMilliseconds

@@ -10,7 +10,6 @@ struct RecordingStore: KeyValueStore {
     let recorder: Recorder
     /// Names the client, which all its callers share.
     var series = ""
-    var replicatesSets = false
 
     func get(_ key: [UInt8], options: ReadOptions) async throws(ShardKVError) -> [UInt8]? {
         try await read(key) { () throws(ShardKVError) in (try await store.get(key, options: options), nil) }
@@ -33,15 +32,8 @@ struct RecordingStore: KeyValueStore {
         case .delete: break
         default: throw Self.notRecorded
         }
-        // Only a Set that asks for no version can go to all replicas at once.
-        let isReplicated = replicatesSets && !operation.returnsVersion
         var result = KeyOperation.Outcome()
-        try await write(
-            operation.key,
-            value,
-            WriteOptions(ttl: ttl, if: operation.condition),
-            isReplicated: isReplicated
-        ) {
+        try await write(operation.key, value, WriteOptions(ttl: ttl, if: operation.condition)) {
             () throws(ShardKVError) in
             result = try await store.perform(operation, options: options)
             return (!result.isRefused, result.isRefused ? nil : result.version)
@@ -65,7 +57,7 @@ struct RecordingStore: KeyValueStore {
             if case .set(let value, _, _) = step.action {
                 let condition = condition(WriteOptions(if: transaction.checks[index].condition), of: step.key)
                 let write = Operation(client: caller, key: step.key, action: .write(value, condition), span: span)
-                record(write, result: part.map { ($0 != nil, $0?.version) }, isReplicated: false)
+                record(write, result: part.map { ($0 != nil, $0?.version) })
             } else if case .success(let found?) = part {
                 let value = found.wasFound ? found.value : nil
                 recorder.add(Operation(client: caller, key: step.key, action: .read(value), span: span))
@@ -104,7 +96,6 @@ struct RecordingStore: KeyValueStore {
         _ key: [UInt8],
         _ value: [UInt8]?,
         _ options: WriteOptions,
-        isReplicated: Bool,
         _ call: () async throws(ShardKVError) -> (Bool, Entry.Version?)
     ) async throws(ShardKVError) {
         var operation = Operation(
@@ -117,16 +108,16 @@ struct RecordingStore: KeyValueStore {
         let result: Result<(Bool, Entry.Version?), ShardKVError>
         do { result = .success(try await call()) } catch { result = .failure(error) }
         operation.span.end = recorder.now
-        record(operation, result: result, isReplicated: isReplicated)
+        record(operation, result: result)
         _ = try result.get()
     }
 
     /// - Parameters:
     ///   - write: its span ends when the call returned or threw.
     ///   - result: whether the write was done, and its version.
-    private func record(_ write: Operation, result: Result<(Bool, Entry.Version?), ShardKVError>, isReplicated: Bool) {
+    private func record(_ write: Operation, result: Result<(Bool, Entry.Version?), ShardKVError>) {
         var write = write
-        write.call = Operation.Call(series: series, end: write.span.end, isReplicated: isReplicated)
+        write.call = Operation.Call(series: series, end: write.span.end)
         switch result {
         case .success(let (isDone, version)): (write.outcome, write.version) = (isDone ? .done : .failed, version ?? 0)
         case .failure(let error) where error.isIndeterminate: (write.outcome, write.span.end) = (.unknown, Span.never)

@@ -10,8 +10,8 @@ struct Scenario {
     let contents: Contents
     /// A process is ended only while the cluster is ready. Clusters with disks do not need that.
     let isCareful: Bool
-    /// The clients send plain Sets to all replicas: in every second history.
-    var replicatesSets: Bool { seed % 2 == 1 }
+    /// The clients send their writes to all replicas: in every second history.
+    var replicatesWrites: Bool { seed % 2 == 1 }
     /// The event loops of each server: two in every third history.
     var threads: Int { seed % 3 == 0 ? 2 : 1 }
     /// The maps, in their order.
@@ -49,7 +49,7 @@ struct Scenario {
     var lines: [String] {
         [
             "seed \(seed), \(milliseconds) ms, \(mode), \(contents)\(isCareful ? ", careful" : "")",
-            "\(threads) threads\(replicatesSets ? ", replicating clients" : "")",
+            "\(threads) threads\(replicatesWrites ? ", replicating clients" : "")",
         ]
             + series.maps.enumerated().map { index, owners in
                 "map \(index + 1): \(owners.map { $0.joined(separator: ",") }.joined(separator: " | "))"

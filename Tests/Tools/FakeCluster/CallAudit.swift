@@ -20,9 +20,7 @@ struct CallAudit {
         if call.number == 0 || call.firstOpen != call.number {
             return "call \(call.number) has first_open \(call.firstOpen), though no other call is open"
         }
-        // Only the view may differ between attempts.
-        var write = write
-        write.view = View.Number.none
+        let write = write.contents
         let first = calls[shard]?[call.number] ?? write
         calls[shard, default: [:]][call.number] = first
         return write == first ? nil : "two requests with the call number \(call.number) differ"

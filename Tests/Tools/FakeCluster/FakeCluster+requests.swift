@@ -31,12 +31,12 @@ extension FakeCluster {
             }
             // The rules in force are meant for the command under way.
             let isLate = command != state.commands.current
-            let action = isLate ? FaultAction(kind: .honest) : state.takeAction(node, asked.event)
+            let action = isLate ? FaultAction(kind: .honest) : state.takeAction(node, asked.kind)
             if !isLate, state.first == nil, asked.event != .view { state.first = node }
             var request = Request(
                 command: command,
                 node: node,
-                event: asked.event,
+                event: asked.kind,
                 arrivedAt: now,
                 timeoutMilliseconds: header.auxiliary,
                 call: asked.call
@@ -61,6 +61,12 @@ extension FakeCluster {
         case .value(let value):
             let message = GetResponse(value: value ?? [], wasFound: value != nil)
             return Reaction(bytes: frame(.response, id: header.requestID, message))
+        case .receipt(let entry):
+            let view = question.view.number
+            guard let result = try? state.store.write(question.asked, shard: question.view.shard, clock: question.clock)
+            else { return Reaction(bytes: answer(question, &state)) }
+            let receipt = Receipt(view: view, version: Version(view: view, count: entry), response: result.encoded())
+            return Reaction(bytes: frame(.response, id: header.requestID, receipt))
         case .error(var error, let told):
             error.serverTimeMilliseconds = question.clock
             error.view = told.map { view in
@@ -88,11 +94,12 @@ extension FakeCluster {
     /// The answer of a healthy node.
     private func answer(_ question: Question, _ state: inout State) -> [UInt8] {
         let (id, view) = (question.header.requestID, question.view)
-        switch question.asked.event {
+        switch question.asked.kind {
         case .connect, .view: return frame(.response, id: id, view)
         case _ where !question.isForMember:
             let message = "\(question.node) does not host shard \(view.shard)"
             return response(question.header, RPCError(.notFound, message, reason: .notHosted, view: view))
+        case .replicate: return frame(.response, id: id, Receipt(view: view.number))
         case .get:
             return frame(.response, id: id, state.store.get(question.asked, clock: question.clock))
         case _ where !question.isForPrimary && question.asked.view != View.Number.none:

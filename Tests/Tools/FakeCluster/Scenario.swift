@@ -42,7 +42,7 @@ struct Scenario {
 
 /// What a fake node meets: a new connection, or a request.
 enum NodeEvent: String, CaseIterable {
-    case connect, get, set, delete, view
+    case connect, get, set, delete, replicate, view
 
     var isWrite: Bool { self == .set || self == .delete }
 }
@@ -93,6 +93,8 @@ struct FaultAction {
         case value([UInt8]?)
         /// - Parameter view: the view to send with the error, if any. A view without members stands for the node's own.
         case error(RPCError, view: View?)
+        /// Answers a Replicate as if the primary had replicated the write as this entry of the view.
+        case receipt(entry: UInt32)
         /// Never answers.
         case hang
         /// The connection stays open and carries nothing any more, not even the answer to a PING.

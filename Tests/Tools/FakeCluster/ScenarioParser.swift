@@ -99,6 +99,7 @@ struct ScenarioParser {
         case "answer": return .honest
         case "value": return .value(try line.bytes("a value"))
         case "missing": return .value(nil)
+        case "receipt": return .receipt(entry: try line.number("the entry's number"))
         case "hang": return .hang
         case "dead": return .dead
         case "half": return .half
@@ -152,7 +153,7 @@ struct ScenarioParser {
 extension ScenarioLine {
     /// `get`, `write`, `any`, …
     mutating func events() throws(ScenarioError) -> Set<NodeEvent> {
-        let word = try word("get, set, delete, write, any, view or connect")
+        let word = try word("get, set, delete, write, any, replicate, view or connect")
         switch word {
         case "write": return [.set, .delete]
         case "any": return [.get, .set, .delete]

@@ -48,7 +48,7 @@ struct Asker {
     /// Whether a server may answer OK.
     func may(_ method: Method) -> Bool {
         switch method {
-        case .set, .delete, .replicateSet, .raiseVersions, .increment, .touch, .transact, .lock: mayWrite
+        case .set, .delete, .replicate, .raiseVersions, .increment, .touch, .transact, .lock: mayWrite
         case .get, .getShardContents, .getStatus, .getShardMap, .getView, .authenticate, .scan, .watch, .run: mayRead
         default: false
         }

@@ -9,7 +9,7 @@ and change the durability level. The checker wants three things of each recovery
 - No node that it leaves out can still answer reads.
 
 Each rule is also left out once, and the checker must notice. The exit code is 1 otherwise. The model has no messages,
-leases, files, witnesses or operator; the simulation has those.
+leases, files or operator; the simulation has those.
 """
 
 import collections

@@ -82,7 +82,7 @@ struct SimulateCommand: AsyncParsableCommand {
 
     /// Random histories often need these. Tests/Unit/SimulationTests has a story for each other rule.
     private static let commonRules: [Ablation] = [
-        .membership, .holdWrite, .holdRead, .callTable, .witnessRead, .gather, .inOrder,
+        .membership, .holdWrite, .holdRead, .callTable, .gather, .inOrder,
     ]
 
     /// The checker is checked: it has to notice servers that break a rule.

@@ -41,6 +41,13 @@ struct ScenarioTests {
 
     @Test func thereAreScenarios() { #expect(Self.files.count >= 20) }
 
+    @Test(arguments: ["receipts.txt", "no-proof.txt"])
+    func theReplicatingShellPasses(_ file: String) async throws {
+        for verdict in try await play("replicating/\(file)", to: Self.shell + ["--replicate"]) {
+            #expect(verdict.fault == nil, "\(file):\(verdict.lineNumber): \(verdict.text)")
+        }
+    }
+
     @Test(arguments: files)
     func theShellPasses(_ file: String) async throws {
         for verdict in try await play(file, to: Self.shell) {

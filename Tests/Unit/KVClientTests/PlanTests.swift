@@ -63,7 +63,7 @@ import Testing
                 #expect(!world.open.contains { nodes[$0] == node })
                 world.open.append(nodes.count)
                 nodes.append(node)
-            case .offer: Issue.record("the client does not replicate")
+            case .replicate: Issue.record("the client does not replicate")
             case .wait(let time, _):
                 #expect(time != nil || !world.open.isEmpty, "it waits for something")
                 if world.chance(5) { world.changeView() }
@@ -102,7 +102,7 @@ import Testing
                 (call, isTooOld) = (request.call, false)
                 world.open.append(count)
                 count += 1
-            case .offer: Issue.record("the client does not replicate")
+            case .replicate: Issue.record("the client does not replicate")
             case .wait(let time, _):
                 #expect(time != nil || !world.open.isEmpty, "it waits for something")
                 if world.chance(5) { world.changeView() }

@@ -5,147 +5,95 @@ import Testing
 
 @testable import KVClient
 
-/// The replicating client offers a plain Set to all replicas of one view (S10).
+/// The replicating client sends a write to all members of one view, and accepts the followers' receipts (S10).
 @Suite struct ReplicatingTests {
-    /// n3 joins.
-    private func view(_ number: UInt64) -> View {
-        var view = View(number, "n1", "n2", "n3")
-        view.joining = [view.members.removeLast()]
-        return view
-    }
-
     private func cluster(isPrompt: Bool = false) throws -> TestCluster {
-        let cluster = try TestCluster(["n1", "n2"], isPrompt: isPrompt, replicatesSets: true)
-        cluster.network.tell(view(7), to: "n1", "n2", "n3")
-        cluster.client.learn(view(7))
-        cluster.client.confirm(by: try TestCluster.map(["n1", "n2"]))
+        let cluster = try TestCluster(["n1", "n2", "n3"], isPrompt: isPrompt, replicatesWrites: true)
+        cluster.network.tell(View(7, "n1", "n2", "n3"), to: "n1", "n2", "n3")
+        cluster.client.learn(View(7, "n1", "n2", "n3"))
         return cluster
     }
 
-    @Test func aSetIsDoneWhenAllReplicasHaveTakenIt() throws {
+    @Test func aWriteEndsAtTheLastReceipt() throws {
         let cluster = try cluster()
+        cluster.network.script("n1", .serveLate(20))
         cluster.network.script("n3", .serveLate(5))
         let start = cluster.now
-        #expect(try cluster.set("v") == MutationResponse())
-        #expect(cluster.now == start + 5)
-        #expect(cluster.network.offers.map(\.node) == ["n1", "n2", "n3"])
-        #expect(cluster.network.offers.allSatisfy { $0.time == start })
-        #expect(cluster.network.sets.isEmpty)
+        #expect(try cluster.write(DeleteRequest(key: [1], condition: .present)).isConditionFailed)
+        #expect(cluster.now == start + 5 && cluster.client.writesEndedOnReceipts == 1)
+        #expect(cluster.network.arrivals.map(\.node) == ["n1", "n2", "n3"])
+        #expect(cluster.network.arrivals.allSatisfy { $0.time == start } && cluster.network.cancelled.isEmpty)
     }
 
     @Test func tasksReplicateToo() async throws {
         let cluster = try cluster(isPrompt: true)
+        cluster.network.script("n1", .hang)
         _ = try await cluster.client.write(SetRequest(key: [1], value: []), timeoutMilliseconds: 1000)
-        #expect(cluster.network.offers.count == 3 && cluster.network.sets.isEmpty)
+        #expect(cluster.client.writesEndedOnReceipts == 1)
     }
 
-    @Test(arguments: [(TestNetwork.Behaviour.hang, 25), (.fail(refused), 0), (.cut, 0)])
-    func otherwiseTheSameCallGoesToThePrimary(behaviour: TestNetwork.Behaviour, wait: Int) throws {
+    @Test(arguments: [TestNetwork.Behaviour.hang, .fail(refused), .cut])
+    func withoutAllReceiptsAWriteEndsAtThePrimarysAnswer(behaviour: TestNetwork.Behaviour) throws {
         let cluster = try cluster()
+        cluster.network.script("n1", .serveLate(20))
         cluster.network.script("n2", behaviour)
         let start = cluster.now
         try cluster.set("v")
-        #expect(cluster.now == start + UInt64(wait))
-        let offer = try #require(cluster.network.offers.first?.request as? ReplicateSetRequest)
-        #expect(cluster.network.sets.map(\.call) == [offer.set.call])
-        #expect(cluster.network.writeCount == 1)
+        #expect(cluster.now == start + 20 && cluster.network.sets.count == 1)
     }
 
-    /// The primary accepts an ordinary Set with any view, so it would never tell the new one.
+    @Test func onlyEqualReceiptsOfTheClientsViewCount() throws {
+        let route = try #require(try cluster().client.route(of: [1]))
+        func ends(_ first: Receipt, _ second: Receipt) throws -> Bool {
+            var receipts = try #require(Receipts(for: SetRequest(key: [1]), along: route))
+            return (receipts.add(first) ?? receipts.add(second)) != nil
+        }
+        let good = Receipt(view: 7, version: Version(view: 7, count: 2))
+        let newer = Receipt(view: 8, version: Version(view: 8, count: 2))
+        #expect(try ends(good, good))
+        #expect(try !ends(good, Receipt(view: 7, version: Version(view: 7, count: 3))))
+        #expect(try !ends(newer, newer))
+        #expect(try !ends(Receipt(view: 7), Receipt(view: 7)))
+    }
+
+    /// The primary accepts a write with any view, so it would never tell the new one.
     @Test func theClientLearnsTheViewThatItLacks() throws {
-        let cluster = try TestCluster(["n1", "n2"], replicatesSets: true)
-        cluster.network.tell(try TestCluster.map(["n1", "n2"]))
-        for number in [7, 8] as [UInt64] {
-            cluster.network.tell(view(number), to: "n1", "n2", "n3")
-            let before = cluster.network.sets.count
+        let cluster = try TestCluster(["n1", "n2", "n3"], replicatesWrites: true)
+        cluster.network.script("n1", .serveLate(20))
+        for (round, number) in [(1, 7), (2, 8)] as [(Int, UInt64)] {
+            cluster.network.tell(View(number, "n1", "n2", "n3"), to: "n1", "n2", "n3")
             try cluster.set("through the primary")
             cluster.world.pass(milliseconds: 250)
             try cluster.set("replicated")
-            #expect(cluster.network.sets.count == before + 1)
+            #expect(cluster.client.writesEndedOnReceipts == round)
         }
     }
 
-    /// The servers would take the view's number for that of another shard.
-    @Test func aClientWithOtherShardsThanTheServersDoesNotReplicate() throws {
-        let cluster = try TestCluster(["n1", "n2"], replicatesSets: true)
-        let nodes = ["n1": NodeAddress(host: "127.0.0.1", port: 9000)]
-        cluster.network.tell(try ShardMap(numShards: 2, nodes: nodes, members: [1: ["n1"], 2: ["n1"]]))
-        cluster.network.tell(view(7), to: "n1", "n2", "n3")
-        cluster.client.learn(view(7))
-        for value in ["before the servers' map is known", "afterwards"] {
-            try cluster.set(value)
+    @Test func theClientLearnsThatADeadFollowerWasReplaced() throws {
+        let cluster = try TestCluster(["n1", "n2"], replicatesWrites: true)
+        cluster.client.learn(View(7, "n1", "n2"))
+        cluster.network.tell(View(8, "n1", "n3"), to: "n1", "n3")
+        cluster.network.script("n1", .serveLate(20))
+        cluster.network.script("n2", .fail(refused))
+        for _ in 0..<10 {
+            try cluster.set("v")
             cluster.world.pass(milliseconds: 250)
         }
-        let questions = cluster.network.arrivals.filter { $0.request is GetShardMapRequest }
-        #expect(questions.count == 1)
-        #expect(cluster.network.offers.isEmpty && cluster.network.sets.count == 2)
+        #expect(cluster.client.writesEndedOnReceipts > 0)
     }
 
-    @Test func otherWritesGoThroughThePrimary() throws {
+    @Test(arguments: [0, 100]) func aLockIsReplicatedUnlessItMayWait(wait: Int) throws {
         let cluster = try cluster()
-        try cluster.write(SetRequest(key: [1], value: [], condition: .absent))
-        try cluster.write(SetRequest(key: [1], value: [], withVersion: true))
-        try cluster.write(SetRequest(key: [1], value: [], durability: .durable))
-        try cluster.write(DeleteRequest(key: [1]))
-        #expect(cluster.network.offers.isEmpty)
+        try cluster.write(LockRequest(key: [1], owner: [1], ttlMilliseconds: 1000, waitMilliseconds: wait))
+        #expect(cluster.network.copies.count == (wait == 0 ? 2 : 0))
     }
 
-    @Test func aDurableClusterGetsOneOfferNowAndThen() throws {
-        let cluster = try cluster()
-        func offers(of sets: Int) throws -> Int {
-            let before = cluster.network.offers.count(where: { $0.node == "n1" })
-            for _ in 0..<sets { try cluster.set("v") }
-            return cluster.network.offers.count(where: { $0.node == "n1" }) - before
-        }
-        cluster.network.setDurable(true)
-        #expect(try offers(of: 3) == 1)
-        cluster.world.pass(milliseconds: ReplicatedSets.probeMilliseconds)
-        #expect(try offers(of: 3) == 1)
-        #expect(cluster.network.sets.map(\.durability) == Array(repeating: .ofServer, count: 6))
-
-        try cluster.write(SetRequest(key: [1], value: [], durability: .logged))
-        #expect(try cluster.network.sets.count == 6 && offers(of: 1) == 0)
-
-        cluster.network.setDurable(false)
-        cluster.world.pass(milliseconds: ReplicatedSets.probeMilliseconds)
-        #expect(try offers(of: 3) == 3)
-    }
-
-    /// A witness may still pass its copy on.
-    @Test func aRefusalAfterAnOfferLeavesTheCallInDoubt() throws {
+    @Test func copiesLeaveNoRefusedWriteInDoubt() throws {
         let cluster = try cluster()
         cluster.network.script("n1", .fail(RPCError(.resourceExhausted, "full", reason: .memoryFull)))
-        let failure = #expect(throws: CallFailure.self) { try cluster.set("v") }
-        #expect(failure?.isIndeterminate == true)
-    }
-
-    @Test func aSetThatNoReplicaHasTakenIsNotInDoubt() throws {
-        let cluster = try cluster()
-        let refusal = RPCError(.invalidArgument, "value too large")
-        for node in ["n1", "n2", "n3"] { cluster.network.script(node, .fail(refusal), .fail(refusal)) }
-        let failure = #expect(throws: CallFailure.self) { try cluster.set("v") }
-        #expect(failure?.isIndeterminate == false && failure?.code == .invalidArgument)
-    }
-
-    /// The primary takes the Set and dies, and no other replica gets it.
-    private func lostWrite(_ cluster: TestCluster) throws {
-        cluster.network.script("n1", .serve, .hang)
-        cluster.network.script("n2", .hang)
+        cluster.network.script("n2", .cut)
         cluster.network.script("n3", .hang)
-        try cluster.set("v")
+        let failure = #expect(throws: CallFailure.self) { try cluster.set("v") }
+        #expect(failure?.isIndeterminate == false && failure?.code == .resourceExhausted)
     }
-
-    @Test func thePrimaryAloneIsNotEnough() throws {
-        let cluster = try cluster()
-        let failure = #expect(throws: CallFailure.self) { try lostWrite(cluster) }
-        #expect(failure?.isIndeterminate == true)
-    }
-
-    #if ABLATIONS
-        @Test func withoutTheAllWitnessRuleALostSetIsDone() throws {
-            let cluster = try cluster()
-            cluster.client.leaveOut([.allWitness])
-            try lostWrite(cluster)
-        }
-    #endif
 }

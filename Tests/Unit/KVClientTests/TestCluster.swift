@@ -13,7 +13,12 @@ struct TestCluster {
     let network: TestNetwork
     let client: TestClient
 
-    init(_ members: [String], balancer: any Balancer = InOrder(), isPrompt: Bool = false, replicatesSets: Bool = false)
+    init(
+        _ members: [String],
+        balancer: any Balancer = InOrder(),
+        isPrompt: Bool = false,
+        replicatesWrites: Bool = false
+    )
         throws
     {
         network = TestNetwork(world, isPrompt: isPrompt)
@@ -23,7 +28,7 @@ struct TestCluster {
             time: world,
             balancer: balancer,
             random: .greatest,
-            replicatesSets: replicatesSets
+            replicatesWrites: replicatesWrites
         )
     }
 

@@ -50,7 +50,6 @@ final class TestNetwork: ClusterSender {
         var newestVersion = Version.none
         /// Calls that began at this time or before are too old.
         var floor: UInt64 = 0
-        var isDurable = false
         var forwards = true
     }
 
@@ -67,7 +66,7 @@ final class TestNetwork: ClusterSender {
     /// All requests but those for a view.
     var arrivals: [Arrival] { state.withLock { $0.arrivals.filter { !$0.isGetView } } }
     var sets: [SetRequest] { arrivals.compactMap(\.set) }
-    var offers: [Arrival] { arrivals.filter { $0.request is ReplicateSetRequest } }
+    var copies: [Arrival] { arrivals.filter { $0.request is ReplicateRequest } }
     /// How many writes took effect.
     var writeCount: Int { Int(state.withLock { $0.newestVersion.rawValue }) }
     var viewQuestions: [Arrival] { state.withLock { $0.arrivals.filter(\.isGetView) } }
@@ -83,9 +82,6 @@ final class TestNetwork: ClusterSender {
 
     /// From now on these nodes know this view.
     func tell(_ view: View, to nodes: String...) { state.withLock { for node in nodes { $0.views[node] = view } } }
-
-    /// Whether the cluster's level is durable.
-    func setDurable(_ isDurable: Bool) { state.withLock { $0.isDurable = isDurable } }
 
     /// What nodes answer to GetShardMap.
     func tell(_ map: ShardMap, epoch: UInt64 = 1, views: [View] = []) {
@@ -215,12 +211,7 @@ final class TestNetwork: ClusterSender {
                 return .failure(error)
             }
             response = execute(request)
-        case let request as ReplicateSetRequest:
-            let view = state.withLock { $0.views[node] }
-            let isDurable = request.set.durability == .ofServer && state.withLock { $0.isDurable }
-            let isTaken = view?.number == request.set.view && !isDurable
-            if isTaken, view?.members.first?.node == node { _ = execute(request.set) }
-            response = ReplicateSetResponse(isTaken: isTaken, isDurable: isDurable)
+        case let request as ReplicateRequest: response = receipt(for: request, at: node)
         case let request as GetViewRequest:
             response = state.withLock { $0.views[node] } ?? View(shard: request.shard, number: 0, members: [])
         case is WatchRequest: response = WatchResponse(cursor: Array(node.utf8))
@@ -231,6 +222,17 @@ final class TestNetwork: ClusterSender {
         default: preconditionFailure("the client sends no \(request)")
         }
         return .success(response as! Request.Response)
+    }
+
+    /// A follower acts as if the primary had executed the write, whatever the primary's behaviour.
+    private func receipt(for copy: ReplicateRequest, at node: String) -> Receipt {
+        let type: any MutationRequest.Type =
+            copy.writeMethod == Method.set.rawValue ? SetRequest.self : DeleteRequest.self
+        let view = state.withLock { $0.views[node]?.number } ?? 0
+        guard let write = copy.write.withUnsafeBytes({ try? type.init(decoding: $0) }), write.view == view else {
+            return Receipt(view: view)
+        }
+        return Receipt(view: view, version: Version(view: view, count: 1), response: execute(write).encoded())
     }
 
     private func refusal(of number: UInt64, at node: String) -> RPCError? {

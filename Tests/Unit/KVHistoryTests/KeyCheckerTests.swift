@@ -157,15 +157,6 @@ import Testing
         #expect(history.violations().isEmpty)
     }
 
-    @Test(arguments: [Loss.Remains.older, .all], [false, true])
-    func aDroppedWitnessGivesItsSetAnotherVersion(remains: Loss.Remains, isReplicated: Bool) {
-        var set = write("a", 0...1).asCall(endingAt: 1)
-        set.call?.isReplicated = isReplicated
-        let operations = [set, read("a", 2...3).with(version: 1), read("a", 10...11).with(version: 2)]
-        let found = violations(operations, after: [Loss(shard: 1, span: Span(5000, 8000), remains: remains)])
-        #expect(found.isEmpty == (remains == .older && isReplicated))
-    }
-
     @Test(arguments: ["late", nil]) func aLaterCallClosesAWriteInDoubt(value: String?) {
         let inDoubt = write(value, 2...3, .unknown).asCall(endingAt: 3)
         let seen = [write("a", 0...1), inDoubt, read("a", 10...11), read(value, 12...13)]
@@ -175,9 +166,6 @@ import Testing
         #expect(violations(seen + [later]).count == 1)
         var older = write("older", 1...7).asCall(endingAt: 7)
         older.key = [3]
-        #expect(violations(seen + [later, older]).isEmpty, "an older call was open")
-        later.call?.isReplicated = true
-        #expect(violations(seen + [later]).isEmpty, "it may not be committed")
         later.call = Operation.Call(series: "another client", end: 6000)
         #expect(violations(seen + [later]).isEmpty)
     }

@@ -9,11 +9,11 @@ import Testing
     private var known = Knowledge.ofN1()
     private let all = ["n1", "n2", "n3"]
 
-    private func at(_ view: UInt64, _ count: UInt32, mixed: Bool = false, intact: Bool = false, witnessed: Bool = false)
+    private func at(_ view: UInt64, _ count: UInt32, mixed: Bool = false, intact: Bool = false)
         -> CopyReport
     {
         let position = CopyPosition(version: Version(view: view, count: count), isMixed: mixed)
-        let copy = CopyState(position: position, hasWitnessedSets: witnessed)
+        let copy = CopyState(position: position)
         return CopyReport(incarnation: 0, intactSince: intact ? 0 : .max, copy: copy)
     }
 
@@ -44,13 +44,6 @@ import Testing
         let view = ShardView.make(5, all, durable: false)
         #expect(outcome(plan(view, ["n1": at(5, 7), "n2": at(5, 8), "n3": at(5, 6)])) == "n2 recentWrites")
         #expect(outcome(plan(view, ["n1": at(5, 7), "n2": at(5, 8), "n3": at(5, 6, intact: true)])) == "n2")
-    }
-
-    @Test mutating func witnessedSetsOutweighEntriesThatWereNeverAcknowledged() {
-        known.restart("n1", "n2", "n3")
-        let (view, witness) = (ShardView.make(5, all, durable: false), at(5, 6, intact: true, witnessed: true))
-        #expect(outcome(plan(view, ["n1": at(5, 7), "n2": at(5, 8), "n3": witness])) == "n3")
-        #expect(outcome(plan(.make(6, all, durable: false), ["n1": at(5, 7), "n2": at(6, 1), "n3": witness])) == "n2")
     }
 
     @Test mutating func twoOfThreeSufficeOnlyForDurableWrites() {

@@ -65,17 +65,11 @@ import Testing
     }
 
     /// R18
-    @Test mutating func aLowerLevelChangesTheViewFirst() throws {
+    @Test mutating func aLowerLevelChangesTheViewFirst() {
         known.isDurable = true
         replica.adopt(.make(2, all), known)
-        let now = known.now
-        replica.primary?.loweredAt = now
-        let lowered = try #require(proposal)
-        replica.adopt(lowered, known)
-        #expect(lowered.durableWrites == .byDefault && !ViewRules(replica, known).shouldRaise)
-        known.pass(60_000, heard: ["n2": [], "n3": []])
-        #expect(ViewRules(replica, known).shouldRaise)
         known.isDurable = false
+        #expect(ReplicaState(replica, known, isBeingDropped: false).durableWrites == .all)
         #expect(proposal?.durableWrites == .onRequest)
     }
 

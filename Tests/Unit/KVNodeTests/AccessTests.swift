@@ -69,12 +69,12 @@ struct AccessTests {
     /// What a caller with one permission may call; `.heartbeat` and its like are for servers, whatever the token.
     private static let allowed: [(Permissions, Set<Method>)] = [
         (.read, [.get, .getShardContents, .scan, .watch, .run]),
-        (.write, [.set, .delete, .replicateSet, .raiseVersions, .increment, .touch, .transact, .lock]),
+        (.write, [.set, .delete, .replicate, .raiseVersions, .increment, .touch, .transact, .lock]),
         (.administer, [.recover, .changeSettings, .getTop, .getPolicy, .changePolicy, .getPlan]),
     ]
     private static let forKnownCallers: Set<Method> = [.getStatus, .getShardMap, .getView]
     private static let forEverybody: Set<Method> = [.authenticate, .introduce]
-    private static let forServers: Set<Method> = [.heartbeat, .store, .gather, .passOn, .getPositions, .getCommits]
+    private static let forServers: Set<Method> = [.heartbeat, .store, .gather, .getPositions, .getCommits]
 
     private static func isRefused(_ code: StatusCode?) -> Bool {
         code == .permissionDenied || code == .unauthenticated
@@ -248,7 +248,6 @@ struct AccessTests {
         }
         return [
             .get: [get], .set: [set], .delete: [delete], .increment: [increment], .touch: [touch],
-            .replicateSet: [SetRequest(key: key, call: CallID(client: 1, number: 1, firstOpen: 1, began: 1))],
             .transact: transactions + [TransactRequest(checks: checks)],
             .lock: [LockRequest(key: key, owner: [0x31], ttlMilliseconds: 1000)], .scan: [ScanRequest(prefix: key)],
             .watch: [WatchRequest(key: key), WatchRequest(key: key, isPrefix: true)],

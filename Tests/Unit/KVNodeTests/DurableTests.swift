@@ -1,5 +1,6 @@
 import KVCore
 import KVDiskLog
+import KVSharding
 import KVWire
 import SimulatedDisk
 import Testing
@@ -30,27 +31,6 @@ import Testing
         server.node.flushLog()
         let headers = server.exchange([]).map(\.header)
         #expect(headers.map(\.requestID) == [1, 2, 3, 4] && headers.allSatisfy { $0.code == 0 })
-    }
-
-    @Test func aWriteThatNamesALowerLevelDoesNotWaitAndIsLoggedToo() throws {
-        let frames = DurabilityLevel.allCases.flatMap { level in
-            var request = SetRequest(key: [level.rawValue], value: [1])
-            request.durability = level
-            return Server.frame(.set, UInt32(level.rawValue), request.encoded())
-        }
-        let levels = { (bytes: [UInt8]) in
-            server.exchange(bytes).filter { $0.header.code == 0 }.map {
-                DurabilityLevel(rawValue: UInt8($0.header.requestID))
-            }
-        }
-        #expect(levels(frames) == [.logged, .memory])
-        server.node.flushLog()
-        #expect(levels([]) == [.ofServer, .durable])
-        disk.restart()
-        let logReplay = try LogReplay(disk: disk, identity: nil)
-        var count = 0
-        while logReplay.loadNext({ if case .record = $0 { count += 1 } }) {}
-        #expect(count == 4)
     }
 
     @Test func theNextStartLearnsHowManyRecordsThereAre() throws {
@@ -103,10 +83,9 @@ import Testing
 
     @Test func withoutALogADurableWriteIsNotExecuted() {
         let server = Server(shardCount: 1)
-        for level in [DurabilityLevel.durable, .logged] {
-            let error = server.submit(SetRequest(key: [1], value: [1], durability: level)).error
-            #expect(error?.code == .failedPrecondition && server.record([1]) == nil)
-        }
+        server.change(SettingsChange(durability: .durable))
+        let error = server.submit(SetRequest(key: [1], value: [1])).error
+        #expect(error?.code == .failedPrecondition && server.record([1]) == nil)
     }
 
     @Test func aWriteAndItsFlushTravelInOneStore() throws {
@@ -132,12 +111,10 @@ import Testing
         let write = replicas.n1.submit(request)
         replicas.settle()
         for (index, server) in replicas.all.enumerated() where index != slow { server.node.flushLog() }
-        var plain = replicas.set([2], [2])
-        plain.durability = .memory
-        let (repeated, other) = (replicas.n1.submit(request), replicas.n1.submit(plain))
+        let repeated = replicas.n1.submit(request)
         replicas.settleCommits()
         #expect(write.isWaiting && repeated.isWaiting)
-        #expect(other.response != nil && replicas.n2.submit(GetRequest(key: [1])).response?.value == [1])
+        #expect(replicas.n2.submit(GetRequest(key: [1])).response?.value == [1])
         replicas.all[slow].node.flushLog()
         replicas.settle()
         #expect(write.response != nil && repeated.response != nil)

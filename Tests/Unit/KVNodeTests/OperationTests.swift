@@ -156,29 +156,6 @@ import Testing
         #expect(write.response?.counter == 5)
     }
 
-    @Test func noReplicatedSetOvertakesATransaction() {
-        let replicas = Replicas()
-        _ = replicas.n1.submit(transaction(replicas, value: [1]))
-        #expect(replicas.n1.submit(ReplicateSetRequest(replicas.set([1], [2]))).response?.isTaken == false)
-        replicas.settle()
-        #expect(replicas.n1.submit(ReplicateSetRequest(replicas.set([1], [2]))).response?.isTaken == true)
-    }
-
-    /// n2 has the transaction's entry. It is not committed, because n3 lacks it.
-    @Test(arguments: [false, true]) func aWitnessDeclinesWhileATransactionIsUncommitted(onlyReads: Bool) {
-        let replicas = Replicas()
-        var request = transaction(replicas, value: [1])
-        if onlyReads {
-            let keys: [[UInt8]] = [[1], [2]]
-            request.then = keys.map { TransactRequest.Operation(request: .get(GetRequest(key: $0))) }
-        }
-        _ = replicas.n1.submit(request)
-        replicas.deliver(from: replicas.n1, to: [replicas.n2])
-        #expect(replicas.n2.submit(ReplicateSetRequest(replicas.set([1], [2]))).response?.isTaken == false)
-        replicas.settle()
-        #expect(replicas.n2.submit(ReplicateSetRequest(replicas.set([1], [2]))).response?.isTaken == true)
-    }
-
     @Test func aFullReplicaStopsOnlyWhatGrows() {
         let replicas = Replicas()
         replicas.store([1], [1])

@@ -25,11 +25,12 @@ import Testing
     }
 
     private func write(_ key: UInt8, _ value: UInt8?, to replicas: Replicas) {
+        for server in replicas.all { server.change(SettingsChange(durability: .logged)) }
         let (view, call) = (replicas.view, replicas.call())
         if let value {
-            _ = replicas.n1.submit(SetRequest(key: [key], value: [value], view: view, call: call, durability: .memory))
+            _ = replicas.n1.submit(SetRequest(key: [key], value: [value], view: view, call: call))
         } else {
-            _ = replicas.n1.submit(DeleteRequest(key: [key], view: view, call: call, durability: .memory))
+            _ = replicas.n1.submit(DeleteRequest(key: [key], view: view, call: call))
         }
         replicas.settle()
     }

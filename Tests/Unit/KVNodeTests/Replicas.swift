@@ -164,7 +164,6 @@ extension Server {
     var last: Version { node.replicas.withStream(1) { $0.last } }
     var commit: Version { node.replicas.withStream(1) { $0.commit } }
     var tailBytes: Int { node.replicas.withStream(1) { $0.tail.count } }
-    var witnessedCount: Int { node.replicas.withStream(1) { $0.witnessed.sets.count } }
 
     func setLease(_ isHeld: Bool, of shard: Int = 1) {
         node.table.gate(shard).pointee.readsUntil.store(isHeld ? .max : .zero, ordering: .relaxed)

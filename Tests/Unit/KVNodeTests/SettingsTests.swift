@@ -45,31 +45,4 @@ import Testing
         take(Array(#"{"format": 2}"#.utf8), revision: 6)
         #expect(settings.durability == .durable && settings.fault != nil)
     }
-
-    // MARK: The replicating client
-
-    @Test func aDurableClusterTakesOnlyReplicatedSetsOfALowerLevel() {
-        let replicas = Replicas(hasDisks: true)
-        var logged = replicas.set([2], [2])
-        logged.durability = .logged
-        for server in replicas.all {
-            let declined = server.submit(ReplicateSetRequest(replicas.set([1], [1]))).response
-            #expect(declined == ReplicateSetResponse(isTaken: false, isDurable: true))
-            #expect(server.submit(ReplicateSetRequest(logged)).response == ReplicateSetResponse(isTaken: true))
-        }
-    }
-
-    /// Only n2 has not heard of the raised level and the lowered limit, so it witnesses a Set that the primary refuses.
-    @Test func aSetThatIsPassedOnGetsThePrimarysLevelWhateverItsLimit() {
-        let replicas = Replicas(hasDisks: true)
-        let (n1, n2) = (replicas.n1, replicas.n2)
-        n1.change(SettingsChange(maxValueBytes: 1))
-        n2.change(SettingsChange(durability: .logged))
-        #expect(n2.submit(ReplicateSetRequest(replicas.set([1], [1, 2]))).response?.isTaken == true)
-        replicas.pass(milliseconds: WitnessedSets.waitMilliseconds)
-        n2.node.tickStreams()
-        replicas.deliver(from: n2, to: [n1])
-        #expect(n1.record([1])?.value == [1, 2])
-        #expect(n1.node.replicas.withStream(1) { $0.flushWanted } == n1.record([1])?.version)
-    }
 }

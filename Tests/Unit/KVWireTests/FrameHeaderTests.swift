@@ -99,21 +99,22 @@ struct MethodTests {
             (.getShardContents, "kv.Kv.GetShardContents"), (.getStatus, "kv.AdminService.GetStatus"),
             (.getShardMap, "kv.Kv.GetShardMap"),
             (.getView, "kv.Kv.GetView"), (.recover, "kv.AdminService.Recover"), (.authenticate, "kv.Kv.Authenticate"),
-            (.replicateSet, "kv.Kv.ReplicateSet"), (.raiseVersions, "kv.AdminService.RaiseVersions"),
+            (.raiseVersions, "kv.AdminService.RaiseVersions"),
             (.increment, "kv.Kv.Increment"), (.touch, "kv.Kv.Touch"), (.transact, "kv.Kv.Transact"),
             (.lock, "kv.Kv.Lock"), (.scan, "kv.Kv.Scan"), (.watch, "kv.Kv.Watch"),
             (.changeSettings, "kv.AdminService.ChangeSettings"), (.getTop, "kv.AdminService.GetTop"),
             (.getPolicy, "kv.AdminService.GetPolicy"), (.changePolicy, "kv.AdminService.ChangePolicy"),
-            (.getPlan, "kv.AdminService.GetPlan"), (.run, "kv.Kv.Run"),
+            (.getPlan, "kv.AdminService.GetPlan"), (.run, "kv.Kv.Run"), (.replicate, "kv.Kv.Replicate"),
             (.introduce, "kv.PeerService.Introduce"), (.heartbeat, "kv.PeerService.Heartbeat"),
             (.store, "kv.PeerService.Store"),
-            (.gather, "kv.PeerService.Gather"), (.passOn, "kv.PeerService.PassOn"),
+            (.gather, "kv.PeerService.Gather"),
             (.getPositions, "kv.PeerService.GetPositions"),
             (.getCommits, "kv.PeerService.GetCommits"),
         ]
         #expect(Method.all.map(\.method) == expected.map(\.0))
         #expect(Method.all.map(\.name) == expected.map(\.1))
-        let numbers = Array(0...22) + Array(0x100...0x106) as [UInt16]
+        let retired: [UInt16] = [9, 0x104]
+        let numbers = (Array(0...23) + Array(0x100...0x106) as [UInt16]).filter { !retired.contains($0) }
         #expect(Method.all.map(\.method.rawValue) == numbers)
     }
 }

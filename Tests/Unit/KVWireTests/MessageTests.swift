@@ -56,32 +56,20 @@ struct MessageTests {
                         ttlMilliseconds: ttl,
                         view: 5,
                         call: call,
-                        durability: ttl == 0 ? .durable : .memory,
                         condition: ttl < 0 ? .absent : ttl == 0 ? nil : .version(version),
                         withVersion: ttl != 0
                     )
                     try roundTrip(set)
-                    try roundTrip(ReplicateSetRequest(set))
-                    try roundTrip(PassOnRequest(set))
+                    try roundTrip(ReplicateRequest(set, shard: 3))
                 }
             }
         }
-        for isTaken in [false, true] { try roundTrip(ReplicateSetResponse(isTaken: isTaken)) }
+        for version in Self.versions { try roundTrip(Receipt(view: .max, version: version, response: key)) }
     }
 
     @Test(arguments: byteStrings) func delete(key: [UInt8]) throws {
         for (version, call) in zip(Self.versions, Self.calls) {
-            for level in DurabilityLevel.allCases {
-                try roundTrip(
-                    DeleteRequest(
-                        key: key,
-                        view: .max,
-                        call: call,
-                        durability: level,
-                        condition: .version(version)
-                    )
-                )
-            }
+            try roundTrip(DeleteRequest(key: key, view: .max, call: call, condition: .version(version)))
             for isFailed in [false, true] {
                 try roundTrip(MutationResponse(isConditionFailed: isFailed, version: version))
             }

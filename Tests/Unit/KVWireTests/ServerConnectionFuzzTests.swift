@@ -109,7 +109,7 @@ struct ServerConnectionFuzzTests {
             decoded += decodes(StoreRequest.self, bytes)
             decoded += decodes(StoreResponse.self, bytes)
             decoded += decodes(RaiseVersionsRequest.self, bytes)
-            decoded += decodes(ReplicateSetResponse.self, bytes)
+            decoded += decodes(Receipt.self, bytes)
             decoded += decodes(GatherRequest.self, bytes)
             decoded += decodes(GatherResponse.self, bytes)
             decoded += decodes(View.self, bytes)

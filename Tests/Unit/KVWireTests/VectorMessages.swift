@@ -80,8 +80,14 @@ enum VectorMessages {
             )
         case "RecoverResponse": RecoverResponse(text: fields.text("message"), applies: fields.flag("applies"))
         case "AuthenticateRequest": AuthenticateRequest(token: fields.text("token"))
-        case "ReplicateSetResponse":
-            ReplicateSetResponse(isTaken: fields.flag("taken"), isDurable: fields.flag("durable"))
+        case "ReplicateRequest":
+            ReplicateRequest(
+                shard: fields.number("shard"),
+                writeMethod: fields.number("write_method"),
+                write: fields.bytes("write")
+            )
+        case "Receipt":
+            Receipt(view: fields.number("view"), version: fields.version, response: fields.bytes("response"))
         case "ChangeSettingsRequest":
             ChangeSettingsRequest(
                 durability: fields.durability,
@@ -110,7 +116,6 @@ enum VectorMessages {
             ttlMilliseconds: fields.number("ttl_ms"),
             view: fields.number("view"),
             call: fields.call,
-            durability: fields.durability,
             condition: fields.condition,
             withVersion: fields.flag("with_version"),
             withOldValue: fields.flag("with_old_value"),
@@ -124,7 +129,6 @@ enum VectorMessages {
             key: fields.bytes("key"),
             view: fields.number("view"),
             call: fields.call,
-            durability: fields.durability,
             condition: fields.condition,
             withOldValue: fields.flag("with_old_value")
         )
@@ -277,7 +281,7 @@ extension MessageFields {
 
     fileprivate var durability: DurabilityLevel {
         ["DURABILITY_DURABLE": .durable, "DURABILITY_LOGGED": .logged, "DURABILITY_MEMORY": .memory][text("durability")]
-            ?? .ofServer
+            ?? .sameLevel
     }
 
     fileprivate var state: ShardState {

@@ -45,7 +45,7 @@ import Testing
         ["get", "k", "--timeout", "5"], ["get", "k", "--timeout", "0"], ["contents", "x"],
         ["status", "--wait-ready", "x"],
         ["stress", "--get-qps", "-1"], ["stress", "--get-qps", "0", "--set-qps", "0"], ["stress", "--num-keys", "0"],
-        ["stress", "--ttl", "2"], ["unknown"], ["set", "k", "v", "--replicate", "--if-absent"],
+        ["stress", "--ttl", "2"], ["unknown"], ["set", "k", "v", "--replicate", "--node", "n1"],
         ["set", "k", "v", "--if-absent", "--if-version", "7"],
         ["set", "k", "v", "--if-version", "x"], ["get", "k", "--shardmap", "f", "--nodes", "h:1"],
     ])

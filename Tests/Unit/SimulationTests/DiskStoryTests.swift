@@ -271,18 +271,4 @@ import Testing
         story.cluster.run(milliseconds: 1000)
         #expect(story.members == (rule == nil ? ["n1"] : ["n1", "n2"]), story.log)
     }
-
-    /// S5: the repetition of a call may ask more of the disks than its first attempt did.
-    @Test(arguments: [["n1"], ["n1", "n2"]]) func aRepeatedDurableCallWaitsForTheDisks(owners: [String]) throws {
-        let story = try Story(owners) { ($0.hasDisks, $0.isDurableByDefault) = (true, false) }
-        let cluster = story.cluster
-        cluster.flushesUnasked = false
-        var request = story.request("key", "value")
-        #expect(cluster.write(request, on: "n1") == "done")
-        request.durability = .durable
-        #expect(cluster.write(request, on: "n1") == "done")
-        cluster.flushesUnasked = true
-        story.restart(owners)
-        #expect(cluster.get("key", on: "n1") == "value")
-    }
 }

@@ -16,8 +16,8 @@ import Testing
         try Story(all, without: rule) { ($0.hasDisks, $0.isDurableByDefault) = (true, isDurable) }
     }
 
-    private func set(_ key: String, level: DurabilityLevel = .ofServer, _ story: Story) {
-        let request = SetRequest(key: Array(key.utf8), value: Array("value".utf8), durability: level)
+    private func set(_ key: String, _ story: Story) {
+        let request = SetRequest(key: Array(key.utf8), value: Array("value".utf8))
         #expect(story.cluster.write(request, on: "n1") == "done", story.log)
     }
 
@@ -161,25 +161,13 @@ import Testing
         #expect(cluster.run(atMost: 2000) { cluster.view(of: 1)?.durableWrites == .all }, story.log)
     }
 
-    @Test(arguments: [nil, Ablation.loweredLevel]) func aLowerLevelWaitsForItsView(without rule: Ablation?) throws {
-        let story = try story(without: rule)
-        let cluster = story.cluster
-        (cluster.flushesUnasked, cluster.registry.cutOff) = (false, nil)
-        set("key", level: .logged, story)
-        cluster.registry.cutOff = []
-        crashAll(thenStart: all, story)
-        story.restart([])
-        #expect(cluster.get("key", on: "n1") == (rule == nil ? "value" : "nothing"), story.log)
-        #expect(cluster.view(of: 1)?.loss == nil, story.log)
-    }
-
     @Test func aLossOfLoggedWritesIsReportedUntilItIsAcknowledged() throws {
-        let story = try story()
+        let story = try story(isDurable: false)
         let cluster = story.cluster
-        set("first", level: .logged, story)
+        set("first", story)
         cluster.run(milliseconds: 500)
         cluster.flushesUnasked = false
-        set("second", level: .logged, story)
+        set("second", story)
         crashAll(thenStart: all, story)
         story.restart([])
         #expect(["first", "second"].map { cluster.get($0, on: "n1") } == ["value", "nothing"], story.log)
@@ -192,37 +180,6 @@ import Testing
             cluster.run(milliseconds: 500)
             #expect(problems(story).map(\.kind).contains(.recordsLost) == (view < loss.view), story.log)
         }
-        #expect(cluster.run(atMost: 70_000) { cluster.view(of: 1)?.durableWrites == .all }, story.log)
-    }
-
-    /// S13: the primary crashes before it has sent or flushed a replicated Set, and a witness then shuts down.
-    @Test(arguments: [nil, Ablation.keptWitness]) func aCleanStopKeepsWitnessedSets(without rule: Ablation?) throws {
-        let story = try story(isDurable: false, without: rule)
-        let cluster = story.cluster
-        cluster.hungDisks = ["n1"]
-        story.hold(.store, .passOn)
-        #expect(story.replicate(story.request("key", "value"), to: all), story.log)
-        cluster.exit("n3")
-        crashAll(thenStart: all, story)
-        cluster.release()
-        story.restart([])
-        #expect(cluster.get("key", on: "n1") == (rule == nil ? "value" : "nothing"), story.log)
-        #expect(cluster.view(of: 1)?.loss == nil, story.log)
-    }
-
-    @Test func witnessedSetsOutliveACrashOfTheNextProcess() throws {
-        let story = try story(isDurable: false)
-        let cluster = story.cluster
-        cluster.hungDisks = ["n1"]
-        story.hold(.store, .passOn)
-        #expect(story.replicate(story.request("key", "value"), to: all), story.log)
-        cluster.exit("n3")
-        crashAll(thenStart: ["n3"], story)
-        cluster.run(milliseconds: 100)
-        crashAll(thenStart: all, story)
-        cluster.release()
-        story.restart([])
-        #expect(cluster.get("key", on: "n1") == "value", story.log)
     }
 
     // MARK: The registry

@@ -19,31 +19,6 @@ import Testing
         for name in both { #expect(story.ask(readBoth, name).response?.bulkReplies == [one, nil], story.log) }
     }
 
-    /// The Run finds an uncommitted a and no b. A replicated Set of b follows it, and a read of a follows that Set.
-    @Test(arguments: [nil, Ablation.orderedRead]) func noSetOvertakesARun(without rule: Ablation?) throws {
-        let story = try Story(both, without: rule, isLocal: true)
-        story.hold(.store, .passOn)
-        story.ask(story.request("{db0}:a", "1"), "n1")
-        let run = story.ask(readBoth, "n1")
-        let isDone = story.replicate(story.request("{db0}:b", "2", client: 2), to: both)
-        let seen = story.peek("{db0}:a", on: "n2")
-        #expect(run.response == nil)
-        story.cluster.release()
-        story.cluster.run(milliseconds: 100)
-        #expect(run.response?.bulkReplies == [one, nil] && seen == "nothing", story.log)
-        #expect(isDone == (rule != nil), story.log)
-    }
-
-    @Test(arguments: [nil, Ablation.witnessRead]) func aWitnessDoesNotReadAStaleValue(without rule: Ablation?) throws {
-        let story = try Story(both, without: rule, isLocal: true)
-        story.hold(.store, .passOn)
-        #expect(story.replicate(story.request("{db0}:b", "1"), to: both))
-        let run = story.ask(readBoth, "n2")
-        story.cluster.release()
-        story.cluster.run(milliseconds: 100)
-        #expect(run.response?.bulkReplies == [nil, rule == nil ? one : nil], story.log)
-    }
-
     @Test(arguments: [nil, Ablation.emptyEntry]) func aDeposedPrimaryDoesNotRead(without rule: Ablation?) throws {
         let story = try Story(both, without: rule)
         story.isolate("n1")

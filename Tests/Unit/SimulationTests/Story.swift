@@ -98,14 +98,6 @@ struct Story {
             $0.wasFound ? String(decoding: $0.value, as: UTF8.self) : "nothing"
         }
     }
-
-    /// Sends a Set as the replicating client does.
-    /// - Returns: whether all have taken it.
-    func replicate(_ request: SetRequest, to names: [String], view: UInt64? = nil) -> Bool {
-        var request = request
-        request.view = view ?? self.view
-        return names.map { ask(ReplicateSetRequest(request), $0) }.allSatisfy { $0.response?.isTaken == true }
-    }
 }
 
 extension Network.Packet {

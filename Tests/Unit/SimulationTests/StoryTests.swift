@@ -81,8 +81,7 @@ import Testing
     /// R1
     @Test(arguments: [nil, Ablation.membership]) func aStrangerCallsNoMethodForServers(without rule: Ablation?) throws {
         let story = try Story(["n1"], without: rule)
-        story.ask(PassOnRequest(story.request("key", "a stranger's")), "n1")
-        #expect((story.cluster.get("key", on: "n1") == "nothing") == (rule == nil))
+        #expect((story.ask(GetCommitsRequest(), "n1").response == nil) == (rule == nil))
     }
 
     @Test func nodesThatAllEndDoNotWaitForEachOther() throws {

@@ -152,17 +152,14 @@ import Testing
         #expect(cluster.run(atMost: 900) { cluster.isSettled(map) } == (rule == nil), story.log)
     }
 
-    /// A Set is done by its witnesses, and replayed. n4 has all pages before the replayed Set has reached it.
-    @Test(arguments: [nil, Ablation.caughtUp]) func aNewMemberHasWhatWasReplayed(without rule: Ablation?) throws {
-        let story = try Story(["n1", "n2", "n3"], others: ["n4"], without: rule, isLocal: true)
+    /// n3 could copy all pages, but no entry of the view that names it has reached any replica.
+    @Test(arguments: [nil, Ablation.caughtUp]) func aNewMemberHasItsOpeningEntry(without rule: Ablation?) throws {
+        let story = try Story(["n1", "n2"], others: ["n3"], without: rule, isLocal: true)
         let cluster = story.cluster
-        cluster.network.holds = { $0.hasEntries || $0.method == .passOn }
-        #expect(story.replicate(story.request("a", "1"), to: ["n1", "n2", "n3"]))
-        cluster.crash("n1")
-        story.waitForMembers(["n2", "n3"])
-        cluster.publish(try makeMap([["n2", "n3", "n4"]]))
-        story.waitForJoining("n4")
-        #expect(cluster.run(atMost: 400) { story.peek("a", on: "n4") == "nothing" } == (rule != nil), story.log)
+        cluster.network.holds = { $0.hasEntries }
+        cluster.publish(try makeMap([["n1", "n2", "n3"]]))
+        story.waitForJoining("n3")
+        #expect(cluster.run(atMost: 400) { story.members.contains("n3") } == (rule != nil), story.log)
     }
 
     /// A page arrives minutes after the stream has brought the tombstone of one of its values.

@@ -132,7 +132,7 @@ static shardkv_status examine(unsigned method, const ProtobufCMessage *request) 
         const char *method, *remedy;
     } unsupported[] = {
         {"WatchStream", "WatchStream is only at the gRPC port: repeat Watch with each answer's cursor"},
-        {"ReplicateSet", "ReplicateSet is for clients that connect to every replica: use Set"},
+        {"Replicate", "Replicate is for clients that connect to every replica: send the write itself"},
         {"Authenticate", "the client authenticates each connection: give the token to shardkv_open"},
     };
     for (size_t index = 0; index < sizeof(unsupported) / sizeof(*unsupported); index++) {

@@ -78,10 +78,10 @@ size_t session_request_limit(const session *self) {
 uint16_t session_method_number(const char *name) {
     /* kv.proto has the numbers in comments, which protoc-c drops. conformance_test.c compares them. */
     static const char *const names[] = {
-        [0x00] = "Get",         [0x01] = "Set",     [0x02] = "Delete",       [0x03] = "GetShardContents",
-        [0x05] = "GetShardMap", [0x06] = "GetView", [0x08] = "Authenticate", [0x09] = "ReplicateSet",
-        [0x0b] = "Increment",   [0x0c] = "Touch",   [0x0d] = "Transact",     [0x0e] = "Lock",
-        [0x0f] = "Scan",        [0x10] = "Watch",   [0x16] = "Run",
+        [0x00] = "Get",         [0x01] = "Set",      [0x02] = "Delete",       [0x03] = "GetShardContents",
+        [0x05] = "GetShardMap", [0x06] = "GetView",  [0x08] = "Authenticate", [0x0b] = "Increment",
+        [0x0c] = "Touch",       [0x0d] = "Transact", [0x0e] = "Lock",         [0x0f] = "Scan",
+        [0x10] = "Watch",       [0x16] = "Run",      [0x17] = "Replicate",
     };
     for (uint16_t number = 0; number < sizeof(names) / sizeof(*names); number++) {
         if (names[number] != NULL && strcmp(names[number], name) == 0) return number;

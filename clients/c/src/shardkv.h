@@ -125,7 +125,7 @@ shardkv_client *shardkv_open(const shardkv_options *options, char *error, size_t
 void shardkv_close(shardkv_client *client);
 
 /* What to pass to the stubs `kv__kv__…`. It belongs to the client. The request may be freed when the stub returns.
- * Only if memory is exhausted, the closure runs within the stub. WatchStream, ReplicateSet and Authenticate fail with
+ * Only if memory is exhausted, the closure runs within the stub. WatchStream, Replicate and Authenticate fail with
  * UNIMPLEMENTED. */
 ProtobufCService *shardkv_service(shardkv_client *client);
 

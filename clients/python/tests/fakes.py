@@ -22,7 +22,7 @@ from shardkv.links import Link
 MESSAGES: dict[Method, type[Message]] = {
     Method.GET: kv_pb2.GetRequest,
     Method.SET: kv_pb2.SetRequest,
-    Method.REPLICATE_SET: kv_pb2.SetRequest,
+    Method.REPLICATE: kv_pb2.ReplicateRequest,
     Method.DELETE: kv_pb2.DeleteRequest,
     Method.INCREMENT: kv_pb2.IncrementRequest,
     Method.TOUCH: kv_pb2.TouchRequest,
@@ -233,11 +233,8 @@ class FakeNode:
         if request.method is Method.GET_VIEW:
             return (self.view or kv_pb2.View(shard=1)).SerializeToString()
         message = request.message
-        if request.method is Method.REPLICATE_SET:
-            is_taken = self.view is not None and message.view == self.view.epoch
-            if self.view and is_taken and self.view.members[0].node == self.name:
-                self.execute(request)
-            return kv_pb2.ReplicateSetResponse(taken=is_taken).SerializeToString()
+        if request.method is Method.REPLICATE:
+            return kv_pb2.Receipt(view=self.view.epoch if self.view else 0).SerializeToString()
         if request.flags & ROUTED:
             return self.execute(request)
         if self.view and self.name not in {member.node for member in self.view.members}:

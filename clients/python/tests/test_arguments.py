@@ -43,7 +43,6 @@ def named(*names: str) -> list[Call]:
 
 WITH_TTL = named("set", "set_if_absent", "compare_and_set", "get_and_set", "increment", "set_many")
 WITH_VERSION = named("set", "delete", "touch")
-WITH_DURABILITY = [call for call in CALLS if call[0] not in ("get", "get_entry", "get_many", "exists")]
 
 
 def with_option(calls: list[Call], name: str, *values: Any) -> list[Call]:
@@ -69,7 +68,6 @@ WRONG_TYPES: list[Call] = [
     *with_argument(MANY_KEYS, 0, "key", b"key", None, 5, [None], [5]),
     *with_argument(named("set_many"), 0, "key", None, [("a", "b")], {"a": None}, {5: "a"}, {"a": 5}),
     *with_option(CALLS, "timeout", "1", b"1", True, [1], 1j),
-    *with_option(WITH_DURABILITY, "durability", True, b"durable", 1),
     *with_option(WITH_TTL, "ttl", "1", b"1", True, [1], 1j),
     *with_option(WITH_VERSION, "if_version", None),
     *with_option(WITH_VERSION, "if_value", None, 5),
@@ -94,7 +92,6 @@ WRONG_VALUES: list[Call] = [
     ("set", ("key", "1"), {"if_absent": True, "if_value": "0"}),
     ("transact", (), {}),
     ("watch", ("",), {}),
-    *with_option(WITH_DURABILITY, "durability", "", "DURABLE", "of_server"),
 ]
 
 

@@ -18,7 +18,7 @@ from fakes import patient
 from harness import Cluster, reserved_port
 from servers import BINARY, small_cluster
 
-from shardkv import Client, Do, If, ShardKVError
+from shardkv import Client, Do, If
 
 ROOT = Path(__file__).parents[3]
 PAGE = (ROOT / "examples" / "README.md").read_text(encoding="utf-8")
@@ -108,10 +108,7 @@ def test_the_calls_of_the_table_run(healthy: Cluster) -> None:
     assert len(calls) > 20
     with Client(healthy.url, options=patient()) as client:
         for call in calls:
-            try:
-                eval(call, {"client": client, "If": If, "Do": Do})
-            except ShardKVError as error:
-                assert "durability" in call and "disk" in error.message, call
+            eval(call, {"client": client, "If": If, "Do": Do})
 
 
 def test_no_session_returns_after_log_out_everywhere(healthy: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:

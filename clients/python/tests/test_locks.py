@@ -23,7 +23,7 @@ def eager(monkeypatch: pytest.MonkeyPatch) -> None:
 async def test_a_waiter_keeps_its_ticket_and_owner_through_doubts(cluster: FakeCluster) -> None:
     async with cluster, cluster.client() as client:
         then_store(cluster["n1"], TAKEN, Refusal(StatusCode.UNKNOWN, Reason.INDETERMINATE), TAKEN)
-        async with client.lock("key", ttl=600, durability="durable") as lock:
+        async with client.lock("key", ttl=600) as lock:
             assert lock.is_held and lock.token
             with pytest.raises(RuntimeError, match="in use"):
                 await lock.__aenter__()
@@ -31,7 +31,6 @@ async def test_a_waiter_keeps_its_ticket_and_owner_through_doubts(cluster: FakeC
     asked = [request.message for request in cluster.requests(Method.LOCK)]
     assert [(each.ticket, each.wait_ms) for each in asked] == [(0, 1000), *[(77, 10_000)] * 3]
     assert {each.owner for each in asked} == {lock.owner}
-    assert {request.message.durability for request in cluster.requests(*WRITES)} == {kv_pb2.DURABILITY_DURABLE}
 
 
 async def test_a_long_wait_is_no_silence_and_is_followed_by_a_renewal(cluster: FakeCluster, eager: None) -> None:

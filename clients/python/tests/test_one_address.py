@@ -55,7 +55,7 @@ async def test_a_routed_url_dials_no_node(cluster: FakeCluster) -> None:
         async with AsyncClient(f"{url}?routed=true", options=patient(replicate=True)) as client:
             for name, arguments in EVERY_CALL.items():
                 await getattr(client, name)(*arguments)
-        assert not seed.calls(Method.REPLICATE_SET) and not any(node.greetings for node in cluster.nodes.values())
+        assert not seed.calls(Method.REPLICATE) and not any(node.greetings for node in cluster.nodes.values())
     with pytest.raises(ValueError, match="the only option"):
         Client(f"{url}?routed=yes")
 

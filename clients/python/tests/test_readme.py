@@ -36,5 +36,5 @@ def test_it_lists_every_call_with_its_arguments() -> None:
     calls = {name: call for name, call in inspect.getmembers(Client, inspect.isfunction) if not name.startswith("_")}
     assert set(listed) == set(calls)
     for name, call in calls.items():
-        parameters = set(inspect.signature(call).parameters) - {"self", "timeout", "durability"}
+        parameters = set(inspect.signature(call).parameters) - {"self", "timeout"}
         assert set(re.findall(r"(?:^|, )(\w+)", listed[name])) == parameters, name

@@ -109,7 +109,7 @@ def test_replicated_sets_are_read_at_once_and_survive_a_killed_node(real: Cluste
         for turn in range(120):
             if turn == 60:
                 real.kill("n1")
-            assert client.set(f"key-{turn % 8}", str(turn)) == 0
+            assert client.set(f"key-{turn % 8}", str(turn))
             assert client.get(f"key-{turn % 8}") == str(turn).encode()
 
 

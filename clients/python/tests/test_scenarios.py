@@ -12,7 +12,7 @@ import pytest
 PLAYER = os.environ.get("SHARDKV_FAKE_CLUSTER")
 pytestmark = pytest.mark.skipif(not PLAYER, reason="SHARDKV_FAKE_CLUSTER does not name the program that plays them")
 FOLDER = Path(__file__).parents[3] / "proto" / "conformance" / "scenarios"
-SCENARIOS = sorted(FOLDER.glob("*.txt"))
+SCENARIOS = sorted(FOLDER.rglob("*.txt"))
 
 
 def test_there_are_scenarios() -> None:
@@ -22,5 +22,7 @@ def test_there_are_scenarios() -> None:
 @pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda scenario: scenario.stem)
 def test_the_shell_passes(scenario: Path) -> None:
     command = [str(PLAYER), "--quiet", str(scenario), "--", sys.executable, "-m", "shardkv", "shell"]
+    if scenario.parent.name == "replicating":
+        command.append("--replicate")
     result = subprocess.run(command, capture_output=True, text=True, timeout=240)
     assert (result.returncode, result.stdout, result.stderr) == (0, "", "")

@@ -31,7 +31,6 @@ from shardkv import (
     RetryBudgetExhaustedError,
     ShardKVError,
     StatusCode,
-    kv_pb2,
 )
 from shardkv.frames import Method
 
@@ -203,30 +202,14 @@ async def test_conditions(cluster: FakeCluster) -> None:
         assert await client.get("key") is None
 
 
-async def test_a_write_names_its_level_or_that_of_its_client(cluster: FakeCluster) -> None:
-    async with cluster, cluster.client() as client, cluster.client(options=patient(durability="logged")) as logging:
-        await client.set("key", "a", durability="durable")
-        await client.set("key", "b")
-        await logging.delete("other", durability="memory")
-        await logging.increment("third")
-    levels = [request.message.durability for request in cluster.requests(*WRITES)]
-    assert levels == [
-        kv_pb2.DURABILITY_DURABLE,
-        kv_pb2.DURABILITY_UNSPECIFIED,
-        kv_pb2.DURABILITY_MEMORY,
-        kv_pb2.DURABILITY_LOGGED,
-    ]
-
-
-async def test_every_write_takes_a_level_and_keeps_its_id_when_it_is_repeated(cluster: FakeCluster) -> None:
+async def test_every_write_keeps_its_id_when_it_is_repeated(cluster: FakeCluster) -> None:
     writes = {name: each for name, each in EVERY_CALL.items() if name not in ("get", "get_entry", "get_many", "exists")}
     async with cluster, cluster.client(options=patient(retry_floor=1000)) as client:
         for name, arguments in (writes | {"transact": ([If.absent("key")],)}).items():
             cluster["n1"].requests.clear()
             lose_first_answer(cluster["n1"])
-            await getattr(client, name)(*arguments, durability="durable")
+            await getattr(client, name)(*arguments)
             sent = cluster["n1"].calls(*WRITES)
-            assert {request.message.durability for request in sent} == {kv_pb2.DURABILITY_DURABLE}, name
             assert len(sent) > len({request.call for request in sent}) == (2 if name.endswith("_many") else 1), name
 
 

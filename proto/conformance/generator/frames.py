@@ -97,7 +97,7 @@ def write_frames():
     yield request("set", method, {**apple, "ttl_ms": "60000"})
     yield request("set: with a call id", method, {**apple, "view": "7", "call": CALL})
     yield request("set: of a caller that knows no shards", method, {**apple, "call": {"client": "1", "began_ms": NOW}})
-    every = {"view": "2", "call": dict.fromkeys(CALL, MAX_U64), "durability": "DURABILITY_MEMORY"}
+    every = {"view": "2", "call": dict.fromkeys(CALL, MAX_U64)}
     every |= {"condition": {"version": MAX_U64}, "with_old_value": True}
     only_set = {"value": EVERY_BYTE, "ttl_ms": MAX_I64, "with_version": True, "keep_ttl": True}
     yield request("set: every field", method, {"key": EVERY_BYTE, **only_set, **every})
@@ -120,11 +120,12 @@ def write_frames():
     method = "kv.Kv.Run"
     yield request("run", method, {"database": 1, "commands": b"*1\r\n$4\r\nPING\r\n".hex(), "read_only": True})
     yield response("run", method, {"value": b"+PONG\r\n".hex()})
-    method = "kv.Kv.ReplicateSet"
-    yield request("replicate", method, {**apple, "view": "7", "call": CALL})
-    yield response("replicate: taken", method, {"taken": True})
-    yield response("replicate: declined", method, {})
-    yield response("replicate: declined as durable", method, {"durable": True})
+    method = "kv.Kv.Replicate"
+    write = SCHEMA.encode("SetRequest", {**apple, "view": "7", "call": CALL, "with_version": True})
+    result = SCHEMA.encode("SetResponse", {"version": str(7 << 32 | 2)})
+    yield request("replicate", method, {"shard": 3, "write_method": 1, "write": write.hex()})
+    yield response("replicate: a receipt", method, {"view": "7", "version": str(7 << 32 | 2), "response": result.hex()})
+    yield response("replicate: declined", method, {"view": "8"})
     method = "kv.AdminService.ChangeSettings"
     settings = {"durability": "DURABILITY_LOGGED", "max_key_bytes": 1024, "max_value_bytes": 1 << 20}
     yield request("change settings", method, settings)
@@ -143,7 +144,7 @@ def write_frames():
 
 
 def compound_frames():
-    named = {"view": "7", "call": CALL, "durability": "DURABILITY_DURABLE"}
+    named = {"view": "7", "call": CALL}
     method = "kv.Kv.Increment"
     yield request("increment", method, {"key": "6e", "amount": "1"})
     yield request("increment: the limit 0", method, {"key": "6e", "amount": "-1", "limit": "0"})

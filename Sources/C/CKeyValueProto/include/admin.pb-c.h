@@ -72,6 +72,28 @@ typedef enum _Kv__ShardState {
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(KV__SHARD_STATE)
 } Kv__ShardState;
 /*
+ * What a write waits for before it is acknowledged; see docs/durability.md.
+ */
+typedef enum _Kv__Durability {
+  /*
+   * In a change of the settings: keep the level.
+   */
+  KV__DURABILITY__DURABILITY_UNSPECIFIED = 0,
+  /*
+   * Writes wait for the disks.
+   */
+  KV__DURABILITY__DURABILITY_DURABLE = 1,
+  /*
+   * All nodes have a write-ahead log, but writes do not wait for a flush.
+   */
+  KV__DURABILITY__DURABILITY_LOGGED = 2,
+  /*
+   * Nodes need no disk.
+   */
+  KV__DURABILITY__DURABILITY_MEMORY = 3
+    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(KV__DURABILITY)
+} Kv__Durability;
+/*
  * Whether the planner or a map file assigns shards to nodes.
  */
 typedef enum _Kv__PlacementMode {
@@ -541,7 +563,7 @@ struct  Kv__Settings
 {
   ProtobufCMessage base;
   /*
-   * The default durability level of writes. It is never UNSPECIFIED.
+   * The durability level of all writes. It is never UNSPECIFIED.
    */
   Kv__Durability durability;
   /*
@@ -1536,6 +1558,7 @@ void kv__admin_service__get_plan(ProtobufCService *service,
 /* --- descriptors --- */
 
 extern const ProtobufCEnumDescriptor    kv__shard_state__descriptor;
+extern const ProtobufCEnumDescriptor    kv__durability__descriptor;
 extern const ProtobufCEnumDescriptor    kv__placement_mode__descriptor;
 extern const ProtobufCEnumDescriptor    kv__recovery_outcome__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_status_request__descriptor;

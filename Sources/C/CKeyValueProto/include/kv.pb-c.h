@@ -22,7 +22,8 @@ typedef struct Kv__Condition Kv__Condition;
 typedef struct Kv__SetRequest Kv__SetRequest;
 typedef struct Kv__SetResponse Kv__SetResponse;
 typedef struct Kv__WriteResponse Kv__WriteResponse;
-typedef struct Kv__ReplicateSetResponse Kv__ReplicateSetResponse;
+typedef struct Kv__ReplicateRequest Kv__ReplicateRequest;
+typedef struct Kv__Receipt Kv__Receipt;
 typedef struct Kv__DeleteRequest Kv__DeleteRequest;
 typedef struct Kv__DeleteResponse Kv__DeleteResponse;
 typedef struct Kv__IncrementRequest Kv__IncrementRequest;
@@ -66,28 +67,6 @@ typedef enum _Kv__ShardCopy__Part {
   KV__SHARD_COPY__PART__PART_CALLS = 2
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(KV__SHARD_COPY__PART)
 } Kv__ShardCopy__Part;
-/*
- * The minimum durability of a write. A server may provide a stronger level.
- */
-typedef enum _Kv__Durability {
-  /*
-   * The level of the cluster's settings.
-   */
-  KV__DURABILITY__DURABILITY_UNSPECIFIED = 0,
-  /*
-   * Answer only when the record is on the disks of all replicas.
-   */
-  KV__DURABILITY__DURABILITY_DURABLE = 1,
-  /*
-   * All replicas must have a write-ahead log, but the response does not wait for a flush.
-   */
-  KV__DURABILITY__DURABILITY_LOGGED = 2,
-  /*
-   * The write needs no disk, and the response does not wait for one.
-   */
-  KV__DURABILITY__DURABILITY_MEMORY = 3
-    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(KV__DURABILITY)
-} Kv__Durability;
 
 /* --- messages --- */
 
@@ -239,7 +218,6 @@ struct  Kv__SetRequest
    * For client libraries that route by shard. Applications set request_id instead.
    */
   Kv__CallId *call;
-  Kv__Durability durability;
   /*
    * Without a condition, the write always happens.
    */
@@ -267,7 +245,7 @@ struct  Kv__SetRequest
 };
 #define KV__SET_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__set_request__descriptor) \
-    , {0,NULL}, {0,NULL}, 0, 0, NULL, KV__DURABILITY__DURABILITY_UNSPECIFIED, NULL, 0, 0, 0, (char *)protobuf_c_empty_string }
+    , {0,NULL}, {0,NULL}, 0, 0, NULL, NULL, 0, 0, 0, (char *)protobuf_c_empty_string }
 
 
 /*
@@ -336,25 +314,52 @@ struct  Kv__WriteResponse
 
 
 /*
- * The replicating client sends one Set to all replicas of a view, joining ones included. The request has a call id, the
- * view's number, no condition and none of the fields after it, and is not durable.
+ * A copy of a write, which the replicating client sends to the shard's other members while the write itself goes to the
+ * primary. A member neither executes nor forwards the copy. It answers when the primary has replicated the write to it.
  */
-struct  Kv__ReplicateSetResponse
+struct  Kv__ReplicateRequest
 {
   ProtobufCMessage base;
   /*
-   * The Set is done when all replicas of the view have taken it. Otherwise send it as a Set, with the same call id.
+   * The shard to which the write's `view` belongs.
    */
-  protobuf_c_boolean taken;
+  int32_t shard;
   /*
-   * The Set was declined because it names no durability level and the cluster's default is DURABLE. Further such Sets
-   * will be declined too.
+   * The write's method number: that of Set, Delete, Increment, Touch, Transact or Lock.
    */
-  protobuf_c_boolean durable;
+  uint32_t write_method;
+  /*
+   * The encoded request, as the primary gets it. It must have an id.
+   */
+  ProtobufCBinaryData write;
 };
-#define KV__REPLICATE_SET_RESPONSE__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&kv__replicate_set_response__descriptor) \
-    , 0, 0 }
+#define KV__REPLICATE_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__replicate_request__descriptor) \
+    , 0, 0, {0,NULL} }
+
+
+/*
+ * A write is done when all members of one view, except its primary, have sent equal receipts with a version.
+ */
+struct  Kv__Receipt
+{
+  ProtobufCMessage base;
+  /*
+   * The number of the member's view.
+   */
+  uint64_t view;
+  /*
+   * The write's place in the shard's history. It is 0 if the member declines, which says nothing about the write.
+   */
+  uint64_t version;
+  /*
+   * The encoded response, as the primary sends it.
+   */
+  ProtobufCBinaryData response;
+};
+#define KV__RECEIPT__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__receipt__descriptor) \
+    , 0, 0, {0,NULL} }
 
 
 /*
@@ -366,14 +371,13 @@ struct  Kv__DeleteRequest
   ProtobufCBinaryData key;
   uint64_t view;
   Kv__CallId *call;
-  Kv__Durability durability;
   Kv__Condition *condition;
   protobuf_c_boolean with_old_value;
   char *request_id;
 };
 #define KV__DELETE_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__delete_request__descriptor) \
-    , {0,NULL}, 0, NULL, KV__DURABILITY__DURABILITY_UNSPECIFIED, NULL, 0, (char *)protobuf_c_empty_string }
+    , {0,NULL}, 0, NULL, NULL, 0, (char *)protobuf_c_empty_string }
 
 
 /*
@@ -415,11 +419,10 @@ struct  Kv__IncrementRequest
    */
   int64_t ttl_ms;
   /*
-   * The next three fields are those of SetRequest.
+   * The next two fields are those of SetRequest.
    */
   uint64_t view;
   Kv__CallId *call;
-  Kv__Durability durability;
   /*
    * As in SetRequest.
    */
@@ -438,7 +441,7 @@ struct  Kv__IncrementRequest
 };
 #define KV__INCREMENT_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__increment_request__descriptor) \
-    , {0,NULL}, 0, 0, 0, NULL, KV__DURABILITY__DURABILITY_UNSPECIFIED, (char *)protobuf_c_empty_string, 0, KV__INCREMENT_REQUEST__BOUND__NOT_SET, {0} }
+    , {0,NULL}, 0, 0, 0, NULL, (char *)protobuf_c_empty_string, 0, KV__INCREMENT_REQUEST__BOUND__NOT_SET, {0} }
 
 
 /*
@@ -458,11 +461,10 @@ struct  Kv__TouchRequest
    */
   int64_t ttl_ms;
   /*
-   * The next five fields are those of SetRequest.
+   * The next four fields are those of SetRequest.
    */
   uint64_t view;
   Kv__CallId *call;
-  Kv__Durability durability;
   Kv__Condition *condition;
   char *request_id;
   /*
@@ -472,7 +474,7 @@ struct  Kv__TouchRequest
 };
 #define KV__TOUCH_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__touch_request__descriptor) \
-    , {0,NULL}, 0, 0, 0, NULL, KV__DURABILITY__DURABILITY_UNSPECIFIED, NULL, (char *)protobuf_c_empty_string, 0 }
+    , {0,NULL}, 0, 0, 0, NULL, NULL, (char *)protobuf_c_empty_string, 0 }
 
 
 struct  Kv__TransactRequest__Check
@@ -497,7 +499,7 @@ typedef enum {
 } Kv__TransactRequest__Operation__RequestCase;
 
 /*
- * An operation sees what those before it wrote. It has no view, id or durability of its own. The result of a Get
+ * An operation sees what those before it wrote. It has no view or id of its own. The result of a Get
  * has was_found, value, version and ttl_ms_remaining.
  */
 struct  Kv__TransactRequest__Operation
@@ -541,12 +543,11 @@ struct  Kv__TransactRequest
    */
   uint64_t view;
   Kv__CallId *call;
-  Kv__Durability durability;
   char *request_id;
 };
 #define KV__TRANSACT_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__transact_request__descriptor) \
-    , 0,NULL, 0,NULL, 0,NULL, 0, NULL, KV__DURABILITY__DURABILITY_UNSPECIFIED, (char *)protobuf_c_empty_string }
+    , 0,NULL, 0,NULL, 0,NULL, 0, NULL, (char *)protobuf_c_empty_string }
 
 
 /*
@@ -567,11 +568,10 @@ struct  Kv__LockRequest
    */
   int64_t ttl_ms;
   /*
-   * The next three fields are those of SetRequest.
+   * The next two fields are those of SetRequest.
    */
   uint64_t view;
   Kv__CallId *call;
-  Kv__Durability durability;
   /*
    * How long to wait before the answer is condition_failed; more than 10,000 counts as 10,000. To wait longer, send a
    * new call with the answer's ticket.
@@ -589,7 +589,7 @@ struct  Kv__LockRequest
 };
 #define KV__LOCK_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__lock_request__descriptor) \
-    , {0,NULL}, {0,NULL}, 0, 0, NULL, KV__DURABILITY__DURABILITY_UNSPECIFIED, 0, 0, (char *)protobuf_c_empty_string }
+    , {0,NULL}, {0,NULL}, 0, 0, NULL, 0, 0, (char *)protobuf_c_empty_string }
 
 
 struct  Kv__RunRequest__WatchedKey
@@ -648,11 +648,10 @@ struct  Kv__RunRequest
    */
   uint32_t partition;
   /*
-   * The next four fields are those of SetRequest.
+   * The next three fields are those of SetRequest.
    */
   uint64_t view;
   Kv__CallId *call;
-  Kv__Durability durability;
   char *request_id;
   /*
    * Reply in RESP3 instead of RESP2.
@@ -678,7 +677,7 @@ struct  Kv__RunRequest
 };
 #define KV__RUN_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__run_request__descriptor) \
-    , 0, {0,NULL}, 0, 0, NULL, KV__DURABILITY__DURABILITY_UNSPECIFIED, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0,NULL, 0,NULL }
+    , 0, {0,NULL}, 0, 0, NULL, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0,NULL, 0,NULL }
 
 
 /*
@@ -1241,24 +1240,43 @@ Kv__WriteResponse *
 void   kv__write_response__free_unpacked
                      (Kv__WriteResponse *message,
                       ProtobufCAllocator *allocator);
-/* Kv__ReplicateSetResponse methods */
-void   kv__replicate_set_response__init
-                     (Kv__ReplicateSetResponse         *message);
-size_t kv__replicate_set_response__get_packed_size
-                     (const Kv__ReplicateSetResponse   *message);
-size_t kv__replicate_set_response__pack
-                     (const Kv__ReplicateSetResponse   *message,
+/* Kv__ReplicateRequest methods */
+void   kv__replicate_request__init
+                     (Kv__ReplicateRequest         *message);
+size_t kv__replicate_request__get_packed_size
+                     (const Kv__ReplicateRequest   *message);
+size_t kv__replicate_request__pack
+                     (const Kv__ReplicateRequest   *message,
                       uint8_t             *out);
-size_t kv__replicate_set_response__pack_to_buffer
-                     (const Kv__ReplicateSetResponse   *message,
+size_t kv__replicate_request__pack_to_buffer
+                     (const Kv__ReplicateRequest   *message,
                       ProtobufCBuffer     *buffer);
-Kv__ReplicateSetResponse *
-       kv__replicate_set_response__unpack
+Kv__ReplicateRequest *
+       kv__replicate_request__unpack
                      (ProtobufCAllocator  *allocator,
                       size_t               len,
                       const uint8_t       *data);
-void   kv__replicate_set_response__free_unpacked
-                     (Kv__ReplicateSetResponse *message,
+void   kv__replicate_request__free_unpacked
+                     (Kv__ReplicateRequest *message,
+                      ProtobufCAllocator *allocator);
+/* Kv__Receipt methods */
+void   kv__receipt__init
+                     (Kv__Receipt         *message);
+size_t kv__receipt__get_packed_size
+                     (const Kv__Receipt   *message);
+size_t kv__receipt__pack
+                     (const Kv__Receipt   *message,
+                      uint8_t             *out);
+size_t kv__receipt__pack_to_buffer
+                     (const Kv__Receipt   *message,
+                      ProtobufCBuffer     *buffer);
+Kv__Receipt *
+       kv__receipt__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   kv__receipt__free_unpacked
+                     (Kv__Receipt *message,
                       ProtobufCAllocator *allocator);
 /* Kv__DeleteRequest methods */
 void   kv__delete_request__init
@@ -1741,8 +1759,11 @@ typedef void (*Kv__SetResponse_Closure)
 typedef void (*Kv__WriteResponse_Closure)
                  (const Kv__WriteResponse *message,
                   void *closure_data);
-typedef void (*Kv__ReplicateSetResponse_Closure)
-                 (const Kv__ReplicateSetResponse *message,
+typedef void (*Kv__ReplicateRequest_Closure)
+                 (const Kv__ReplicateRequest *message,
+                  void *closure_data);
+typedef void (*Kv__Receipt_Closure)
+                 (const Kv__Receipt *message,
                   void *closure_data);
 typedef void (*Kv__DeleteRequest_Closure)
                  (const Kv__DeleteRequest *message,
@@ -1897,10 +1918,10 @@ struct Kv__Kv_Service
                        const Kv__AuthenticateRequest *input,
                        Kv__AuthenticateResponse_Closure closure,
                        void *closure_data);
-  void (*replicate_set)(Kv__Kv_Service *service,
-                        const Kv__SetRequest *input,
-                        Kv__ReplicateSetResponse_Closure closure,
-                        void *closure_data);
+  void (*replicate)(Kv__Kv_Service *service,
+                    const Kv__ReplicateRequest *input,
+                    Kv__Receipt_Closure closure,
+                    void *closure_data);
   void (*run)(Kv__Kv_Service *service,
               const Kv__RunRequest *input,
               Kv__WriteResponse_Closure closure,
@@ -1927,7 +1948,7 @@ void kv__kv__init (Kv__Kv_Service *service,
       function_prefix__ ## get_shard_map,\
       function_prefix__ ## get_view,\
       function_prefix__ ## authenticate,\
-      function_prefix__ ## replicate_set,\
+      function_prefix__ ## replicate,\
       function_prefix__ ## run  }
 void kv__kv__get(ProtobufCService *service,
                  const Kv__GetRequest *input,
@@ -1985,10 +2006,10 @@ void kv__kv__authenticate(ProtobufCService *service,
                           const Kv__AuthenticateRequest *input,
                           Kv__AuthenticateResponse_Closure closure,
                           void *closure_data);
-void kv__kv__replicate_set(ProtobufCService *service,
-                           const Kv__SetRequest *input,
-                           Kv__ReplicateSetResponse_Closure closure,
-                           void *closure_data);
+void kv__kv__replicate(ProtobufCService *service,
+                       const Kv__ReplicateRequest *input,
+                       Kv__Receipt_Closure closure,
+                       void *closure_data);
 void kv__kv__run(ProtobufCService *service,
                  const Kv__RunRequest *input,
                  Kv__WriteResponse_Closure closure,
@@ -1996,7 +2017,6 @@ void kv__kv__run(ProtobufCService *service,
 
 /* --- descriptors --- */
 
-extern const ProtobufCEnumDescriptor    kv__durability__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_response__descriptor;
 extern const ProtobufCMessageDescriptor kv__call_id__descriptor;
@@ -2004,7 +2024,8 @@ extern const ProtobufCMessageDescriptor kv__condition__descriptor;
 extern const ProtobufCMessageDescriptor kv__set_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__set_response__descriptor;
 extern const ProtobufCMessageDescriptor kv__write_response__descriptor;
-extern const ProtobufCMessageDescriptor kv__replicate_set_response__descriptor;
+extern const ProtobufCMessageDescriptor kv__replicate_request__descriptor;
+extern const ProtobufCMessageDescriptor kv__receipt__descriptor;
 extern const ProtobufCMessageDescriptor kv__delete_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__delete_response__descriptor;
 extern const ProtobufCMessageDescriptor kv__increment_request__descriptor;

@@ -1,21 +1,22 @@
 import ArgumentParser
 import KVCore
 import KVSharding
-import ShardKV
+
+extension ClusterSettings.Durability: ExpressibleByArgument {}
 
 /// The options for the cluster's settings, which `shardkv server`, `init` and `settings` share.
 struct SettingsOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp(
             """
-            The default durability of writes: on the disks before they are acknowledged ("durable"), on the disks \
+            The durability of all writes: on the disks before they are acknowledged ("durable"), on the disks \
             within a second ("logged"), or without need of a disk ("memory"). A new cluster has durable if its first \
             server has --data-dir, otherwise memory.
             """,
             valueName: "level"
         )
     )
-    var durability: WriteOptions.Durability?
+    var durability: ClusterSettings.Durability?
 
     @Option(parsing: .unconditional, help: "The longest key of a new write. A new cluster has 64KiB.")
     var maxKeyBytes: ByteSize?
@@ -28,7 +29,7 @@ struct SettingsOptions: ParsableArguments {
 
     var change: SettingsChange {
         SettingsChange(
-            durability: durability.flatMap { ClusterSettings.Durability(rawValue: $0.rawValue) },
+            durability: durability,
             maxKeyBytes: maxKeyBytes?.bytes,
             maxValueBytes: maxValueBytes?.bytes
         )

@@ -40,8 +40,6 @@ struct LockCommand: AsyncParsableCommand {
     @Option(help: "How long to wait for the lock: 0, 30s, 5m. (default: no limit)")
     var wait: Duration?
 
-    @OptionGroup var durability: DurabilityOption
-
     @OptionGroup var options: ClientOptions
 
     func validate() throws {
@@ -77,7 +75,6 @@ struct LockCommand: AsyncParsableCommand {
     /// Runs the program while holding the lock, and returns its exit code.
     private func hold(for program: LockedProgram) async throws -> Int32 {
         let configure = { (configuration: inout ShardKVClient.Configuration) in
-            durability.apply(to: &configuration)
             configuration.timeout = options.plainTimeout
         }
         return try await options.withAccess(configure) { access in

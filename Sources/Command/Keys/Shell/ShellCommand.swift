@@ -32,9 +32,11 @@ struct ShellCommand: AsyncParsableCommand {
             """
     )
 
-    @OptionGroup var durability: DurabilityOption
+    @OptionGroup var replicate: ReplicateOption
 
     @OptionGroup var options: ClientOptions
+
+    func validate() throws { try replicate.check(options) }
 
     func run() async throws {
         // Start the editor before the client, because the terminal truncates long typed-ahead lines until the editor
@@ -42,7 +44,7 @@ struct ShellCommand: AsyncParsableCommand {
         let editor = LineEditor()
         defer { editor?.close() }
         let input: any LineSource = editor ?? LineReader()
-        try await options.withClient(durability.apply) { client throws(CommandFailure) in
+        try await options.withClient(replicate.apply) { client throws(CommandFailure) in
             let access = KeyValueAccess(client, options)
             var failures = 0
             reading: while let line = try await input.next() {

@@ -1,10 +1,12 @@
-import ArgumentParser
+public import ArgumentParser
 import Glibc
 import KVSharding
 import KVStatus
 import KVWire
-import ShardKV
+public import ShardKV
 import ShardKVServer
+
+extension ShardKVClient.Balancing: ExpressibleByArgument {}
 
 struct StressCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
@@ -94,10 +96,7 @@ struct StressCommand: AsyncParsableCommand {
     @Flag(help: .hidden)
     var unlimitedRetries = false
 
-    @Flag(help: "Send each Set to all replicas at once. That saves a round trip, and helps only between zones.")
-    var replicate = false
-
-    @OptionGroup var durability: DurabilityOption
+    @OptionGroup var replicate: ReplicateOption
 
     @OptionGroup var options: ClientOptions
 
@@ -112,9 +111,7 @@ struct StressCommand: AsyncParsableCommand {
         if let valueBytes, valueBytes.bytes > Self.maxValueBytes {
             throw ValidationError("--value-bytes must be at most 1GiB, which is the most that a server takes")
         }
-        if replicate, options.node != nil {
-            throw ValidationError("--replicate does not go with --node")
-        }
+        try replicate.check(options)
         guard duration > .zero else { throw ValidationError("--duration must be above 0") }
         guard (1...10_000_000).contains(numKeys) else { throw ValidationError("--num-keys must be 1 to 10000000") }
         guard maxPending >= 1, qpsBurst >= 1 else {
@@ -139,10 +136,9 @@ struct StressCommand: AsyncParsableCommand {
         var options = options
         options.timeout = options.plainTimeout
         let configure = { (configuration: inout ShardKVClient.Configuration) in
-            durability.apply(to: &configuration)
+            replicate.apply(to: &configuration)
             configuration.balancing = balancing
             configuration.hedging = hedge
-            configuration.replicatesSets = replicate
             configuration.limitsRetries = !unlimitedRetries
         }
         try await options.withClient(configure) { client throws(CommandFailure) in
@@ -154,6 +150,7 @@ struct StressCommand: AsyncParsableCommand {
             let signals = EarlyEnd { run.stop() }
             var summary = await run.run()
             if summary.gets.succeeded > 0 { summary.getsByNode = client.readsByNode }
+            if replicate.isOn { summary.setsEndedOnReceipts = client.writesEndedOnReceipts }
             signals.cancel()
             await warning.value
             if let last = run.recorder.lastFailure, summary.gets.succeeded + summary.sets.succeeded > 0 {

@@ -36,6 +36,8 @@ struct StressSummary {
     var failures: [String: Int] = [:]
     /// The Get requests that each node received, including retries and hedged reads.
     var getsByNode: [String: Int] = [:]
+    /// The Sets that ended on the followers' receipts, or nil if the client does not replicate.
+    var setsEndedOnReceipts: Int?
 
     var total: Int { gets.total + sets.total }
     var queriesPerSecond: Double { elapsedSeconds > 0 ? Double(total) / elapsedSeconds : 0 }
@@ -58,6 +60,7 @@ struct StressSummary {
         if !failures.isEmpty {
             lines.append("Failures: " + sortedFailures.map { "\($0.key)=\($0.value)" }.joined(separator: " "))
         }
+        if let count = setsEndedOnReceipts { lines.append("Sets that ended on receipts: \(count)/\(sets.succeeded)") }
         if case let requests = getsByNode.values.reduce(0, +), requests > 0 {
             let shares = getsByNode.sorted { NaturalOrder.precedes($0.key, $1.key) }.map { node, count in
                 "\(node)=\((100 * Double(count) / Double(requests)).fixed(decimals: 2))%"
@@ -93,6 +96,7 @@ struct StressSummary {
         let heldBack: Int
         let failures: [String: Int]
         let getsByNode: [String: Int]
+        let setsEndedOnReceipts: Int?
         @Nullable var checkedResponses: Int?
         @Nullable var wrongResponses: Int?
 
@@ -105,6 +109,7 @@ struct StressSummary {
             heldBack = summary.heldBack
             failures = summary.failures
             getsByNode = summary.getsByNode
+            setsEndedOnReceipts = summary.setsEndedOnReceipts
             checkedResponses = summary.wrongAnswers == nil ? nil : summary.gets.succeeded
             wrongResponses = summary.wrongAnswers
         }

@@ -21,7 +21,7 @@ extension Method {
         // Each command of a Run is then checked against the caller's ACL: see `RunACL`.
         case .run: .permission(.read)
         case .get, .getShardContents, .scan, .watch: .permission(.read)
-        case .set, .delete, .raiseVersions, .increment, .touch, .transact, .lock: .permission(.write)
+        case .set, .delete, .replicate, .raiseVersions, .increment, .touch, .transact, .lock: .permission(.write)
         case .heartbeat, .store, .gather, .getPositions, .getCommits: .membership
         case .recover, .changeSettings: .permission(.administer)
         default: Method.all.contains { $0.method == self } ? .permission(.administer) : .nothing

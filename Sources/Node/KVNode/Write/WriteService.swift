@@ -2,6 +2,7 @@ import CKeyValueProto
 import KVCore
 import KVDiskLog
 import KVMembership
+import KVSharding
 import KVWire
 
 /// Executes writes in their shard's stream, and holds each answer until the write is committed (rules S1 and S4 of

@@ -3,28 +3,6 @@
 
 public import CKeyValueProto
 
-/// The minimum durability of a write. A server may provide a stronger level.
-public enum DurabilityLevel: UInt8, Sendable, CaseIterable {
-    /// The level of the cluster's settings.
-    case ofServer = 0
-    /// Answer only when the record is on the disks of all replicas.
-    case durable = 1
-    /// All replicas must have a write-ahead log, but the response does not wait for a flush.
-    case logged = 2
-    /// The write needs no disk, and the response does not wait for one.
-    case memory = 3
-
-    /// A value that this version does not know counts as the first one.
-    @inlinable public init(_ value: Kv__Durability) {
-        switch value.rawValue {
-        case 1: self = .durable
-        case 2: self = .logged
-        case 3: self = .memory
-        default: self = .ofServer
-        }
-    }
-}
-
 extension ShardCopy {
     package enum Part: UInt8, Sendable, CaseIterable {
         /// The default, records: values, also those past their deadline, and tombstones.
@@ -63,6 +41,28 @@ public enum ShardState: UInt8, Sendable, CaseIterable {
         case 3: self = .leaving
         case 4: self = .waiting
         default: self = .absent
+        }
+    }
+}
+
+/// What a write waits for before it is acknowledged; see docs/durability.md.
+public enum DurabilityLevel: UInt8, Sendable, CaseIterable {
+    /// In a change of the settings: keep the level.
+    case sameLevel = 0
+    /// Writes wait for the disks.
+    case durable = 1
+    /// All nodes have a write-ahead log, but writes do not wait for a flush.
+    case logged = 2
+    /// Nodes need no disk.
+    case memory = 3
+
+    /// A value that this version does not know counts as the first one.
+    @inlinable public init(_ value: Kv__Durability) {
+        switch value.rawValue {
+        case 1: self = .durable
+        case 2: self = .logged
+        case 3: self = .memory
+        default: self = .sameLevel
         }
     }
 }

@@ -203,7 +203,6 @@ package struct SetRequest: GeneratedMessage, Hashable {
     package var view: UInt64
     /// For client libraries that route by shard. Applications set request_id instead.
     package var call: CallID
-    package var durability: DurabilityLevel
     /// Without a condition, the write always happens.
     package var condition: WriteCondition?
     /// Return the version of the record.
@@ -225,7 +224,6 @@ package struct SetRequest: GeneratedMessage, Hashable {
         ttlMilliseconds: Int64 = 0,
         view: UInt64 = 0,
         call: CallID = .none,
-        durability: DurabilityLevel = .ofServer,
         condition: WriteCondition? = nil,
         withVersion: Bool = false,
         withOldValue: Bool = false,
@@ -237,7 +235,6 @@ package struct SetRequest: GeneratedMessage, Hashable {
         self.ttlMilliseconds = ttlMilliseconds
         self.view = view
         self.call = call
-        self.durability = durability
         self.condition = condition
         self.withVersion = withVersion
         self.withOldValue = withOldValue
@@ -251,7 +248,6 @@ package struct SetRequest: GeneratedMessage, Hashable {
         self.ttlMilliseconds = message.ttl_ms
         self.view = message.view
         self.call = CallID(message.call)
-        self.durability = DurabilityLevel(message.durability)
         self.condition = message.condition == nil ? nil : WriteCondition(message.condition!.pointee)
         self.withVersion = message.with_version != 0
         self.withOldValue = message.with_old_value != 0
@@ -260,7 +256,7 @@ package struct SetRequest: GeneratedMessage, Hashable {
     }
 
     package var maxEncodedBytes: Int {
-        var count = 70
+        var count = 66
         count += self.key.count
         count += self.value.count
         count += self.call.maxEncodedBytes
@@ -286,7 +282,6 @@ package struct SetRequest: GeneratedMessage, Hashable {
         message.ttl_ms = self.ttlMilliseconds
         message.view = self.view
         message.call = self.call.stored(in: &arena)
-        message.durability = Kv__Durability(UInt32(self.durability.rawValue))
         message.condition = self.condition?.stored(in: &arena)
         message.with_version = self.withVersion ? 1 : 0
         message.with_old_value = self.withOldValue ? 1 : 0
@@ -383,46 +378,103 @@ package struct MutationResponse: GeneratedMessage, Hashable {
     }
 }
 
-/// The replicating client sends one Set to all replicas of a view, joining ones included. The request has a call id, the
-/// view's number, no condition and none of the fields after it, and is not durable.
-package struct ReplicateSetResponse: GeneratedMessage, Hashable {
-    /// The Set is done when all replicas of the view have taken it. Otherwise send it as a Set, with the same call id.
-    package var isTaken: Bool
-    /// The Set was declined because it names no durability level and the cluster's default is DURABLE. Further such Sets
-    /// will be declined too.
-    package var isDurable: Bool
+/// A copy of a write, which the replicating client sends to the shard's other members while the write itself goes to the
+/// primary. A member neither executes nor forwards the copy. It answers when the primary has replicated the write to it.
+package struct ReplicateRequest: GeneratedMessage, Hashable {
+    /// The shard to which the write's `view` belongs.
+    package var shard: Int
+    /// The write's method number: that of Set, Delete, Increment, Touch, Transact or Lock.
+    package var writeMethod: Int
+    /// The encoded request, as the primary gets it. It must have an id.
+    package var write: [UInt8]
 
     package init(
-        isTaken: Bool = false,
-        isDurable: Bool = false
+        shard: Int = 0,
+        writeMethod: Int = 0,
+        write: [UInt8] = []
     ) {
-        self.isTaken = isTaken
-        self.isDurable = isDurable
+        self.shard = shard
+        self.writeMethod = writeMethod
+        self.write = write
     }
 
-    package init(_ message: Kv__ReplicateSetResponse) {
-        self.isTaken = message.taken != 0
-        self.isDurable = message.durable != 0
+    package init(_ message: Kv__ReplicateRequest) {
+        self.shard = Int(clamping: message.shard)
+        self.writeMethod = Int(clamping: message.write_method)
+        self.write = [UInt8](message.write.view)
     }
 
     package var maxEncodedBytes: Int {
-        6
+        var count = 26
+        count += self.write.count
+        return count
     }
 
     @inline(__always)
-    static var blank: Kv__ReplicateSetResponse {
-        var message = Kv__ReplicateSetResponse()
-        kv__replicate_set_response__init(&message)
+    static var blank: Kv__ReplicateRequest {
+        var message = Kv__ReplicateRequest()
+        kv__replicate_request__init(&message)
         return message
     }
 
     static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__ReplicateSetResponse {
+    func cMessage(in arena: inout Arena) -> Kv__ReplicateRequest {
         var message = Self.blank
-        message.taken = self.isTaken ? 1 : 0
-        message.durable = self.isDurable ? 1 : 0
+        message.shard = Int32(clamping: self.shard)
+        message.write_method = UInt32(clamping: self.writeMethod)
+        message.write = self.write.viewed
+        return message
+    }
+}
+
+/// A write is done when all members of one view, except its primary, have sent equal receipts with a version.
+package struct Receipt: GeneratedMessage, Hashable {
+    /// The number of the member's view.
+    package var view: UInt64
+    /// The write's place in the shard's history. It is 0 if the member declines, which says nothing about the write.
+    package var version: Version
+    /// The encoded response, as the primary sends it.
+    package var response: [UInt8]
+
+    package init(
+        view: UInt64 = 0,
+        version: Version = .none,
+        response: [UInt8] = []
+    ) {
+        self.view = view
+        self.version = version
+        self.response = response
+    }
+
+    package init(_ message: Kv__Receipt) {
+        self.view = message.view
+        self.version = Version(rawValue: message.version)
+        self.response = [UInt8](message.response.view)
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 27
+        count += self.response.count
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__Receipt {
+        var message = Kv__Receipt()
+        kv__receipt__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__Receipt {
+        var message = Self.blank
+        message.view = self.view
+        message.version = self.version.rawValue
+        message.response = self.response.viewed
         return message
     }
 }
@@ -432,7 +484,6 @@ package struct DeleteRequest: GeneratedMessage, Hashable {
     package var key: [UInt8]
     package var view: UInt64
     package var call: CallID
-    package var durability: DurabilityLevel
     package var condition: WriteCondition?
     package var withOldValue: Bool
     package var requestID: String
@@ -441,7 +492,6 @@ package struct DeleteRequest: GeneratedMessage, Hashable {
         key: [UInt8] = [],
         view: UInt64 = 0,
         call: CallID = .none,
-        durability: DurabilityLevel = .ofServer,
         condition: WriteCondition? = nil,
         withOldValue: Bool = false,
         requestID: String = ""
@@ -449,7 +499,6 @@ package struct DeleteRequest: GeneratedMessage, Hashable {
         self.key = key
         self.view = view
         self.call = call
-        self.durability = durability
         self.condition = condition
         self.withOldValue = withOldValue
         self.requestID = requestID
@@ -459,14 +508,13 @@ package struct DeleteRequest: GeneratedMessage, Hashable {
         self.key = [UInt8](message.key.view)
         self.view = message.view
         self.call = CallID(message.call)
-        self.durability = DurabilityLevel(message.durability)
         self.condition = message.condition == nil ? nil : WriteCondition(message.condition!.pointee)
         self.withOldValue = message.with_old_value != 0
         self.requestID = String(cString: message.request_id!)
     }
 
     package var maxEncodedBytes: Int {
-        var count = 45
+        var count = 41
         count += self.key.count
         count += self.call.maxEncodedBytes
         count += self.condition?.maxEncodedBytes ?? 0
@@ -489,7 +537,6 @@ package struct DeleteRequest: GeneratedMessage, Hashable {
         message.key = self.key.viewed
         message.view = self.view
         message.call = self.call.stored(in: &arena)
-        message.durability = Kv__Durability(UInt32(self.durability.rawValue))
         message.condition = self.condition?.stored(in: &arena)
         message.with_old_value = self.withOldValue ? 1 : 0
         message.request_id = arena.text(self.requestID)
@@ -505,10 +552,9 @@ package struct IncrementRequest: GeneratedMessage, Hashable {
     package var amount: Int64
     /// The time to live of a new counter, or 0 for no expiry. An existing counter keeps its time to live.
     package var ttlMilliseconds: Int64
-    /// The next three fields are those of SetRequest.
+    /// The next two fields are those of SetRequest.
     package var view: UInt64
     package var call: CallID
-    package var durability: DurabilityLevel
     /// The counter stays as it is if the sum would be above this; with a negative amount, below it.
     package var limit: Int64?
     /// As in SetRequest.
@@ -522,7 +568,6 @@ package struct IncrementRequest: GeneratedMessage, Hashable {
         ttlMilliseconds: Int64 = 0,
         view: UInt64 = 0,
         call: CallID = .none,
-        durability: DurabilityLevel = .ofServer,
         limit: Int64? = nil,
         requestID: String = "",
         zeroAllowed: Bool = false
@@ -532,7 +577,6 @@ package struct IncrementRequest: GeneratedMessage, Hashable {
         self.ttlMilliseconds = ttlMilliseconds
         self.view = view
         self.call = call
-        self.durability = durability
         self.limit = limit
         self.requestID = requestID
         self.zeroAllowed = zeroAllowed
@@ -544,7 +588,6 @@ package struct IncrementRequest: GeneratedMessage, Hashable {
         self.ttlMilliseconds = message.ttl_ms
         self.view = message.view
         self.call = CallID(message.call)
-        self.durability = DurabilityLevel(message.durability)
         switch message.bound_case.rawValue {
         case 7: self.limit = .some(message.limit)
         default: self.limit = nil
@@ -554,7 +597,7 @@ package struct IncrementRequest: GeneratedMessage, Hashable {
     }
 
     package var maxEncodedBytes: Int {
-        var count = 74
+        var count = 70
         count += self.key.count
         count += self.call.maxEncodedBytes
         count += self.requestID.utf8.count
@@ -578,7 +621,6 @@ package struct IncrementRequest: GeneratedMessage, Hashable {
         message.ttl_ms = self.ttlMilliseconds
         message.view = self.view
         message.call = self.call.stored(in: &arena)
-        message.durability = Kv__Durability(UInt32(self.durability.rawValue))
         if case .some(let value) = self.limit {
             message.bound_case = .init(7)
             message.limit = value
@@ -597,10 +639,9 @@ package struct TouchRequest: GeneratedMessage, Hashable {
     /// The new time to live. It must be above 0 unless `persist` is set, so that a forgotten field cannot make a lock or a
     /// session permanent.
     package var ttlMilliseconds: Int64
-    /// The next five fields are those of SetRequest.
+    /// The next four fields are those of SetRequest.
     package var view: UInt64
     package var call: CallID
-    package var durability: DurabilityLevel
     package var condition: WriteCondition?
     package var requestID: String
     /// The key never expires. ttl_ms must be 0.
@@ -612,7 +653,6 @@ package struct TouchRequest: GeneratedMessage, Hashable {
         ttlMilliseconds: Int64 = 0,
         view: UInt64 = 0,
         call: CallID = .none,
-        durability: DurabilityLevel = .ofServer,
         condition: WriteCondition? = nil,
         requestID: String = "",
         persist: Bool = false
@@ -622,7 +662,6 @@ package struct TouchRequest: GeneratedMessage, Hashable {
         self.ttlMilliseconds = ttlMilliseconds
         self.view = view
         self.call = call
-        self.durability = durability
         self.condition = condition
         self.requestID = requestID
         self.persist = persist
@@ -634,14 +673,13 @@ package struct TouchRequest: GeneratedMessage, Hashable {
         self.ttlMilliseconds = message.ttl_ms
         self.view = message.view
         self.call = CallID(message.call)
-        self.durability = DurabilityLevel(message.durability)
         self.condition = message.condition == nil ? nil : WriteCondition(message.condition!.pointee)
         self.requestID = String(cString: message.request_id!)
         self.persist = message.persist != 0
     }
 
     package var maxEncodedBytes: Int {
-        var count = 60
+        var count = 56
         count += self.key.count
         count += self.call.maxEncodedBytes
         count += self.condition?.maxEncodedBytes ?? 0
@@ -666,7 +704,6 @@ package struct TouchRequest: GeneratedMessage, Hashable {
         message.ttl_ms = self.ttlMilliseconds
         message.view = self.view
         message.call = self.call.stored(in: &arena)
-        message.durability = Kv__Durability(UInt32(self.durability.rawValue))
         message.condition = self.condition?.stored(in: &arena)
         message.request_id = arena.text(self.requestID)
         message.persist = self.persist ? 1 : 0
@@ -685,7 +722,6 @@ package struct TransactRequest: GeneratedMessage, Hashable {
     /// The fields below are those of SetRequest.
     package var view: UInt64
     package var call: CallID
-    package var durability: DurabilityLevel
     package var requestID: String
 
     package init(
@@ -694,7 +730,6 @@ package struct TransactRequest: GeneratedMessage, Hashable {
         otherwise: [TransactRequest.Operation] = [],
         view: UInt64 = 0,
         call: CallID = .none,
-        durability: DurabilityLevel = .ofServer,
         requestID: String = ""
     ) {
         self.checks = checks
@@ -702,7 +737,6 @@ package struct TransactRequest: GeneratedMessage, Hashable {
         self.otherwise = otherwise
         self.view = view
         self.call = call
-        self.durability = durability
         self.requestID = requestID
     }
 
@@ -712,12 +746,11 @@ package struct TransactRequest: GeneratedMessage, Hashable {
         self.otherwise = UnsafeBufferPointer(start: message.otherwise, count: message.n_otherwise).map { TransactRequest.Operation($0!.pointee) }
         self.view = message.view
         self.call = CallID(message.call)
-        self.durability = DurabilityLevel(message.durability)
         self.requestID = String(cString: message.request_id!)
     }
 
     package var maxEncodedBytes: Int {
-        var count = 49
+        var count = 45
         count += 7 * self.checks.count
         for element in self.checks { count += element.maxEncodedBytes }
         count += 7 * self.then.count
@@ -749,7 +782,6 @@ package struct TransactRequest: GeneratedMessage, Hashable {
         message.otherwise = arena.list(self.otherwise) { element, arena in element.stored(in: &arena) }
         message.view = self.view
         message.call = self.call.stored(in: &arena)
-        message.durability = Kv__Durability(UInt32(self.durability.rawValue))
         message.request_id = arena.text(self.requestID)
         return message
     }
@@ -800,7 +832,7 @@ extension TransactRequest {
 }
 
 extension TransactRequest {
-    /// An operation sees what those before it wrote. It has no view, id or durability of its own. The result of a Get
+    /// An operation sees what those before it wrote. It has no view or id of its own. The result of a Get
     /// has was_found, value, version and ttl_ms_remaining.
     package struct Operation: GeneratedMessage, Hashable {
         package enum Request: Sendable, Hashable {
@@ -886,10 +918,9 @@ package struct LockRequest: GeneratedMessage, Hashable {
     package var owner: [UInt8]
     /// The lock's time to live, above 0. It starts when the caller gets the lock, which may be long after it asked.
     package var ttlMilliseconds: Int64
-    /// The next three fields are those of SetRequest.
+    /// The next two fields are those of SetRequest.
     package var view: UInt64
     package var call: CallID
-    package var durability: DurabilityLevel
     /// How long to wait before the answer is condition_failed; more than 10,000 counts as 10,000. To wait longer, send a
     /// new call with the answer's ticket.
     package var waitMilliseconds: Int
@@ -905,7 +936,6 @@ package struct LockRequest: GeneratedMessage, Hashable {
         ttlMilliseconds: Int64 = 0,
         view: UInt64 = 0,
         call: CallID = .none,
-        durability: DurabilityLevel = .ofServer,
         waitMilliseconds: Int = 0,
         ticket: UInt64 = 0,
         requestID: String = ""
@@ -915,7 +945,6 @@ package struct LockRequest: GeneratedMessage, Hashable {
         self.ttlMilliseconds = ttlMilliseconds
         self.view = view
         self.call = call
-        self.durability = durability
         self.waitMilliseconds = waitMilliseconds
         self.ticket = ticket
         self.requestID = requestID
@@ -927,14 +956,13 @@ package struct LockRequest: GeneratedMessage, Hashable {
         self.ttlMilliseconds = message.ttl_ms
         self.view = message.view
         self.call = CallID(message.call)
-        self.durability = DurabilityLevel(message.durability)
         self.waitMilliseconds = Int(clamping: message.wait_ms)
         self.ticket = message.ticket
         self.requestID = String(cString: message.request_id!)
     }
 
     package var maxEncodedBytes: Int {
-        var count = 71
+        var count = 67
         count += self.key.count
         count += self.owner.count
         count += self.call.maxEncodedBytes
@@ -959,7 +987,6 @@ package struct LockRequest: GeneratedMessage, Hashable {
         message.ttl_ms = self.ttlMilliseconds
         message.view = self.view
         message.call = self.call.stored(in: &arena)
-        message.durability = Kv__Durability(UInt32(self.durability.rawValue))
         message.wait_ms = UInt32(clamping: self.waitMilliseconds)
         message.ticket = self.ticket
         message.request_id = arena.text(self.requestID)
@@ -981,10 +1008,9 @@ package struct RunRequest: GeneratedMessage, Hashable {
     /// For a sharded database: 1 + the hash slot of all keys, or 16,385 if the commands have none. Otherwise 0; a sharded
     /// database refuses that with the reason shardedDatabase.
     package var partition: Int
-    /// The next four fields are those of SetRequest.
+    /// The next three fields are those of SetRequest.
     package var view: UInt64
     package var call: CallID
-    package var durability: DurabilityLevel
     package var requestID: String
     /// Reply in RESP3 instead of RESP2.
     package var resp3: Bool
@@ -1004,7 +1030,6 @@ package struct RunRequest: GeneratedMessage, Hashable {
         partition: Int = 0,
         view: UInt64 = 0,
         call: CallID = .none,
-        durability: DurabilityLevel = .ofServer,
         requestID: String = "",
         resp3: Bool = false,
         atomic: Bool = false,
@@ -1018,7 +1043,6 @@ package struct RunRequest: GeneratedMessage, Hashable {
         self.partition = partition
         self.view = view
         self.call = call
-        self.durability = durability
         self.requestID = requestID
         self.resp3 = resp3
         self.atomic = atomic
@@ -1034,7 +1058,6 @@ package struct RunRequest: GeneratedMessage, Hashable {
         self.partition = Int(clamping: message.partition)
         self.view = message.view
         self.call = CallID(message.call)
-        self.durability = DurabilityLevel(message.durability)
         self.requestID = String(cString: message.request_id!)
         self.resp3 = message.resp3 != 0
         self.atomic = message.atomic != 0
@@ -1045,7 +1068,7 @@ package struct RunRequest: GeneratedMessage, Hashable {
     }
 
     package var maxEncodedBytes: Int {
-        var count = 75
+        var count = 71
         count += self.commands.count
         count += self.call.maxEncodedBytes
         count += self.requestID.utf8.count
@@ -1073,7 +1096,6 @@ package struct RunRequest: GeneratedMessage, Hashable {
         message.partition = UInt32(clamping: self.partition)
         message.view = self.view
         message.call = self.call.stored(in: &arena)
-        message.durability = Kv__Durability(UInt32(self.durability.rawValue))
         message.request_id = arena.text(self.requestID)
         message.resp3 = self.resp3 ? 1 : 0
         message.atomic = self.atomic ? 1 : 0
@@ -3331,7 +3353,7 @@ extension GetTopResponse {
 
 /// The settings that all nodes of a cluster share.
 package struct SettingsReport: GeneratedMessage, Hashable {
-    /// The default durability level of writes. It is never UNSPECIFIED.
+    /// The durability level of all writes. It is never UNSPECIFIED.
     package var durability: DurabilityLevel
     /// The limits of new writes. Larger keys and values that are stored already stay usable.
     package var maxKeyBytes: Int
@@ -3340,7 +3362,7 @@ package struct SettingsReport: GeneratedMessage, Hashable {
     package var revision: UInt64
 
     package init(
-        durability: DurabilityLevel = .ofServer,
+        durability: DurabilityLevel = .sameLevel,
         maxKeyBytes: Int = 0,
         maxValueBytes: Int = 0,
         revision: UInt64 = 0
@@ -3391,7 +3413,7 @@ package struct ChangeSettingsRequest: GeneratedMessage, Hashable {
     package var maxValueBytes: Int
 
     package init(
-        durability: DurabilityLevel = .ofServer,
+        durability: DurabilityLevel = .sameLevel,
         maxKeyBytes: Int = 0,
         maxValueBytes: Int = 0
     ) {
@@ -4806,21 +4828,17 @@ extension GetPositionsResponse {
         package var isMixed: Bool
         /// The version of the copy's newest record or entry.
         package var newestVersion: Version
-        /// The copy includes Sets that came directly from replicating clients, and are not yet among its entries.
-        package var hasWitnessedSets: Bool
 
         package init(
             shard: Int = 0,
             version: Version = .none,
             isMixed: Bool = false,
-            newestVersion: Version = .none,
-            hasWitnessedSets: Bool = false
+            newestVersion: Version = .none
         ) {
             self.shard = shard
             self.version = version
             self.isMixed = isMixed
             self.newestVersion = newestVersion
-            self.hasWitnessedSets = hasWitnessedSets
         }
 
         package init(_ message: Kv__GetPositionsResponse__Position) {
@@ -4828,11 +4846,10 @@ extension GetPositionsResponse {
             self.version = Version(rawValue: message.version)
             self.isMixed = message.mixed != 0
             self.newestVersion = Version(rawValue: message.newest_version)
-            self.hasWitnessedSets = message.has_witnessed_sets != 0
         }
 
         package var maxEncodedBytes: Int {
-            38
+            35
         }
 
         @inline(__always)
@@ -4851,7 +4868,6 @@ extension GetPositionsResponse {
             message.version = self.version.rawValue
             message.mixed = self.isMixed ? 1 : 0
             message.newest_version = self.newestVersion.rawValue
-            message.has_witnessed_sets = self.hasWitnessedSets ? 1 : 0
             return message
         }
     }

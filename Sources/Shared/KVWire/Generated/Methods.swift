@@ -28,8 +28,8 @@ extension Method {
     @inlinable public static var getView: Method { Method(rawValue: 0x0006) }
     /// `kv.Kv.Authenticate`.
     @inlinable public static var authenticate: Method { Method(rawValue: 0x0008) }
-    /// `kv.Kv.ReplicateSet`.
-    @inlinable public static var replicateSet: Method { Method(rawValue: 0x0009) }
+    /// `kv.Kv.Replicate`.
+    @inlinable public static var replicate: Method { Method(rawValue: 0x0017) }
     /// `kv.Kv.Run`.
     @inlinable public static var run: Method { Method(rawValue: 0x0016) }
     /// `kv.AdminService.GetStatus`.
@@ -56,8 +56,6 @@ extension Method {
     @inlinable public static var store: Method { Method(rawValue: 0x0102) }
     /// `kv.PeerService.Gather`.
     @inlinable public static var gather: Method { Method(rawValue: 0x0103) }
-    /// `kv.PeerService.PassOn`.
-    @inlinable public static var passOn: Method { Method(rawValue: 0x0104) }
     /// `kv.PeerService.GetPositions`.
     @inlinable public static var getPositions: Method { Method(rawValue: 0x0105) }
     /// `kv.PeerService.GetCommits`.
@@ -74,7 +72,6 @@ extension Method {
         (.getView, "kv.Kv.GetView"),
         (.recover, "kv.AdminService.Recover"),
         (.authenticate, "kv.Kv.Authenticate"),
-        (.replicateSet, "kv.Kv.ReplicateSet"),
         (.raiseVersions, "kv.AdminService.RaiseVersions"),
         (.increment, "kv.Kv.Increment"),
         (.touch, "kv.Kv.Touch"),
@@ -88,11 +85,11 @@ extension Method {
         (.changePolicy, "kv.AdminService.ChangePolicy"),
         (.getPlan, "kv.AdminService.GetPlan"),
         (.run, "kv.Kv.Run"),
+        (.replicate, "kv.Kv.Replicate"),
         (.introduce, "kv.PeerService.Introduce"),
         (.heartbeat, "kv.PeerService.Heartbeat"),
         (.store, "kv.PeerService.Store"),
         (.gather, "kv.PeerService.Gather"),
-        (.passOn, "kv.PeerService.PassOn"),
         (.getPositions, "kv.PeerService.GetPositions"),
         (.getCommits, "kv.PeerService.GetCommits"),
     ]
@@ -161,6 +158,11 @@ extension GetViewRequest: RequestMessage {
 extension AuthenticateRequest: RequestMessage {
     package typealias Response = AuthenticateResponse
     package static var method: Method { .authenticate }
+}
+
+extension ReplicateRequest: RequestMessage {
+    package typealias Response = Receipt
+    package static var method: Method { .replicate }
 }
 
 extension RunRequest: RequestMessage {

@@ -30,7 +30,7 @@ def _parser() -> argparse.ArgumentParser:
     shell.add_argument("--url", help="in place of a map: shardkv://HOST:PORT,… of nodes; without it, SHARDKV_URL")
     shell.add_argument("--nodes", help="in place of a map: HOST:PORT,… of nodes to ask for it")
     shell.add_argument("--timeout", type=_duration, help="how long a call may take, with its unit: 250ms, 1s, 2m")
-    shell.add_argument("--replicate", action="store_true", help="send each set to all replicas at once")
+    shell.add_argument("--replicate", action="store_true", help="send each write to all replicas at once")
     shell.add_argument(
         "--hedge-after", type=_duration, help="when a read also asks the next replica: 20ms; never without it"
     )

@@ -6,6 +6,10 @@ from google.protobuf import message as _message
 from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
+DURABILITY_DURABLE: Durability
+DURABILITY_LOGGED: Durability
+DURABILITY_MEMORY: Durability
+DURABILITY_UNSPECIFIED: Durability
 PLACEMENT_MODE_FILE: PlacementMode
 PLACEMENT_MODE_PLANNED: PlacementMode
 PLACEMENT_MODE_UNSPECIFIED: PlacementMode
@@ -45,10 +49,10 @@ class ChangeSettingsRequest(_message.Message):
     DURABILITY_FIELD_NUMBER: _ClassVar[int]
     MAX_KEY_BYTES_FIELD_NUMBER: _ClassVar[int]
     MAX_VALUE_BYTES_FIELD_NUMBER: _ClassVar[int]
-    durability: _kv_pb2.Durability
+    durability: Durability
     max_key_bytes: int
     max_value_bytes: int
-    def __init__(self, durability: _Optional[_Union[_kv_pb2.Durability, str]] = ..., max_key_bytes: _Optional[int] = ..., max_value_bytes: _Optional[int] = ...) -> None: ...
+    def __init__(self, durability: _Optional[_Union[Durability, str]] = ..., max_key_bytes: _Optional[int] = ..., max_value_bytes: _Optional[int] = ...) -> None: ...
 
 class ConnectionUsage(_message.Message):
     __slots__ = ["bytes", "count", "ended_for_memory", "limit", "limit_bytes", "reserved", "turned_away"]
@@ -392,11 +396,11 @@ class Settings(_message.Message):
     MAX_KEY_BYTES_FIELD_NUMBER: _ClassVar[int]
     MAX_VALUE_BYTES_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
-    durability: _kv_pb2.Durability
+    durability: Durability
     max_key_bytes: int
     max_value_bytes: int
     revision: int
-    def __init__(self, durability: _Optional[_Union[_kv_pb2.Durability, str]] = ..., max_key_bytes: _Optional[int] = ..., max_value_bytes: _Optional[int] = ..., revision: _Optional[int] = ...) -> None: ...
+    def __init__(self, durability: _Optional[_Union[Durability, str]] = ..., max_key_bytes: _Optional[int] = ..., max_value_bytes: _Optional[int] = ..., revision: _Optional[int] = ...) -> None: ...
 
 class ShardStatus(_message.Message):
     __slots__ = ["awaited", "bytes", "copied_bytes", "copied_keys", "copy_elapsed_ms", "digest", "epoch", "ids_refused_ms", "joining", "keys", "members", "shard", "source", "state", "tombstones"]
@@ -433,6 +437,9 @@ class ShardStatus(_message.Message):
     def __init__(self, shard: _Optional[int] = ..., state: _Optional[_Union[ShardState, str]] = ..., keys: _Optional[int] = ..., bytes: _Optional[int] = ..., tombstones: _Optional[int] = ..., copied_keys: _Optional[int] = ..., copied_bytes: _Optional[int] = ..., source: _Optional[str] = ..., awaited: _Optional[_Iterable[str]] = ..., epoch: _Optional[int] = ..., members: _Optional[_Iterable[_Union[_kv_pb2.Member, _Mapping]]] = ..., copy_elapsed_ms: _Optional[int] = ..., digest: _Optional[int] = ..., joining: _Optional[_Iterable[_Union[_kv_pb2.Member, _Mapping]]] = ..., ids_refused_ms: _Optional[int] = ...) -> None: ...
 
 class ShardState(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = []
+
+class Durability(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = []
 
 class PlacementMode(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):

@@ -10,7 +10,7 @@ import operator
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import timedelta
 from enum import Enum
-from typing import Any, Literal, SupportsIndex, cast, get_args
+from typing import Any, SupportsIndex
 
 from .errors import InvalidArgumentError
 
@@ -18,7 +18,6 @@ Key = str | bytes | bytearray | memoryview
 Value = str | bytes | bytearray | memoryview
 Duration = float | timedelta
 """A number counts seconds."""
-Durability = Literal["memory", "logged", "durable"]
 """When a write must be on the disks of all replicas: never, within a second, or before it returns."""
 LONGEST_SECONDS = (2**32 - 1) / 1000
 """49 days, the longest time that a request can name. Longer times, including `math.inf`, are clamped to it."""
@@ -136,17 +135,6 @@ def flag(what: str, value: object) -> bool:
     if not isinstance(value, bool):
         raise TypeError(f"{what} must be True or False, not {type(value).__name__}")
     return value
-
-
-def durability(value: Any) -> Durability | None:
-    """Validates an optional durability level."""
-    if value is None:
-        return None
-    if not isinstance(value, str):
-        raise TypeError(f"durability must be a str, not {type(value).__name__}")
-    if value not in get_args(Durability):
-        raise InvalidArgumentError(f"unknown durability {value!r}: it must be one of {', '.join(get_args(Durability))}")
-    return cast("Durability", value)
 
 
 def version(what: str, value: object) -> int:

@@ -23,7 +23,7 @@ from .retries import SharedRetries
 from .routing import Route
 from .running import RunningCall
 from .status import StatusCode
-from .writes import METHODS, is_replicated, running_write
+from .writes import METHODS, RunningWrite
 
 ROUND_BYTES = 4 << 20
 """A round ends with the value that reaches this size: more would wait for each other until their time is over."""
@@ -226,7 +226,6 @@ class WriteBatch(Batch[kv_pb2.WriteResponse]):
         sample = requests[next(iter(requests))]
         super().__init__(link, METHODS[type(sample)], kv_pb2.WriteResponse, began, timeout)
         self._requests = requests
-        self._is_replicated = is_replicated(link, sample)
 
     def _rounds(self) -> Iterator[list[bytes]]:
         keys: list[bytes] = []
@@ -241,7 +240,8 @@ class WriteBatch(Batch[kv_pb2.WriteResponse]):
             yield keys
 
     def _first_node(self, route: Route, chosen: list[str]) -> str | None:
-        return route.members[0] if (route.has_view or route.is_routed) and not self._is_replicated else None
+        is_direct = route.is_routed or (route.has_view and not self._cluster.options.replicate)
+        return route.members[0] if is_direct else None
 
     def _first_request(self, key: bytes, route: Route) -> bytes:
         request = self._requests[key]
@@ -255,7 +255,7 @@ class WriteBatch(Batch[kv_pb2.WriteResponse]):
     def _go_on(
         self, key: bytes, route: Route, deadline: float, first: tuple[str, Answer, float] | None
     ) -> RunningCall[kv_pb2.WriteResponse]:
-        write = running_write(self._link, route, self._requests[key], deadline)
+        write = RunningWrite(self._link, route, self._requests[key], self._link.series[route.shard], deadline)
         if first:
             write.adopt(*first[1:])
         return write

@@ -7,7 +7,7 @@ import os
 from collections.abc import Callable, Coroutine, Iterator, Sequence
 from typing import Any, Concatenate, NoReturn, ParamSpec, Self, TypeVar
 
-from .arguments import OMITTED, Durability, Duration, Key, Omitted, Value
+from .arguments import OMITTED, Duration, Key, Omitted, Value
 from .calls import Calls, checked
 from .cluster import Cluster
 from .locks import DEFAULT_TTL_SECONDS, Lock
@@ -38,8 +38,8 @@ class Client:
     """Calls a cluster. Any number of threads may share one; close it, or use it in `with`.
 
     Text is taken as UTF-8. A time is a number of seconds, or a `timedelta`. A `timeout` includes all retries. A
-    `durability` is "memory", "logged" or "durable". A call raises TypeError if an argument has a wrong type, else
-    ShardKVError. In a forked child the client continues with connections of the child's own.
+    call raises TypeError if an argument has a wrong type, else ShardKVError. In a forked child the client continues
+    with connections of the child's own.
     """
 
     def __init__(
@@ -131,7 +131,6 @@ class Client:
         wait: Duration | None = None,
         owner: Value | None = None,
         on_lost: Callable[[], object] | None = None,
-        durability: Durability | None = None,
     ) -> Lock:
         """A lock, for `with client.lock("report") as lock`, or for `acquire()` now and `release()` later.
 
@@ -140,4 +139,4 @@ class Client:
         renew it loses it a tenth of `ttl` earlier. The key's value is `owner` and a slash, if given, and then random
         digits. So equal names still exclude each other.
         """
-        return Lock(self._session, key, ttl, wait, owner, on_lost, durability)
+        return Lock(self._session, key, ttl, wait, owner, on_lost)

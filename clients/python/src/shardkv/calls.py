@@ -7,14 +7,14 @@ from time import monotonic
 from typing import Any, NoReturn, TypeVar
 
 from . import arguments, kv_pb2, reads
-from .arguments import OMITTED, Durability, Duration, Key, Omitted, Value
+from .arguments import OMITTED, Duration, Key, Omitted, Value
 from .batches import ReadBatch, WriteBatch
 from .errors import BatchError, LimitError
 from .operations import Check, Do, Entry, Operation, Outcome, entry_in, seconds_left, transaction, value_in
 from .options import Options
 from .sessions import Session
 from .shard_map import ShardMap
-from .writes import WriteRequest, running_write
+from .writes import RunningWrite, WriteRequest
 
 Result = TypeVar("Result")
 
@@ -22,9 +22,8 @@ Result = TypeVar("Result")
 class Calls:
     """Text is taken as UTF-8. A time is a number of seconds, or a `timedelta`.
 
-    A `timeout` includes all retries, and defaults to that of `Options`. A `durability` is "memory", "logged" or
-    "durable", and defaults to that of `Options`. A call raises TypeError if an argument has a wrong type, else
-    ShardKVError.
+    A `timeout` includes all retries, and defaults to that of `Options`. A call raises TypeError if an argument has a
+    wrong type, else ShardKVError.
     """
 
     def __init__(self, session: Session) -> None:
@@ -69,14 +68,13 @@ class Calls:
         if_present: bool = False,
         if_version: int | Omitted = OMITTED,
         if_value: Value | Omitted = OMITTED,
-        durability: Durability | None = None,
         timeout: Duration | None = None,
     ) -> int | None:
         """Stores a value on all replicas, for the time `ttl`, or without expiry if `ttl` is None.
 
         With `keep_ttl`, a key that has a value keeps its time to live. A write may have one of the conditions `if_…`;
         `if_version=None` raises TypeError. Returns the new entry's version, or None if the condition failed, and
-        nothing has changed. A Set that `Options.replicate` applies to returns 0.
+        nothing has changed.
         """
         operation = Do.set(
             key,
@@ -88,7 +86,7 @@ class Calls:
             if_version=if_version,
             if_value=if_value,
         )
-        return await self._do(operation, durability, timeout)
+        return await self._do(operation, timeout)
 
     async def set_if_absent(
         self,
@@ -96,11 +94,10 @@ class Calls:
         value: Value,
         *,
         ttl: Duration | None = None,
-        durability: Durability | None = None,
         timeout: Duration | None = None,
     ) -> int | None:
         """Stores a value if the key has none. Returns the new entry's version, or None if the key has a value."""
-        return await self._do(Do.set(key, value, ttl=ttl, if_absent=True), durability, timeout)
+        return await self._do(Do.set(key, value, ttl=ttl, if_absent=True), timeout)
 
     async def compare_and_set(
         self,
@@ -110,12 +107,11 @@ class Calls:
         *,
         ttl: Duration | None = None,
         keep_ttl: bool = False,
-        durability: Durability | None = None,
         timeout: Duration | None = None,
     ) -> bool:
         """Replaces a value if it is the expected one. Returns whether it was; if not, nothing has changed."""
         operation = Do.set(key, new, ttl=ttl, keep_ttl=keep_ttl, if_value=expected)
-        return await self._do(operation, durability, timeout) is not None
+        return await self._do(operation, timeout) is not None
 
     async def get_and_set(
         self,
@@ -126,7 +122,6 @@ class Calls:
         keep_ttl: bool = False,
         if_absent: bool = False,
         if_present: bool = False,
-        durability: Durability | None = None,
         timeout: Duration | None = None,
     ) -> bytes | None:
         """Does what `set` does.
@@ -137,7 +132,7 @@ class Calls:
         """
         request = Do.set(key, value, ttl=ttl, keep_ttl=keep_ttl, if_absent=if_absent, if_present=if_present).request
         request.with_old_value = True
-        return await self._do(Operation(request, value_in), durability, timeout)
+        return await self._do(Operation(request, value_in), timeout)
 
     async def delete(
         self,
@@ -145,18 +140,15 @@ class Calls:
         *,
         if_version: int | Omitted = OMITTED,
         if_value: Value | Omitted = OMITTED,
-        durability: Durability | None = None,
         timeout: Duration | None = None,
     ) -> bool:
         """Removes a key. Returns whether it removed a value. It is False if there was none, or the condition failed."""
-        return await self._do(Do.delete(key, if_version=if_version, if_value=if_value), durability, timeout)
+        return await self._do(Do.delete(key, if_version=if_version, if_value=if_value), timeout)
 
-    async def get_and_delete(
-        self, key: Key, *, durability: Durability | None = None, timeout: Duration | None = None
-    ) -> bytes | None:
+    async def get_and_delete(self, key: Key, *, timeout: Duration | None = None) -> bytes | None:
         """Removes a key. Returns the value that it had, of at most 1 MiB, or None if it had none."""
         request = kv_pb2.DeleteRequest(key=arguments.key(key), with_old_value=True)
-        return await self._do(Operation(request, value_in), durability, timeout)
+        return await self._do(Operation(request, value_in), timeout)
 
     async def touch(
         self,
@@ -165,7 +157,6 @@ class Calls:
         *,
         if_version: int | Omitted = OMITTED,
         if_value: Value | Omitted = OMITTED,
-        durability: Durability | None = None,
         timeout: Duration | None = None,
     ) -> bool:
         """Gives a value a new time to live, and so a new version.
@@ -174,15 +165,13 @@ class Calls:
 
         Returns whether it did. It is False if the key has no value, or the condition failed.
         """
-        return await self._do(Do.touch(key, ttl, if_version=if_version, if_value=if_value), durability, timeout)
+        return await self._do(Do.touch(key, ttl, if_version=if_version, if_value=if_value), timeout)
 
-    async def get_and_touch(
-        self, key: Key, ttl: Duration | None, *, durability: Durability | None = None, timeout: Duration | None = None
-    ) -> bytes | None:
+    async def get_and_touch(self, key: Key, ttl: Duration | None, *, timeout: Duration | None = None) -> bytes | None:
         """Does what `touch` does. Returns the value, of at most 1 MiB, or None if there is none."""
         request = Do.touch(key, ttl).request
         request.with_value = True
-        return await self._do(Operation(request, value_in), durability, timeout)
+        return await self._do(Operation(request, value_in), timeout)
 
     async def increment(
         self,
@@ -191,7 +180,6 @@ class Calls:
         *,
         ttl: Duration | None = None,
         limit: int | None = None,
-        durability: Durability | None = None,
         timeout: Duration | None = None,
     ) -> int:
         """Adds to a counter, which is stored as decimal text, and returns the sum. A key without a value counts as 0.
@@ -201,7 +189,7 @@ class Calls:
         not a whole number, and OUT_OF_RANGE if the sum is not one of 64 bits. Then nothing changes.
         """
         request = Do.increment(key, by, ttl=ttl, limit=limit).request
-        response = await self._write(request.key, request, durability, timeout)
+        response = await self._write(request.key, request, timeout)
         if response.condition_failed:
             raise LimitError(response.counter, request.limit, seconds_left(response.ttl_ms_remaining))
         return response.counter
@@ -212,7 +200,6 @@ class Calls:
         *,
         then: Iterable[Operation[Any]] = (),
         otherwise: Iterable[Operation[Any]] = (),
-        durability: Durability | None = None,
         timeout: Duration | None = None,
     ) -> Outcome:
         """Runs `then` if all checks hold, else `otherwise`, as one atomic step. `If` makes checks, `Do` operations.
@@ -221,7 +208,7 @@ class Calls:
         sees what those before it wrote. If one is an error, the call raises it, and nothing changes.
         """
         key, operation = transaction(checks, then, otherwise)
-        return operation.result(await self._write(key, operation.request, durability, timeout))
+        return operation.result(await self._write(key, operation.request, timeout))
 
     async def get_many(self, keys: Iterable[Key], *, timeout: Duration | None = None) -> dict[bytes, bytes]:
         """The values of those keys that have one, in the order of the keys. Each key is read independently.
@@ -244,23 +231,19 @@ class Calls:
         values: Mapping[Key, Value] | Mapping[str, Value] | Mapping[bytes, Value],
         *,
         ttl: Duration | None = None,
-        durability: Durability | None = None,
         timeout: Duration | None = None,
     ) -> None:
         """Stores values, each independently. Raises BatchError if some keys fail; the others are stored."""
-        ttl_ms, level = arguments.ttl_ms(ttl), self.options.level_of(durability)
+        ttl_ms = arguments.ttl_ms(ttl)
         requests = {
-            key: kv_pb2.SetRequest(key=key, value=value, ttl_ms=ttl_ms, durability=level)
+            key: kv_pb2.SetRequest(key=key, value=value, ttl_ms=ttl_ms)
             for key, value in arguments.items(values).items()
         }
         await self._write_each(requests, timeout)
 
-    async def delete_many(
-        self, keys: Iterable[Key], *, durability: Durability | None = None, timeout: Duration | None = None
-    ) -> int:
+    async def delete_many(self, keys: Iterable[Key], *, timeout: Duration | None = None) -> int:
         """Removes keys, each independently. Returns how many had a value. Raises BatchError if some fail."""
-        level = self.options.level_of(durability)
-        requests = {key: kv_pb2.DeleteRequest(key=key, durability=level) for key in arguments.keys(keys)}
+        requests = {key: kv_pb2.DeleteRequest(key=key) for key in arguments.keys(keys)}
         return sum(response.was_found for response in await self._write_each(requests, timeout))
 
     async def _read(self, request: kv_pb2.GetRequest, timeout: Duration | None) -> kv_pb2.GetResponse:
@@ -269,20 +252,16 @@ class Calls:
         with await self._session.borrow(seconds) as link:
             return await reads.get(link, request.key, request.SerializeToString(), began, seconds)
 
-    async def _do(
-        self, operation: Operation[Result], durability: Durability | None, timeout: Duration | None
-    ) -> Result:
-        return operation.result(await self._write(operation.request.key, operation.request, durability, timeout))
+    async def _do(self, operation: Operation[Result], timeout: Duration | None) -> Result:
+        return operation.result(await self._write(operation.request.key, operation.request, timeout))
 
-    async def _write(
-        self, key: bytes, request: WriteRequest, durability: Durability | None, timeout: Duration | None
-    ) -> kv_pb2.WriteResponse:
-        request.durability, seconds = self.options.level_of(durability), self.options.timeout_of(timeout)
+    async def _write(self, key: bytes, request: WriteRequest, timeout: Duration | None) -> kv_pb2.WriteResponse:
+        seconds = self.options.timeout_of(timeout)
         began = monotonic()
         with await self._session.borrow(seconds) as link:
             route = link.cluster.route_of(key, seconds)
             link.cluster.budget.deposit()
-            return await running_write(link, route, request, began + seconds).run()
+            return await RunningWrite(link, route, request, link.series[route.shard], began + seconds).run()
 
     async def _write_each(
         self, requests: dict[bytes, kv_pb2.SetRequest] | dict[bytes, kv_pb2.DeleteRequest], timeout: Duration | None

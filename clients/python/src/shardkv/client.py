@@ -6,7 +6,7 @@ import os
 from collections.abc import AsyncIterator, Callable, Sequence
 from typing import Self
 
-from .arguments import OMITTED, Durability, Duration, Key, Omitted, Value
+from .arguments import OMITTED, Duration, Key, Omitted, Value
 from .calls import Calls, checked
 from .locks import DEFAULT_TTL_SECONDS, AsyncLock
 from .map_sources import map_source
@@ -80,7 +80,6 @@ class AsyncClient(Calls):
         wait: Duration | None = None,
         owner: Value | None = None,
         on_lost: Callable[[], object] | None = None,
-        durability: Durability | None = None,
     ) -> AsyncLock:
         """As `Client.lock`: `async with client.lock("report") as lock`."""
-        return AsyncLock(self._session, key, ttl, wait, owner, on_lost, durability)
+        return AsyncLock(self._session, key, ttl, wait, owner, on_lost)

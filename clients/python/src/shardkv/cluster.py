@@ -16,7 +16,6 @@ from .health import NodeHealth
 from .identity import ServerVerifier
 from .latencies import Latencies
 from .options import Options
-from .replicated_sets import ReplicatedSets
 from .retries import RetryBudget
 from .routing import Route, Routing
 from .shard_map import Address, ShardMap, address_of
@@ -42,11 +41,8 @@ class Cluster:
         self.last_change = object()
         """A sentinel that is replaced whenever a route or an address changes."""
         self.is_closed = False
-        self.servers_map: ShardMap | None = None
-        """A map that a server reported. It shows how the servers find a key's shard."""
-        self.ask_for_map_at = 0.0
-        """When a replicating client may ask for `servers_map` again."""
-        self.replicated_sets = ReplicatedSets()
+        self.refresh_view_at: dict[int, float] = {}
+        """By shard: when a replicating client may ask for the view again."""
         self._routing: Routing | None = None
         self._learned: dict[str, Address] = {}
         self._look_ups: dict[Address, LookUp] = {}
@@ -61,12 +57,6 @@ class Cluster:
         if self._routing is None:
             raise ShardKVError(StatusCode.FAILED_PRECONDITION, "there is no shard map yet: await `connect()` first")
         return self._routing
-
-    @property
-    def routes_as_servers(self) -> bool:
-        """The servers are known to find the same shard for each key as this client."""
-        own, told = self.routing.map, self.servers_map
-        return told is not None and (told.num_shards, told.hash_tags) == (own.num_shards, own.hash_tags)
 
     def successor(self) -> Cluster:
         """For a forked child or a new event loop: the identity, the map and the seeds, and no call ids."""

@@ -38,13 +38,13 @@ class Method(enum.IntEnum):
     GET_SHARD_MAP = 0x0005
     GET_VIEW = 0x0006
     AUTHENTICATE = 0x0008
-    REPLICATE_SET = 0x0009
     INCREMENT = 0x000B
     TOUCH = 0x000C
     TRANSACT = 0x000D
     LOCK = 0x000E
     SCAN = 0x000F
     WATCH = 0x0010
+    REPLICATE = 0x0017
 
 
 class Frame(NamedTuple):

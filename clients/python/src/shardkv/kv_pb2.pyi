@@ -5,10 +5,6 @@ from google.protobuf import message as _message
 from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
-DURABILITY_DURABLE: Durability
-DURABILITY_LOGGED: Durability
-DURABILITY_MEMORY: Durability
-DURABILITY_UNSPECIFIED: Durability
 
 class AuthenticateRequest(_message.Message):
     __slots__ = ["token"]
@@ -47,22 +43,20 @@ class Condition(_message.Message):
     def __init__(self, absent: bool = ..., present: bool = ..., version: _Optional[int] = ..., value: _Optional[bytes] = ...) -> None: ...
 
 class DeleteRequest(_message.Message):
-    __slots__ = ["call", "condition", "durability", "key", "request_id", "view", "with_old_value"]
+    __slots__ = ["call", "condition", "key", "request_id", "view", "with_old_value"]
     CALL_FIELD_NUMBER: _ClassVar[int]
     CONDITION_FIELD_NUMBER: _ClassVar[int]
-    DURABILITY_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
     REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
     VIEW_FIELD_NUMBER: _ClassVar[int]
     WITH_OLD_VALUE_FIELD_NUMBER: _ClassVar[int]
     call: CallId
     condition: Condition
-    durability: Durability
     key: bytes
     request_id: str
     view: int
     with_old_value: bool
-    def __init__(self, key: _Optional[bytes] = ..., view: _Optional[int] = ..., call: _Optional[_Union[CallId, _Mapping]] = ..., durability: _Optional[_Union[Durability, str]] = ..., condition: _Optional[_Union[Condition, _Mapping]] = ..., with_old_value: bool = ..., request_id: _Optional[str] = ...) -> None: ...
+    def __init__(self, key: _Optional[bytes] = ..., view: _Optional[int] = ..., call: _Optional[_Union[CallId, _Mapping]] = ..., condition: _Optional[_Union[Condition, _Mapping]] = ..., with_old_value: bool = ..., request_id: _Optional[str] = ...) -> None: ...
 
 class DeleteResponse(_message.Message):
     __slots__ = ["condition_failed", "value", "version", "was_found"]
@@ -208,10 +202,9 @@ class Hello(_message.Message):
     def __init__(self, server_time_ms: _Optional[int] = ..., protocol_version: _Optional[int] = ..., max_key_bytes: _Optional[int] = ..., max_value_bytes: _Optional[int] = ..., max_payload_bytes: _Optional[int] = ..., node: _Optional[str] = ..., server_version: _Optional[str] = ..., map_epoch: _Optional[int] = ..., cluster: _Optional[str] = ..., process: _Optional[int] = ..., challenge: _Optional[bytes] = ..., registry: _Optional[int] = ..., registry_revision: _Optional[int] = ...) -> None: ...
 
 class IncrementRequest(_message.Message):
-    __slots__ = ["amount", "call", "durability", "key", "limit", "request_id", "ttl_ms", "view", "zero_allowed"]
+    __slots__ = ["amount", "call", "key", "limit", "request_id", "ttl_ms", "view", "zero_allowed"]
     AMOUNT_FIELD_NUMBER: _ClassVar[int]
     CALL_FIELD_NUMBER: _ClassVar[int]
-    DURABILITY_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
     LIMIT_FIELD_NUMBER: _ClassVar[int]
     REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
@@ -220,19 +213,17 @@ class IncrementRequest(_message.Message):
     ZERO_ALLOWED_FIELD_NUMBER: _ClassVar[int]
     amount: int
     call: CallId
-    durability: Durability
     key: bytes
     limit: int
     request_id: str
     ttl_ms: int
     view: int
     zero_allowed: bool
-    def __init__(self, key: _Optional[bytes] = ..., amount: _Optional[int] = ..., ttl_ms: _Optional[int] = ..., view: _Optional[int] = ..., call: _Optional[_Union[CallId, _Mapping]] = ..., durability: _Optional[_Union[Durability, str]] = ..., limit: _Optional[int] = ..., request_id: _Optional[str] = ..., zero_allowed: bool = ...) -> None: ...
+    def __init__(self, key: _Optional[bytes] = ..., amount: _Optional[int] = ..., ttl_ms: _Optional[int] = ..., view: _Optional[int] = ..., call: _Optional[_Union[CallId, _Mapping]] = ..., limit: _Optional[int] = ..., request_id: _Optional[str] = ..., zero_allowed: bool = ...) -> None: ...
 
 class LockRequest(_message.Message):
-    __slots__ = ["call", "durability", "key", "owner", "request_id", "ticket", "ttl_ms", "view", "wait_ms"]
+    __slots__ = ["call", "key", "owner", "request_id", "ticket", "ttl_ms", "view", "wait_ms"]
     CALL_FIELD_NUMBER: _ClassVar[int]
-    DURABILITY_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
     OWNER_FIELD_NUMBER: _ClassVar[int]
     REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
@@ -241,7 +232,6 @@ class LockRequest(_message.Message):
     VIEW_FIELD_NUMBER: _ClassVar[int]
     WAIT_MS_FIELD_NUMBER: _ClassVar[int]
     call: CallId
-    durability: Durability
     key: bytes
     owner: bytes
     request_id: str
@@ -249,7 +239,7 @@ class LockRequest(_message.Message):
     ttl_ms: int
     view: int
     wait_ms: int
-    def __init__(self, key: _Optional[bytes] = ..., owner: _Optional[bytes] = ..., ttl_ms: _Optional[int] = ..., view: _Optional[int] = ..., call: _Optional[_Union[CallId, _Mapping]] = ..., durability: _Optional[_Union[Durability, str]] = ..., wait_ms: _Optional[int] = ..., ticket: _Optional[int] = ..., request_id: _Optional[str] = ...) -> None: ...
+    def __init__(self, key: _Optional[bytes] = ..., owner: _Optional[bytes] = ..., ttl_ms: _Optional[int] = ..., view: _Optional[int] = ..., call: _Optional[_Union[CallId, _Mapping]] = ..., wait_ms: _Optional[int] = ..., ticket: _Optional[int] = ..., request_id: _Optional[str] = ...) -> None: ...
 
 class Member(_message.Message):
     __slots__ = ["address", "incarnation", "node", "port"]
@@ -263,16 +253,28 @@ class Member(_message.Message):
     port: int
     def __init__(self, node: _Optional[str] = ..., address: _Optional[str] = ..., port: _Optional[int] = ..., incarnation: _Optional[int] = ...) -> None: ...
 
-class ReplicateSetResponse(_message.Message):
-    __slots__ = ["durable", "taken"]
-    DURABLE_FIELD_NUMBER: _ClassVar[int]
-    TAKEN_FIELD_NUMBER: _ClassVar[int]
-    durable: bool
-    taken: bool
-    def __init__(self, taken: bool = ..., durable: bool = ...) -> None: ...
+class Receipt(_message.Message):
+    __slots__ = ["response", "version", "view"]
+    RESPONSE_FIELD_NUMBER: _ClassVar[int]
+    VERSION_FIELD_NUMBER: _ClassVar[int]
+    VIEW_FIELD_NUMBER: _ClassVar[int]
+    response: bytes
+    version: int
+    view: int
+    def __init__(self, view: _Optional[int] = ..., version: _Optional[int] = ..., response: _Optional[bytes] = ...) -> None: ...
+
+class ReplicateRequest(_message.Message):
+    __slots__ = ["shard", "write", "write_method"]
+    SHARD_FIELD_NUMBER: _ClassVar[int]
+    WRITE_FIELD_NUMBER: _ClassVar[int]
+    WRITE_METHOD_FIELD_NUMBER: _ClassVar[int]
+    shard: int
+    write: bytes
+    write_method: int
+    def __init__(self, shard: _Optional[int] = ..., write_method: _Optional[int] = ..., write: _Optional[bytes] = ...) -> None: ...
 
 class RunRequest(_message.Message):
-    __slots__ = ["acls", "atomic", "call", "commands", "database", "durability", "partition", "read_only", "request_id", "resp3", "view", "watched", "with_version"]
+    __slots__ = ["acls", "atomic", "call", "commands", "database", "partition", "read_only", "request_id", "resp3", "view", "watched", "with_version"]
     class Acl(_message.Message):
         __slots__ = ["read_prefixes", "token_name", "write_prefixes"]
         READ_PREFIXES_FIELD_NUMBER: _ClassVar[int]
@@ -294,7 +296,6 @@ class RunRequest(_message.Message):
     CALL_FIELD_NUMBER: _ClassVar[int]
     COMMANDS_FIELD_NUMBER: _ClassVar[int]
     DATABASE_FIELD_NUMBER: _ClassVar[int]
-    DURABILITY_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     READ_ONLY_FIELD_NUMBER: _ClassVar[int]
     REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
@@ -307,7 +308,6 @@ class RunRequest(_message.Message):
     call: CallId
     commands: bytes
     database: int
-    durability: Durability
     partition: int
     read_only: bool
     request_id: str
@@ -315,7 +315,7 @@ class RunRequest(_message.Message):
     view: int
     watched: _containers.RepeatedCompositeFieldContainer[RunRequest.WatchedKey]
     with_version: bool
-    def __init__(self, database: _Optional[int] = ..., commands: _Optional[bytes] = ..., partition: _Optional[int] = ..., view: _Optional[int] = ..., call: _Optional[_Union[CallId, _Mapping]] = ..., durability: _Optional[_Union[Durability, str]] = ..., request_id: _Optional[str] = ..., resp3: bool = ..., atomic: bool = ..., read_only: bool = ..., with_version: bool = ..., watched: _Optional[_Iterable[_Union[RunRequest.WatchedKey, _Mapping]]] = ..., acls: _Optional[_Iterable[_Union[RunRequest.Acl, _Mapping]]] = ...) -> None: ...
+    def __init__(self, database: _Optional[int] = ..., commands: _Optional[bytes] = ..., partition: _Optional[int] = ..., view: _Optional[int] = ..., call: _Optional[_Union[CallId, _Mapping]] = ..., request_id: _Optional[str] = ..., resp3: bool = ..., atomic: bool = ..., read_only: bool = ..., with_version: bool = ..., watched: _Optional[_Iterable[_Union[RunRequest.WatchedKey, _Mapping]]] = ..., acls: _Optional[_Iterable[_Union[RunRequest.Acl, _Mapping]]] = ...) -> None: ...
 
 class ScanRequest(_message.Message):
     __slots__ = ["keys_only", "max_page_bytes", "page_token", "prefix"]
@@ -353,10 +353,9 @@ class ScanResponse(_message.Message):
     def __init__(self, items: _Optional[_Iterable[_Union[ScanResponse.Item, _Mapping]]] = ..., next_page_token: _Optional[bytes] = ..., next_shard: _Optional[int] = ...) -> None: ...
 
 class SetRequest(_message.Message):
-    __slots__ = ["call", "condition", "durability", "keep_ttl", "key", "request_id", "ttl_ms", "value", "view", "with_old_value", "with_version"]
+    __slots__ = ["call", "condition", "keep_ttl", "key", "request_id", "ttl_ms", "value", "view", "with_old_value", "with_version"]
     CALL_FIELD_NUMBER: _ClassVar[int]
     CONDITION_FIELD_NUMBER: _ClassVar[int]
-    DURABILITY_FIELD_NUMBER: _ClassVar[int]
     KEEP_TTL_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
     REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
@@ -367,7 +366,6 @@ class SetRequest(_message.Message):
     WITH_VERSION_FIELD_NUMBER: _ClassVar[int]
     call: CallId
     condition: Condition
-    durability: Durability
     keep_ttl: bool
     key: bytes
     request_id: str
@@ -376,7 +374,7 @@ class SetRequest(_message.Message):
     view: int
     with_old_value: bool
     with_version: bool
-    def __init__(self, key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., ttl_ms: _Optional[int] = ..., view: _Optional[int] = ..., call: _Optional[_Union[CallId, _Mapping]] = ..., durability: _Optional[_Union[Durability, str]] = ..., condition: _Optional[_Union[Condition, _Mapping]] = ..., with_version: bool = ..., with_old_value: bool = ..., keep_ttl: bool = ..., request_id: _Optional[str] = ...) -> None: ...
+    def __init__(self, key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., ttl_ms: _Optional[int] = ..., view: _Optional[int] = ..., call: _Optional[_Union[CallId, _Mapping]] = ..., condition: _Optional[_Union[Condition, _Mapping]] = ..., with_version: bool = ..., with_old_value: bool = ..., keep_ttl: bool = ..., request_id: _Optional[str] = ...) -> None: ...
 
 class SetResponse(_message.Message):
     __slots__ = ["condition_failed", "value", "version", "was_found"]
@@ -408,10 +406,9 @@ class ShardCopy(_message.Message):
     def __init__(self, part: _Optional[_Union[ShardCopy.Part, str]] = ..., view: _Optional[int] = ..., since: _Optional[int] = ..., buckets: _Optional[bytes] = ...) -> None: ...
 
 class TouchRequest(_message.Message):
-    __slots__ = ["call", "condition", "durability", "key", "persist", "request_id", "ttl_ms", "view", "with_value"]
+    __slots__ = ["call", "condition", "key", "persist", "request_id", "ttl_ms", "view", "with_value"]
     CALL_FIELD_NUMBER: _ClassVar[int]
     CONDITION_FIELD_NUMBER: _ClassVar[int]
-    DURABILITY_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
     PERSIST_FIELD_NUMBER: _ClassVar[int]
     REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
@@ -420,17 +417,16 @@ class TouchRequest(_message.Message):
     WITH_VALUE_FIELD_NUMBER: _ClassVar[int]
     call: CallId
     condition: Condition
-    durability: Durability
     key: bytes
     persist: bool
     request_id: str
     ttl_ms: int
     view: int
     with_value: bool
-    def __init__(self, key: _Optional[bytes] = ..., with_value: bool = ..., ttl_ms: _Optional[int] = ..., view: _Optional[int] = ..., call: _Optional[_Union[CallId, _Mapping]] = ..., durability: _Optional[_Union[Durability, str]] = ..., condition: _Optional[_Union[Condition, _Mapping]] = ..., request_id: _Optional[str] = ..., persist: bool = ...) -> None: ...
+    def __init__(self, key: _Optional[bytes] = ..., with_value: bool = ..., ttl_ms: _Optional[int] = ..., view: _Optional[int] = ..., call: _Optional[_Union[CallId, _Mapping]] = ..., condition: _Optional[_Union[Condition, _Mapping]] = ..., request_id: _Optional[str] = ..., persist: bool = ...) -> None: ...
 
 class TransactRequest(_message.Message):
-    __slots__ = ["call", "checks", "durability", "otherwise", "request_id", "then", "view"]
+    __slots__ = ["call", "checks", "otherwise", "request_id", "then", "view"]
     class Check(_message.Message):
         __slots__ = ["condition", "key"]
         CONDITION_FIELD_NUMBER: _ClassVar[int]
@@ -453,19 +449,17 @@ class TransactRequest(_message.Message):
         def __init__(self, get: _Optional[_Union[GetRequest, _Mapping]] = ..., set: _Optional[_Union[SetRequest, _Mapping]] = ..., delete: _Optional[_Union[DeleteRequest, _Mapping]] = ..., increment: _Optional[_Union[IncrementRequest, _Mapping]] = ..., touch: _Optional[_Union[TouchRequest, _Mapping]] = ...) -> None: ...
     CALL_FIELD_NUMBER: _ClassVar[int]
     CHECKS_FIELD_NUMBER: _ClassVar[int]
-    DURABILITY_FIELD_NUMBER: _ClassVar[int]
     OTHERWISE_FIELD_NUMBER: _ClassVar[int]
     REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
     THEN_FIELD_NUMBER: _ClassVar[int]
     VIEW_FIELD_NUMBER: _ClassVar[int]
     call: CallId
     checks: _containers.RepeatedCompositeFieldContainer[TransactRequest.Check]
-    durability: Durability
     otherwise: _containers.RepeatedCompositeFieldContainer[TransactRequest.Operation]
     request_id: str
     then: _containers.RepeatedCompositeFieldContainer[TransactRequest.Operation]
     view: int
-    def __init__(self, checks: _Optional[_Iterable[_Union[TransactRequest.Check, _Mapping]]] = ..., then: _Optional[_Iterable[_Union[TransactRequest.Operation, _Mapping]]] = ..., otherwise: _Optional[_Iterable[_Union[TransactRequest.Operation, _Mapping]]] = ..., view: _Optional[int] = ..., call: _Optional[_Union[CallId, _Mapping]] = ..., durability: _Optional[_Union[Durability, str]] = ..., request_id: _Optional[str] = ...) -> None: ...
+    def __init__(self, checks: _Optional[_Iterable[_Union[TransactRequest.Check, _Mapping]]] = ..., then: _Optional[_Iterable[_Union[TransactRequest.Operation, _Mapping]]] = ..., otherwise: _Optional[_Iterable[_Union[TransactRequest.Operation, _Mapping]]] = ..., view: _Optional[int] = ..., call: _Optional[_Union[CallId, _Mapping]] = ..., request_id: _Optional[str] = ...) -> None: ...
 
 class View(_message.Message):
     __slots__ = ["epoch", "joining", "members", "shard"]
@@ -539,6 +533,3 @@ class WriteResponse(_message.Message):
     version: int
     was_found: bool
     def __init__(self, condition_failed: bool = ..., version: _Optional[int] = ..., was_found: bool = ..., value: _Optional[bytes] = ..., counter: _Optional[int] = ..., ttl_ms_remaining: _Optional[int] = ..., results: _Optional[_Iterable[_Union[WriteResponse, _Mapping]]] = ..., ticket: _Optional[int] = ...) -> None: ...
-
-class Durability(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
-    __slots__ = []

@@ -16,7 +16,7 @@ from typing import Self
 from weakref import ref
 
 from . import arguments, kv_pb2
-from .arguments import Durability, Duration, Key, Value
+from .arguments import Duration, Key, Value
 from .call_ids import CallSeries, new_client_number
 from .errors import ClientClosedError, LockLostError, LockTimeoutError, ShardKVError
 from .retries import retry_wait
@@ -47,7 +47,7 @@ class _Tenure:
     the shard refuses a Lock that arrives after it.
     """
 
-    def __init__(self, session: Session, key: bytes, name: bytes | None, ttl_ms: int, level: kv_pb2.Durability) -> None:
+    def __init__(self, session: Session, key: bytes, name: bytes | None, ttl_ms: int) -> None:
         self.owner = (b"" if name is None else name + b"/") + secrets.token_hex(16).encode()
         self.token = 0
         self.renewed_at = -math.inf
@@ -55,7 +55,7 @@ class _Tenure:
         self._renewed_uptime = -math.inf
         """The same moment by `uptime`."""
         self.is_granted = self.is_lost = self.is_over = False
-        self._session, self._key, self._ttl_ms, self._level = session, key, ttl_ms, level
+        self._session, self._key, self._ttl_ms = session, key, ttl_ms
         self._process = os.getpid()
         self._series: CallSeries | None = None
         """The lock's call ids, or None if no request can have been executed, so there is nothing to release."""
@@ -168,7 +168,6 @@ class _Tenure:
         self, request: WriteRequest, timeout: float, hold: float, series: CallSeries | None
     ) -> kv_pb2.WriteResponse:
         """Without a series it takes the link's: a renewal may run beside the release, in another thread."""
-        request.durability = self._level
         with await self._session.borrow(self._session.options.timeout) as link:
             route, deadline = link.cluster.route_of(self._key, timeout), monotonic() + hold + timeout
             link.cluster.budget.deposit()
@@ -188,7 +187,6 @@ class _Lock:
         wait: Duration | None,
         owner: Value | None,
         on_lost: Callable[[], object] | None,
-        durability: Durability | None,
     ) -> None:
         self.key = arguments.key(key)
         self._session = session
@@ -198,7 +196,6 @@ class _Lock:
         if on_lost is not None and not callable(on_lost):
             raise TypeError(f"on_lost must be a function, not {type(on_lost).__name__}")
         self._on_lost = on_lost
-        self._level = session.options.level_of(durability)
         self._tenure: _Tenure | None = None
 
     @property
@@ -224,7 +221,7 @@ class _Lock:
     def _begin(self) -> _Tenure:
         if self._tenure and not self._tenure.is_over:
             raise RuntimeError("this lock object is in use: call `lock` again for each thread or task that wants it")
-        self._tenure = _Tenure(self._session, self.key, self._name, self._ttl_ms, self._level)
+        self._tenure = _Tenure(self._session, self.key, self._name, self._ttl_ms)
         return self._tenure
 
     def _begun(self) -> _Tenure:

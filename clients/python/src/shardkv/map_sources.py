@@ -207,7 +207,6 @@ class MapServers(MapSource):
             # In a planned cluster a node may move to another address.
             if cluster.has_map and (faults := cluster.routing.map.succession_faults(replace(shard_map, nodes={}))):
                 raise ShardMapError(faults)
-            cluster.servers_map = shard_map
             cluster.follow(shard_map, answer.epoch)
         for view in answer.views:
             cluster.learn(view)

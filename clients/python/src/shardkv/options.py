@@ -7,17 +7,10 @@ from dataclasses import dataclass, field
 from ssl import SSLContext
 from typing import Literal
 
-from . import kv_pb2
-from .arguments import Durability, Duration, durability, number, seconds
+from .arguments import Duration, number, seconds
 from .errors import InvalidArgumentError
 
 File = str | os.PathLike[str]
-_LEVELS = {
-    None: kv_pb2.DURABILITY_UNSPECIFIED,
-    "memory": kv_pb2.DURABILITY_MEMORY,
-    "logged": kv_pb2.DURABILITY_LOGGED,
-    "durable": kv_pb2.DURABILITY_DURABLE,
-}
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -29,12 +22,9 @@ class Options:
     attempt_timeout: float = 0.25
     """How long a call waits for one replica before it turns to others."""
     connect_timeout: float = 1.0
-    durability: Durability | None = None
-    """The default durability level of writes, or None for the cluster's level."""
     replicate: bool = False
-    """Sends each Set that has no condition and is not durable to all replicas at once, and `set` then returns 0 in
-    place of its version. It saves a round trip between replicas in different zones; elsewhere it only costs CPU.
-    Durable Sets go through the primary, which the client logs once."""
+    """Sends each write to all replicas at once, and returns on their receipts. That saves one of a write's four network
+    hops between replicas in different zones; elsewhere it only costs CPU."""
     balancing: Literal["least-cost", "round-robin"] = "least-cost"
     """How reads are spread over a shard's replicas. "least-cost" takes the faster of two, if they differ clearly."""
     hedge_after: float | None = None
@@ -71,7 +61,6 @@ class Options:
 
     def __post_init__(self) -> None:
         """Raises TypeError and InvalidArgumentError."""
-        durability(self.durability)
         if self.balancing not in ("least-cost", "round-robin"):
             raise InvalidArgumentError(f"balancing must be 'least-cost' or 'round-robin', not {self.balancing!r}")
         if not isinstance(self.replicate, bool):
@@ -108,7 +97,3 @@ class Options:
     def timeout_of(self, timeout: Duration | None) -> float:
         """The seconds of a call with this argument."""
         return self.timeout if timeout is None else seconds("timeout", timeout)
-
-    def level_of(self, level: Durability | None) -> kv_pb2.Durability:
-        """What a write with this argument sends."""
-        return _LEVELS[durability(level) or self.durability]

@@ -1,4 +1,3 @@
-from . import kv_pb2 as _kv_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
@@ -72,18 +71,16 @@ class GetPositionsRequest(_message.Message):
 class GetPositionsResponse(_message.Message):
     __slots__ = ["incarnation", "intact_since", "positions"]
     class Position(_message.Message):
-        __slots__ = ["has_witnessed_sets", "mixed", "newest_version", "shard", "version"]
-        HAS_WITNESSED_SETS_FIELD_NUMBER: _ClassVar[int]
+        __slots__ = ["mixed", "newest_version", "shard", "version"]
         MIXED_FIELD_NUMBER: _ClassVar[int]
         NEWEST_VERSION_FIELD_NUMBER: _ClassVar[int]
         SHARD_FIELD_NUMBER: _ClassVar[int]
         VERSION_FIELD_NUMBER: _ClassVar[int]
-        has_witnessed_sets: bool
         mixed: bool
         newest_version: int
         shard: int
         version: int
-        def __init__(self, shard: _Optional[int] = ..., version: _Optional[int] = ..., mixed: bool = ..., newest_version: _Optional[int] = ..., has_witnessed_sets: bool = ...) -> None: ...
+        def __init__(self, shard: _Optional[int] = ..., version: _Optional[int] = ..., mixed: bool = ..., newest_version: _Optional[int] = ...) -> None: ...
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     INTACT_SINCE_FIELD_NUMBER: _ClassVar[int]
     POSITIONS_FIELD_NUMBER: _ClassVar[int]

@@ -26,8 +26,6 @@ class Route:
     """The view's number; NO_VIEW = no server has told one."""
     primary_incarnation: int = 0
     """A number that changes when the primary restarts, or 0 if it is unknown."""
-    joining: tuple[str, ...] = ()
-    """The replicas that get writes, and answer no reads yet."""
     is_routed: bool = False
     """The members are seeds, which take each request to the right replica."""
 
@@ -62,7 +60,6 @@ class Routing:
             return False
         if view.epoch > self.route(view.shard).view:
             members = tuple(member.node for member in view.members)
-            joining = tuple(member.node for member in view.joining)
-            self._views[view.shard] = Route(view.shard, members, view.epoch, view.members[0].incarnation, joining)
+            self._views[view.shard] = Route(view.shard, members, view.epoch, view.members[0].incarnation)
             return True
         return False

@@ -2,21 +2,19 @@
 
 from __future__ import annotations
 
-import contextlib
 import math
 from time import monotonic
 
 from . import kv_pb2
 from .call_ids import CallSeries
 from .connection import Answer
-from .errors import ShardMapError
 from .frames import Method
 from .links import Link
+from .receipts import Receipts
 from .replica_errors import ReplicaError, decoded
 from .retries import retry_wait
 from .routing import NO_VIEW, Route
 from .running import NO_ANSWER, Attempt, RunningCall, Wait
-from .shard_map_reader import parse_shard_map
 from .status import Reason, StatusCode
 
 WriteRequest = (
@@ -39,7 +37,7 @@ METHODS = {
 
 class RunningWrite(RunningCall[kv_pb2.WriteResponse]):
     """Sends a call to the primary. While the primary does not answer, it looks for a newer view. If there is none, it
-    also sends the call through another member.
+    also sends the call through another member. A replicating client also sends its first attempt to the followers.
 
     The responses of Set and Delete have the first fields of a WriteResponse.
     """
@@ -66,6 +64,7 @@ class RunningWrite(RunningCall[kv_pb2.WriteResponse]):
         """Says whether the next retry takes from the budget."""
         self._detour_at = math.inf
         """When the call goes through another member."""
+        self._receipts: Receipts | None = None
         if not request.call.client:
             series.begin(request.call)
 
@@ -74,8 +73,14 @@ class RunningWrite(RunningCall[kv_pb2.WriteResponse]):
         node, incarnation = self._target()
         self._note(self._add_attempt(node, answer, sent_at + self._max_wait), incarnation)
 
+    def advance(self) -> kv_pb2.WriteResponse | None:
+        response = self._receipts.result() if self._receipts else None
+        return super().advance() if response is None else response
+
     def close(self) -> None:
         super().close()
+        if self._receipts:
+            self._receipts.close()
         self._series.end(self._request.call)
 
     @property
@@ -117,7 +122,11 @@ class RunningWrite(RunningCall[kv_pb2.WriteResponse]):
         return nodes[sum(not each.is_in_flight and each.node in nodes for each in self._direct) % len(nodes)], 0
 
     def _ask(self, node: str, incarnation: int) -> None:
-        self._note(self._send(node, self._method, self._payload(self._route.view), self._max_wait), incarnation)
+        payload = self._payload(self._route.view)
+        self._note(self._send(node, self._method, payload, self._max_wait), incarnation)
+        if self._cluster.options.replicate and len(self._attempts) == 1 and self._route.has_view and not self._hold:
+            timeout = self._deadline - monotonic()
+            self._receipts = Receipts(self._link, self._route, self._method, payload, timeout, self.waiter)
 
     def _note(self, attempt: Attempt, incarnation: int) -> None:
         attempt.view, attempt.incarnation = self._route.view, incarnation
@@ -184,81 +193,3 @@ class RunningWrite(RunningCall[kv_pb2.WriteResponse]):
             attempt.is_in_flight = False
         self._series.end(self._request.call)
         self._series.begin(self._request.call)
-
-
-class ReplicatedSet(RunningWrite):
-    """Sends the first attempt to all replicas at once. Unless all take it, the call continues as an ordinary Set."""
-
-    def __init__(
-        self, link: Link, route: Route, request: kv_pb2.SetRequest, series: CallSeries, deadline: float
-    ) -> None:
-        request.with_version = False
-        super().__init__(link, route, request, series, deadline)
-        self._copies: list[Attempt] = []
-        self._taken = 0
-        self._copies_end = 0.0
-        """Until then the call waits for its copies alone."""
-
-    def _step(self, now: float) -> Wait | None:
-        if not self._attempts and self._cluster.servers_map is None and now < self._view_end:
-            self._ask_for_map(now)
-            return Wait(self._view_end, looks_for_view=not self._route.has_view)
-        replicas = [*self._route.members, *self._route.joining]
-        may_replicate = not self._attempts and self._route.has_view and self._cluster.routes_as_servers
-        if may_replicate and self._cluster.health.well(replicas) == replicas:
-            payload = self._payload(self._route.view)
-            self._copies = [self._send(node, Method.REPLICATE_SET, payload, self._max_wait) for node in replicas]
-            self._copies_end = now + self._max_wait / 5
-        return Wait(self._copies_end) if now < self._copies_end else super()._step(now)
-
-    def _ask_for_map(self, now: float) -> None:
-        """A view's number means nothing to servers that put the key into another shard."""
-        link, cluster = self._link, self._cluster
-        if now < cluster.ask_for_map_at:
-            return
-        cluster.ask_for_map_at = now + self._max_wait
-
-        def take(payload: bytes) -> None:
-            with contextlib.suppress(ShardMapError):
-                cluster.servers_map = parse_shard_map(decoded(kv_pb2.GetShardMapResponse, payload).json)
-                cluster.last_change = object()
-                link.notice_changes()
-
-        node = cluster.read_order(self._route.members)[0]
-        link.ask(node, Method.GET_SHARD_MAP, b"", cluster.options.timeout, take)
-
-    def _answered(self, attempt: Attempt, payload: bytes) -> kv_pb2.WriteResponse | None:
-        if attempt not in self._copies:
-            return super()._answered(attempt, payload)
-        was_in_doubt, self._is_in_doubt = self._is_in_doubt, True
-        response = decoded(kv_pb2.ReplicateSetResponse, payload)
-        self._cluster.replicated_sets.learn(self._request.durability, response)
-        if response.taken:
-            self._taken += 1
-        else:
-            self._is_in_doubt = was_in_doubt  # a replica that declines keeps no copy
-            self._copies_end = 0.0
-        return kv_pb2.WriteResponse() if self._taken == len(self._copies) else None
-
-    def _failed(self, attempt: Attempt, error: ReplicaError) -> None:
-        if attempt not in self._copies:
-            super()._failed(attempt, error)
-            return
-        self._is_in_doubt |= error.may_have_executed
-        self._copies_end = 0.0
-
-
-def is_replicated(link: Link, request: WriteRequest) -> bool:
-    """Whether `Options.replicate` applies now."""
-    cluster = link.cluster
-    if not cluster.options.replicate or not isinstance(request, kv_pb2.SetRequest):
-        return False
-    return cluster.replicated_sets.applies_to(request)
-
-
-def running_write(link: Link, route: Route, request: WriteRequest, deadline: float) -> RunningWrite:
-    """Creates a write whose call id comes from the link's own series."""
-    cluster = link.cluster
-    if cluster.options.replicate and isinstance(request, kv_pb2.SetRequest) and cluster.replicated_sets.admit(request):
-        return ReplicatedSet(link, route, request, link.series[route.shard], deadline)
-    return RunningWrite(link, route, request, link.series[route.shard], deadline)

@@ -8,7 +8,7 @@ struct LoadHistory {
     private static let samplesMax = 60
     /// The methods that count towards both the request rate and the latencies.
     private static let methods: Set = [
-        "Get", "Set", "Delete", "ReplicateSet", "Increment", "Touch", "Transact", "Scan", "Run",
+        "Get", "Set", "Delete", "Increment", "Touch", "Transact", "Scan", "Run",
     ]
     /// These methods count as requests, but are left out of the latencies because they block by design.
     private static let waitingMethods: Set = ["Lock", "Watch"]

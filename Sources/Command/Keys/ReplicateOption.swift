@@ -1,0 +1,22 @@
+import ArgumentParser
+import ShardKV
+
+/// The option that makes a command a replicating client.
+struct ReplicateOption: ParsableArguments {
+    @Flag(
+        name: .customLong("replicate"),
+        help: "Send each write to all replicas at once. That saves one of four network hops, and helps between zones."
+    )
+    var isOn = false
+
+    func check(_ options: ClientOptions) throws {
+        if isOn, options.node != nil { throw ValidationError("--replicate does not go with --node") }
+    }
+
+    func apply(to configuration: inout ShardKVClient.Configuration) { configuration.replicatesWrites = isOn }
+
+    /// Fetches the key's replicas, because a client sends its writes to the primary alone until it knows them.
+    func prepare(_ client: ShardKVClient, for key: [UInt8], _ options: ClientOptions) async throws {
+        if isOn { _ = try await client.explain(key, timeout: options.plainTimeout) }
+    }
+}

@@ -1,0 +1,32 @@
+import KVClient
+import KVCore
+import KVNode
+import KVWire
+import Simulation
+import Testing
+
+/// The client's rules. Each schedule ends well with its rule, and badly without it.
+@Suite struct ClientStoryTests {
+    private let both = ["n1", "n2"]
+
+    #if ABLATIONS
+        /// A Set is on all disks, but its answer is lost with the shard's call table.
+        @Test(arguments: [false, true]) func aCallInDoubtIsNotBegunAnew(isRuleOff: Bool) throws {
+            let story = try Story(both) { $0.hasDisks = true }
+            let cluster = story.cluster
+            let client = LibraryClient("c1", cluster: cluster, map: story.map, replicatesWrites: false)
+            if isRuleOff { client.leaveOut(.onlyCopy) }
+            cluster.network.holds = { $0.method == .store && $0.isAnswer }
+            var end: WriteEnd?
+            let request = SetRequest(key: Array("a".utf8), value: Array("1".utf8))
+            client.write(request, isDelete: false, timeoutMilliseconds: 20_000) { end = $0 }
+            cluster.run(milliseconds: 150)
+            cluster.network.holds = { $0.link.from == "c1" }
+            story.restart(both)
+            #expect(cluster.get("a", on: "n1") == "1" && cluster.set("a", "2", on: "n1") == "done")
+            cluster.release()
+            #expect(cluster.run(atMost: 21_000) { end != nil })
+            #expect(cluster.get("a", on: "n1") == (isRuleOff ? "1" : "2") && (end == .unknown) == !isRuleOff)
+        }
+    #endif
+}
