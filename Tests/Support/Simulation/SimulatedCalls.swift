@@ -177,7 +177,7 @@ final class SimulatedCalls {
         }
     }
 
-    /// Reads up to three keys of the load in a read-only Run (S14), for the linearizability checker.
+    /// Reads up to three keys of the load in a read-only Run (S6), for the linearizability checker.
     private func readByRun(_ done: @escaping () -> Void) {
         let keys = (1...random.number(1...3)).map { _ in scenario.key(scenario.load.contents.key(&random)) }
         write(RunRequest(keys.map { ["GET", Self.redisKey($0)] }, readOnly: true)) { [self] end, span in

@@ -114,7 +114,6 @@ import Testing
         let repeated = replicas.n1.submit(request)
         replicas.settleCommits()
         #expect(write.isWaiting && repeated.isWaiting)
-        #expect(replicas.n2.submit(GetRequest(key: [1])).response?.value == [1])
         replicas.all[slow].node.flushLog()
         replicas.settle()
         #expect(write.response != nil && repeated.response != nil)

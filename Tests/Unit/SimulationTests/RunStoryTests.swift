@@ -5,7 +5,7 @@ import KVWire
 import Simulation
 import Testing
 
-/// Rule S14: Runs that only read. Each schedule ends well with its rule, and badly without it.
+/// Rule S6: Runs that only read. Each schedule ends well with its rule, and badly without it.
 @Suite struct RunStoryTests {
     private let both = ["n1", "n2"]
     private let readBoth = RunRequest([["GET", "a"], ["GET", "b"]], readOnly: true)

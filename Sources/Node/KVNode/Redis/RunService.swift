@@ -2,7 +2,7 @@ import CKeyValueProto
 import KVCore
 import KVWire
 
-/// Answers Run, a batch of Redis commands. A Run is executed like any other write, unless it only reads (rule S14 of
+/// Answers Run, a batch of Redis commands. A Run is executed like any other write, unless it only reads (rule S6 of
 /// docs/replication.md).
 final class RunService {
     private let loop: LoopContext

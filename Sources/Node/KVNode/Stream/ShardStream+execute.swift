@@ -224,7 +224,7 @@ extension ShardStream {
         case needsPrimary
     }
 
-    /// Runs a read-only call on any in-sync replica (S14). Usually the replica's read lease and committed version prove
+    /// Runs a read-only call on any in-sync replica (S6). Usually the replica's read lease and committed version prove
     /// that all the records were current at one moment. Otherwise the primary must run the call and append an empty
     /// entry, whose commit gives that proof.
     /// - Parameters:
