@@ -56,6 +56,8 @@ package struct CallHistory: Sendable {
     package var doubts: [Doubt] = []
     /// For losses that name the keys which they have changed.
     package var counterKey: [UInt8] = []
+    /// The wall clocks were good enough that a lock keeps its deadline through a recovery from disks.
+    package var keepsDeadlines = false
 
     package init() {}
 
@@ -66,7 +68,8 @@ package struct CallHistory: Sendable {
             !harmful.contains { $0.overlaps(doubt.span) && ($0.remains.mayBeMixed || !doubt.needsOlderRecords) }
         }
         let ofCounter = losses.filter { $0.remains.concerns(counterKey) || $0.repeatsCalls }
-        return [counterViolation(ofCounter), lockViolation(losses), unexplained.first?.text].compactMap(\.self)
+        let ofLock = keepsDeadlines ? harmful : losses
+        return [counterViolation(ofCounter), lockViolation(ofLock), unexplained.first?.text].compactMap(\.self)
     }
 
     /// The counter is the sum of the increments that were done, and of some of those in doubt.

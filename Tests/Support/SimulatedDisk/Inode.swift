@@ -10,7 +10,7 @@ struct Inode {
     private(set) var bytes: [UInt8]
     /// What it takes on the disk.
     private(set) var room: Int
-    private var flushed: [UInt8]
+    private(set) var flushed: [UInt8]
     private var changes: [Change] = []
 
     /// What a disk writes as a whole.
@@ -46,6 +46,15 @@ struct Inode {
     mutating func flush() {
         for change in changes { Self.apply(change, to: &flushed) }
         changes = []
+    }
+
+    /// Flips a flushed bit, but none of the preallocated zeros at the end. Returns the position of its byte.
+    mutating func flipBit(_ random: inout SeededRandom) -> Int? {
+        guard let last = flushed.lastIndex(where: { $0 != 0 }) else { return nil }
+        let (position, mask) = (Int.random(in: 0...last, using: &random), UInt8(1) << (random.next() % 8))
+        flushed[position] ^= mask
+        if position < bytes.count { bytes[position] ^= mask }
+        return position
     }
 
     /// Any part of what was not flushed reaches the disk, the rest never will. It can still be read.
@@ -97,7 +106,7 @@ struct NameTable {
     }
 
     private(set) var files: [String: Int] = [:]
-    private var flushed: [String: Int] = [:]
+    private(set) var flushed: [String: Int] = [:]
     private var changes: [Change] = []
 
     mutating func create(_ name: String, _ inode: Int) { change(.set(name, inode)) }

@@ -9,6 +9,8 @@ package final class SimulatedDisk: Disk {
     package struct Faults: Sendable {
         /// How many of the writes, flushes and changes of names fail, 0…1.
         package var failures = 0.0
+        /// How many of the reads fail, 0…1.
+        package var readFailures = 0.0
         /// How much room all files have together, in bytes.
         package var capacity = Int.max
         /// The file that cannot be opened.
@@ -27,6 +29,8 @@ package final class SimulatedDisk: Disk {
         var callsUntilCut = Int.max
         var callCount = 0
         var writtenBytes = 0
+        var hasFlippedBits = false
+        var beforeFlush: (@Sendable () -> Void)?
     }
 
     private let state: Mutex<State>
@@ -39,6 +43,11 @@ package final class SimulatedDisk: Disk {
 
     /// The power is cut at the call after so many more; none has an effect from then on.
     package func cutPower(after calls: Int) { state.withLock { $0.callsUntilCut = calls + 1 } }
+
+    /// The next flush of a file calls `hook` first, without a lock of the disk.
+    package func beforeNextFlush(_ hook: (@Sendable () -> Void)?) { state.withLock { $0.beforeFlush = hook } }
+
+    func willFlush() { state.withLock { exchange(&$0.beforeFlush, with: nil) }?() }
 
     package var isPowered: Bool { state.withLock { $0.callsUntilCut > 0 } }
 
@@ -80,6 +89,35 @@ package final class SimulatedDisk: Disk {
         guard var bytes = contents(of: name) else { return }
         bytes[bit / 8] ^= 1 << (bit % 8)
         replace(name, with: bytes)
+    }
+
+    /// Flips a bit of the data that has been flushed to some file.
+    /// - Returns: its place, or nil if the disk has no such data.
+    package func flipRandomBit() -> String? {
+        state.withLock { state in
+            // Most of a real disk's bytes are records.
+            var files = state.names.files.sorted(by: <).shuffled(using: &state.random)
+            if state.random.next() % 4 != 0 {
+                files.removeAll { !$0.key.hasPrefix("log") && !$0.key.hasPrefix("checkpoint") }
+            }
+            for (name, inode) in files {
+                guard let byte = state.inodes[inode]!.flipBit(&state.random) else { continue }
+                state.hasFlippedBits = true
+                return "byte \(byte) of \(name)"
+            }
+            return nil
+        }
+    }
+
+    /// Whether `flipRandomBit` has damaged the disk.
+    package var hasFlippedBits: Bool { state.withLock { $0.hasFlippedBits } }
+
+    /// Another disk, with only what this one is sure to keep through a power cut.
+    package func flushedCopy() -> SimulatedDisk {
+        let copy = SimulatedDisk(seed: 1)
+        let files = state.withLock { state in state.names.flushed.mapValues { state.inodes[$0]!.flushed } }
+        for (name, bytes) in files { copy.replace(name, with: bytes) }
+        return copy
     }
 
     // MARK: Disk
@@ -134,6 +172,10 @@ extension SimulatedDisk.State {
     var usedBytes: Int { names.files.values.reduce(0) { $0 + inodes[$1]!.room } }
 
     mutating func fails() -> Bool { faults.failures > 0 && Double.random(in: 0..<1, using: &random) < faults.failures }
+
+    mutating func failsRead() -> Bool {
+        faults.readFailures > 0 && Double.random(in: 0..<1, using: &random) < faults.readFailures
+    }
 
     mutating func create(_ name: String) -> Int {
         lastInode += 1

@@ -17,7 +17,8 @@ final class SimulatedFile: DiskFile {
 
     func read(into buffer: UnsafeMutableRawBufferPointer, at position: Int) throws(DiskError) -> Int {
         let bytes = try disk.call("read \(name)", canFail: false) { (state) throws(DiskError) in
-            Array(state.inodes[inode]!.bytes.dropFirst(position).prefix(buffer.count))
+            if state.failsRead() { throw DiskError("read \(name)", "input/output error") }
+            return Array(state.inodes[inode]!.bytes.dropFirst(position).prefix(buffer.count))
         }
         buffer.copyBytes(from: bytes)
         return bytes.count
@@ -41,6 +42,7 @@ final class SimulatedFile: DiskFile {
     }
 
     func flush() throws(DiskError) {
+        disk.willFlush()
         try disk.call("flush \(name)", canFail: false) { (state) throws(DiskError) in
             if state.fails() {
                 state.inodes[inode]!.failFlush(&state.random)

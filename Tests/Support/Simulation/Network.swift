@@ -74,6 +74,8 @@ package struct Network {
     package var slow: [Link: ClosedRange<UInt64>] = [:]
     /// On which no connection is accepted.
     package var refused: Set<Link> = []
+    /// Links that lose packets, which TCP sends again.
+    var retransmitting: Set<Link> = []
     /// Links that are cut, with what they deliver when they are mended, or nil if what was sent meanwhile is lost.
     private var cuts: [Link: [() -> Void]?] = [:]
 

@@ -2,41 +2,9 @@ package import KVHistory
 package import KVNode
 package import KVSharding
 
-/// What a history is about: all of it follows from the seed. Each history draws rates of its own, many of them zero, so
+/// What a history is about: all of it follows from the seed. Each history draws its own subset of the faults, so
 /// that what only happens where something else does not is found too.
 package struct Scenario: Sendable {
-    /// Milliseconds between two faults of a kind, or nil if there are none.
-    package struct Rates: Sendable {
-        package var crash: ClosedRange<Int>?
-        package var stop: ClosedRange<Int>?
-        /// All processes are killed at once. Their machines stay on.
-        package var killOfAll: ClosedRange<Int>?
-        /// All nodes are stopped cleanly, one after the other.
-        package var stopsInTurn: ClosedRange<Int>?
-        /// The operator raises or lowers the cluster's level of durability.
-        package var level: ClosedRange<Int>?
-        package var hang: ClosedRange<Int>?
-        package var suspension: ClosedRange<Int>?
-        package var cut: ClosedRange<Int>?
-        package var refusal: ClosedRange<Int>?
-        package var slow: ClosedRange<Int>?
-        package var map: ClosedRange<Int>?
-        package var clock: ClosedRange<Int>?
-        package var registry: ClosedRange<Int>?
-        /// An operator gives up the copies of a node that is gone.
-        package var recovery: ClosedRange<Int>?
-        /// Somebody who is no server sends what only servers may.
-        package var stranger: ClosedRange<Int>?
-        /// A node is started a second time, on another machine.
-        package var twin: ClosedRange<Int>?
-        /// The registry is restored from a backup.
-        package var restore: ClosedRange<Int>?
-        package var power: ClosedRange<Int>?
-        package var disk: ClosedRange<Int>?
-
-        package init() {}
-    }
-
     /// The callers' habits.
     package struct Load: Sendable {
         package var clients: Int
@@ -53,8 +21,12 @@ package struct Scenario: Sendable {
 
     /// A client that leaves everything to the servers.
     package struct SmallClient: Sendable {
-        /// It names its writes. Otherwise it has only the fields of the first protocol.
-        package var hasIDs: Bool
+        /// How it names its writes.
+        package enum IDs: Sendable, CaseIterable {
+            case withoutIDs, callIDs, requestIDs
+        }
+
+        package var ids: IDs
         /// It comes through the gRPC port.
         package var isRouted: Bool
     }
@@ -71,6 +43,15 @@ package struct Scenario: Sendable {
         package var outage: Outage?
     }
 
+    /// All machines lose their power, and one node then stays away for longer than a durable cluster waits.
+    package enum Outage: Sendable, CaseIterable {
+        case staysDown
+        /// It starts again, but reaches no other node.
+        case restartsCutOff
+        /// It keeps its power, and reaches no other node.
+        case runsCutOff
+    }
+
     package let seed: UInt64
     package var milliseconds: Int
     package var leaseMilliseconds: UInt64
@@ -83,20 +64,27 @@ package struct Scenario: Sendable {
     package var standstill: Standstill?
     /// Copies take many pages.
     package var hasSmallPages = false
-    package var rates: Rates
+    /// The mean time between two faults of each kind that was drawn, in milliseconds.
+    package var pauses: [Fault: Int] = [:]
+    package var reach = Fault.Reach.everything
+    /// The node that gets the faults which the reach confines to one node.
+    package var victim = "n1"
+    /// Each fault happens once, and lasts until the end.
+    package var hasLastingFaults = false
+    /// The share of the faults that wait for a step of the protocol.
+    package var aimedShare = 0.0
+    /// Clients need tokens.
+    package var hasTokens = false
     package var network: Network.Conditions
     package var clocks: [String: MachineClock] = [:]
     /// All nodes are on one machine.
-    package var isLocal: Bool
-    /// What the records of some nodes may take, in bytes.
-    package var memoryLimits: [String: Int] = [:]
+    package var isLocal = false
     /// The nodes keep their records on disks.
     package var hasDisks = false
     /// Where there are disks, the cluster's level is `durable`, and not `logged`.
     package var isDurable = true
     /// The time between two flushes that no write has asked for. 0 = each tick flushes.
     package var flushMilliseconds: UInt64 = 0
-    package var slowDisks: [String: SlowDisk] = [:]
     /// How many event loops each node has.
     package var loopCount = 1
     package var series: MapSeries
@@ -109,23 +97,20 @@ package struct Scenario: Sendable {
     package var usesRedis = false
     package var work: [Work] = []
     package var ablations: Set<Ablation> = []
-    package var sickness: Sickness?
-    /// Somebody does what `status` advises while the faults last.
-    package var hasOperator = false
-    /// When a machine is lost for good, and when machines start without their volumes.
-    package var machineLossMilliseconds: UInt64?
-    package var unmountMilliseconds: UInt64?
 
-    package init(seed: UInt64) {
+    /// Two of three seeds give the reference cluster: planned, durable, with tokens and three replicas of each shard.
+    /// - Parameter plannedNodes: makes the cluster a planned one of this size, at least 3.
+    package init(seed: UInt64, plannedNodes: Int? = nil) {
         self.seed = seed
         var random = SeededRandom.stream(1, of: seed)
-        milliseconds = random.number(1500...6000)
-        leaseMilliseconds = UInt64(random.number(150...500))
+        let isReference = seed % 3 != 0
+        leaseMilliseconds = isReference || random.chance(0.3) ? 500 : UInt64(random.number(150...500))
+        milliseconds = random.number(isReference ? 3000...8000 : 1500...6000)
         nodes = (1...random.number(1...5)).map { "n\($0)" }
         load = Load(
             clients: random.number(1...3),
             callersPerClient: random.number(1...3),
-            pauseMilliseconds: random.number(2...60),
+            pauseMilliseconds: random.number(isReference ? 10...120 : 2...60),
             contents: Contents(keyCount: random.number(1...8)),
             readShare: random.chance(0.8) ? 0.5 : 0.1,
             deleteShare: random.chance(0.7) ? 0.2 : 0,
@@ -133,81 +118,74 @@ package struct Scenario: Sendable {
             expiringShare: random.chance(0.3) ? 0.2 : 0,
             callMilliseconds: random.chance(0.7) ? 3000 : random.number(20...1000)
         )
-        if random.chance(0.15) { load.contents.valueBytesMax = random.number(1...70) * 1000 }
+        if random.chance(0.05) { load.contents.valueBytesMax = random.number(1...70) * 1000 }
         series = MapSeries(
             nodes: nodes,
             shardCount: random.chance(0.1) ? 20 : random.number(1...3),
             replicas: random.number(1...min(nodes.count, random.chance(0.8) ? 3 : 5)),
             minReplicas: 1
         )
-        func pause(_ chance: Double, _ range: ClosedRange<Int>) -> ClosedRange<Int>? {
-            guard random.chance(chance) else { return nil }
-            let mean = random.number(range)
-            return mean / 4...2 * mean
-        }
-        rates = Rates()
-        rates.crash = pause(0.6, 300...3000)
-        rates.stop = pause(0.3, 300...3000)
-        rates.hang = pause(0.5, 200...3000)
-        rates.suspension = pause(0.05, 500...3000)
-        rates.cut = pause(0.5, 200...2000)
-        rates.refusal = pause(0.2, 200...2000)
-        rates.slow = pause(0.3, 300...2000)
-        rates.map = pause(0.5, 150...3000)
-        rates.clock = pause(0.2, 300...2000)
-        rates.registry = pause(0.3, 300...2000)
-        rates.recovery = pause(0.2, 200...2000)
-        rates.stranger = pause(0.1, 20...500)
-        network = Network.Conditions(
-            delayMilliseconds: 0...UInt64(random.chance(0.7) ? 3 : random.number(3...40)),
-            lossProbability: random.chance(0.3) ? Double.random(in: 0.002...0.05, using: &random) : 0,
-            duplicationProbability: random.chance(0.3) ? 0.05 : 0
-        )
-        isLocal = random.chance(0.3)
+        network = Network.Conditions(delayMilliseconds: 0...3, duplicationProbability: random.chance(0.3) ? 0.05 : 0)
         network.reorders = random.chance(0.4)
-        for name in clients where random.chance(0.25) {
-            smallestClients[name] = SmallClient(hasIDs: random.chance(0.5), isRouted: random.chance(0.5))
+        isLocal = !isReference && random.chance(0.4)
+        hasTokens = isReference
+        hasDisks = isReference || random.chance(0.6)
+        isDurable = isReference || random.chance(0.5)
+        if !isReference, random.chance(0.5) { minMembers = 1 }
+        hasSmallPages = random.chance(0.3)
+        loopCount = random.chance(0.5) ? 1 : random.number(2...3)
+        if random.chance(0.5) { flushMilliseconds = UInt64(random.number(100...500)) }
+        for name in clients where random.chance(0.3) {
+            let ids = SmallClient.IDs.allCases.randomElement(using: &random)!
+            smallestClients[name] = SmallClient(ids: ids, isRouted: random.chance(0.5))
         }
         if random.chance(0.55) { replicatingClients = Set(clients.filter { $0 == "c1" || random.chance(0.8) }) }
-        hasSmallPages = random.chance(0.3)
-        if random.chance(0.05) {
-            standstill = Standstill(
-                startMilliseconds: UInt64(random.number(500...milliseconds - 500)),
-                milliseconds: UInt64(random.number(125_000...200_000)),
-                stallsCopies: random.chance(0.4)
-            )
-        }
-        if load.contents.valueBytesMax > 0 {
-            for name in nodes where random.chance(0.3) { memoryLimits[name] = random.number(500...5000) * 1000 }
+        if isReference || plannedNodes != nil || random.chance(0.1) {
+            addPlanner(nodeCount: plannedNodes, isReference: isReference)
         }
         if random.chance(0.7) {
-            let skew = random.chance(0.5) ? 5000 : 20
-            for name in nodes + (1...load.clients).map({ "c\($0)" }) {
-                clocks[name] = MachineClock(
-                    pace: UInt64(random.number(980...1020)),
-                    offset: Int64(random.number(-skew...skew))
-                )
+            for name in nodes + clients {
+                let pace = UInt64(random.number(980...1020))
+                clocks[name] = MachineClock(pace: pace, offset: Int64(random.number(-20...20)))
             }
         }
-        if random.chance(0.6) { addDisks(power: pause(0.7, 400...3000), trouble: pause(0.3, 400...3000)) }
-        rates.twin = pause(0.3, 500...3000)
-        rates.restore = pause(0.15, 300...2000)
-        if random.chance(0.5) { minMembers = 1 }
-        drawDurability()
-        drawFaultsOfCopies()
+        drawFaults(isReference: isReference)
         drawWork()
-        if let count = Planning.nodeCount(seed: seed) { addPlanner(nodeCount: count) }
     }
 
-    /// The nodes keep their records, and lose their power now and then.
-    package mutating func addDisks(power: ClosedRange<Int>?, trouble: ClosedRange<Int>?) {
-        hasDisks = true
-        rates.power = power
-        rates.disk = trouble
-        // Times to live outlive a process by the wall clock.
-        rates.clock = nil
+    private mutating func drawFaults(isReference: Bool) {
+        var random = SeededRandom.stream(40, of: seed)
+        if random.chance(isReference ? 0.82 : 0.3) { reach = random.chance(0.45) ? .oneNode : .oneDisk }
+        victim = nodes.randomElement(using: &random)!
+        hasLastingFaults = random.chance(reach == .oneNode ? 0.4 : 0.03)
+        aimedShare = [0, 0.5, 1].randomElement(using: &random)!
+        let density = [0.06, 0.12, 0.25].randomElement(using: &random)!
+        for fault in Fault.allCases where random.chance(density * fault.weight) {
+            guard fault.reach <= reach, hasDisks || !fault.needsDisks else { continue }
+            // Many kinds of faults come less often each, or the cluster would never serve.
+            pauses[fault] = random.number(300...Int(density * 50_000))
+        }
+        // A call must have the time to be late.
+        if reach == .oneNode { milliseconds = max(milliseconds, 12 * Int(leaseMilliseconds)) }
+        if pauses[.hostileToken] != nil { hasTokens = true }
+        if pauses[.littleMemory] != nil { load.contents.valueBytesMax = random.number(1...70) * 1000 }
+        guard reach > .oneNode, shardCount <= 20, random.chance(0.1) else { return }
+        let outage = hasDisks && random.chance(0.6) ? Outage.allCases.randomElement(using: &random) : nil
+        standstill = Standstill(
+            startMilliseconds: UInt64(random.number(500...milliseconds - 500)),
+            milliseconds: outage == nil
+                ? UInt64(random.number(125_000...200_000)) : UInt64(random.number(33...45)) * leaseMilliseconds,
+            stallsCopies: outage == nil && random.chance(0.4),
+            outage: outage
+        )
     }
 
+    /// Replaces the faults with one that hits a single node until the end.
+    package mutating func keepOnly(_ fault: Fault) {
+        (pauses, reach, hasLastingFaults, standstill, milliseconds) = ([fault: 200], .oneNode, true, nil, 5000)
+    }
+
+    package var faults: [Fault] { Fault.allCases.filter { pauses[$0] != nil } }
     package var clients: [String] { (1...load.clients).map { "c\($0)" } }
     package var shardCount: Int { series.maps[0].count }
 
@@ -218,7 +196,6 @@ package struct Scenario: Sendable {
     }
 
     package var lastMap: ShardMap {
-        if let map = planning?.lastMap { return map }
         let owners = series.maps.last!
         do throws(ShardMapError) {
             return try ShardMap(
@@ -239,9 +216,10 @@ package struct Scenario: Sendable {
                 + (minMembers.map { ", at least \($0) members" } ?? ""),
             "\(load)", "also \(work)\(hashTags ? ", with hash tags" : "")\(usesRedis ? " and Runs" : "")",
             "smallest clients \(smallestClients.sorted { $0.key < $1.key })",
-            "replicating clients \(replicatingClients.sorted())", "\(rates)", "\(network)",
+            "replicating clients \(replicatingClients.sorted())", "\(network)",
+            "\(hasLastingFaults ? "lasting " : "")faults \(faults.map(\.rawValue)), reach \(reach), victim \(victim)",
             (standstill.map { "\($0)" } ?? "no standstill") + (hasSmallPages ? ", small pages" : ""),
-            "\(loopCount) loops, a flush every \(flushMilliseconds) ms, slow \(slowDisks.sorted { $0.key < $1.key })",
+            "\(loopCount) loops, a flush every \(flushMilliseconds) ms",
             "clocks \(clocks.sorted { $0.key < $1.key })",
         ]
     }

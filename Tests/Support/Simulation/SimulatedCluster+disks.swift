@@ -5,6 +5,13 @@ internal import SimulatedDisk
 
 /// Machines with disks: processes that read theirs, and power cuts.
 extension SimulatedCluster {
+    /// A disk that needs time for what it writes, so that the log falls behind and may drop records.
+    struct SlowDisk {
+        var bytesPerSecond: Int
+        /// What may wait for it in memory.
+        var bufferBytes: Int
+    }
+
     func disk(_ name: String) -> SimulatedDisk {
         if let disk = disks[name] { return disk }
         let disk = SimulatedDisk(seed: random.next())
@@ -21,8 +28,9 @@ extension SimulatedCluster {
         defer { occupyDisk(of: process, since: written) }
         if now >= process.nextFlush || !hasSlowUpkeep {
             process.nextFlush = now + flushMilliseconds
-            _ = process.node.flushLog()
+            flush(process)
         }
+        if process.slowFlush != nil { return }
         guard hasSlowUpkeep else {
             while log.tidy() {}
             while process.node.advanceCheckpoint() {}
@@ -37,8 +45,36 @@ extension SimulatedCluster {
 
     /// A slow disk takes nothing more until it has had the time for what it was given.
     private func occupyDisk(of process: SimulatedProcess, since written: Int) {
-        guard let rate = slowDisks[process.name]?.bytesPerSecond else { return }
-        process.diskBusyUntil = now + UInt64(max(0, disk(process.name).writtenBytes - written) * 1000 / rate)
+        let bytes = max(0, disk(process.name).writtenBytes - written)
+        let transfer = slowDisks[process.name].map { bytes * 1000 / $0.bytesPerSecond } ?? 0
+        process.diskBusyUntil = now + UInt64(transfer)
+    }
+
+    /// Changes whether a disk ends its flushes, or how long each takes.
+    func setFlushes(of name: String, isHung: Bool? = nil, milliseconds: UInt64? = nil) {
+        let old = (hungDisks, flushDelays)
+        if let isHung { hungDisks = isHung ? hungDisks.union([name]) : hungDisks.subtracting([name]) }
+        if let milliseconds { flushDelays[name] = milliseconds == 0 ? nil : milliseconds }
+        if old == (hungDisks, flushDelays) { return }
+        log("the flushes of \(name) \(hungDisks.contains(name) ? "hang" : "take \(flushDelays[name] ?? 0) ms more")")
+        guard let process = processes[name] else { return }
+        if milliseconds == 0 { process.whenAwake { self.finishSlowFlush(of: process) } }
+        flushSoon(name, process.number)
+    }
+
+    private func flush(_ process: SimulatedProcess) {
+        guard process.slowFlush == nil else { return }
+        guard let delay = flushDelays[process.name] else { return _ = process.node.flushLog() }
+        process.slowFlush = SlowFlush(on: disk(process.name)) { [node = process.node] in _ = node.flushLog() }
+        guard let slow = process.slowFlush else { return }
+        after(delay) { process.whenAwake { if process.slowFlush === slow { self.finishSlowFlush(of: process) } } }
+    }
+
+    /// The node may have asked for the next flush meanwhile.
+    func finishSlowFlush(of process: SimulatedProcess) {
+        guard process.slowFlush != nil else { return }
+        process.finishFlush()
+        flushSoon(process.name, process.number)
     }
 
     /// A write waits for the disk, which takes its time.
@@ -51,8 +87,9 @@ extension SimulatedCluster {
                 process.isFlushPlanned = false
                 if hungDisks.contains(name) { return }
                 let written = disk(name).writtenBytes
-                _ = process.node.flushLog()
+                flush(process)
                 occupyDisk(of: process, since: written)
+                onMoment?(.flush, name)
             }
         }
     }
@@ -60,6 +97,7 @@ extension SimulatedCluster {
     /// The process closes its log, and exits.
     package func exit(_ name: String) {
         if let process = processes[name], let records = process.log, !process.isHung, !hungDisks.contains(name) {
+            process.finishFlush()
             process.node.noteCleanStop()
             if (try? records.close()) != nil, records.state.reason == nil {
                 log("\(name) has closed its log")
@@ -70,11 +108,11 @@ extension SimulatedCluster {
     }
 
     /// The machines lose their power, in the middle of whatever their disks do.
-    package func cutPower(_ names: [String]) {
+    package func cutPower(_ names: [String], duringFlush: Bool = true) {
         log("the power is cut for \(names.joined(separator: ", "))")
         for name in names {
             let disk = disk(name)
-            if let process = processes[name], !process.isHung {
+            if duringFlush, let process = processes[name], !process.isHung, process.slowFlush == nil {
                 disk.cutPower(after: Int.random(in: 0...8, using: &random))
                 _ = process.node.flushLog()
                 _ = process.node.advanceCheckpoint()
@@ -109,7 +147,7 @@ extension SimulatedCluster {
     }
 
     package func mendDisks() {
-        for name in disks.keys.sorted() { setDiskFaults(name, failures: 0, isFull: false) }
+        for disk in disks.values { disk.setFaults { $0 = SimulatedDisk.Faults() } }
         slowDisks = [:]
         for process in processes.values { process.diskBusyUntil = 0 }
     }

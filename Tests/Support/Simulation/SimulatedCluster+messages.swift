@@ -1,6 +1,7 @@
 internal import KVClient
 internal import KVCore
 internal import KVHistory
+internal import KVMembership
 internal import KVNode
 internal import KVSharding
 package import KVWire
@@ -35,6 +36,9 @@ extension SimulatedCluster {
         }
         // A connection leads from one process to another one.
         let (asker, connected) = (asker ?? processes[sender], process(of: name, reachedFrom: sender))
+        let token = sender == SimulatedToken.hostile.rawValue ? SimulatedToken.hostile : .application
+        let isClientWrite = asker == nil && token == .application && Self.writes.contains(Request.method)
+        if isClientWrite, let onClientWrite, let write = request as? any MutationRequest { onClientWrite(write) }
         guard let connected, !network.refused.contains(Link(sender, name)) else {
             // A machine that is gone refuses nothing.
             if !darkMachines.contains(name) { fail(.refused, "\(name) refuses the connection") }
@@ -52,20 +56,27 @@ extension SimulatedCluster {
             let isFirst = !hasArrived
             hasArrived = true
             let call = isFirst ? connected.begin { fail(.indeterminate, "the connection to \(name) is lost") } : 0
+            if asker == nil, let requestCost { stall(connected, for: UInt64(random.number(requestCost))) }
             connected.whenAwake { [self] in
                 guard lives(connected) else { return }
+                if Request.method == .store { onMoment?(.delivery, name) }
                 connected.answer(
                     request,
-                    connection: (asker?.number ?? 0) << 32 | connected.number,
+                    connection: (asker?.number ?? (token == .hostile ? 1 << 20 : 0)) << 32 | connected.number,
                     from: asker?.node.cluster ?? foreignCluster(of: sender),
+                    token: token,
                     loop: loop(for: asker),
                     isRouted: isRouted,
                     timeoutMilliseconds: timeoutMilliseconds
                 ) { [self] result in
                     guard isFirst else { return }
                     observe(request, result)
-                    if case .success(let response) = result, Self.writes.contains(Request.method) {
-                        copyCheckers?.note(response, to: request, by: connected)
+                    switch result {
+                    case .success(let response) where Request.method == .get || Self.writes.contains(Request.method):
+                        checkers?.note(response, to: request, by: connected)
+                        onMoment?(.answer, name)
+                    case .failure(let error) where isClientWrite: checkers?.note(error)
+                    default: break
                     }
                     connected.end(call)
                     transmit(back) { finish(result) }
@@ -100,7 +111,7 @@ extension SimulatedCluster {
             copiedRecords += (response as! GetShardContentsResponse).values.count
         case .failure(let error):
             guard error.reason == .tooOld, let key = (request as? any MutationRequest)?.key else { return }
-            let shard = key.withUnsafeBytes { identity.routing.shard(of: $0) }
+            let shard = self.shard(of: key)
             toldFloors[shard] = max(error.callFloorMilliseconds, toldFloors[shard] ?? 0)
         }
     }
@@ -116,7 +127,11 @@ extension SimulatedCluster {
     private func transmit(_ packet: Network.Packet, mayRepeat: Bool = false, _ arrive: @escaping () -> Void) {
         if network.holds(packet) { return network.held.append((packet, arrive)) }
         if network.stops(arrive, on: packet.link) || random.chance(network.conditions.lossProbability) { return }
-        let delay = UInt64.random(in: network.delay(packet.link), using: &random)
+        var delay = UInt64.random(in: network.delay(packet.link), using: &random)
+        if network.retransmitting.contains(packet.link) {
+            // The timeout doubles with each loss in a row.
+            while delay < 2 * times.lease, random.chance(0.3) { delay += delay + times.lease / 5 }
+        }
         after(network.arrival(of: packet, at: now + delay) - now, arrive)
         if mayRepeat, random.chance(network.conditions.duplicationProbability) {
             after(UInt64.random(in: network.delay(packet.link), using: &random), arrive)
@@ -144,7 +159,7 @@ extension SimulatedCluster {
     package func mendAll() {
         network.conditions.lossProbability = 0
         network.slow = [:]
-        network.refused = []
+        (network.refused, network.retransmitting) = ([], [])
         release()
         for link in network.cutLinks { mend(link) }
     }

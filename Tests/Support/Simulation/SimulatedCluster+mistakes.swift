@@ -48,6 +48,7 @@ extension SimulatedCluster {
         log("the registry has its newest state again")
         registry.table = lost.table
         registry.lost = nil
+        for process in processes.values { process.toldRevision = 0 }
         tellNodes()
     }
 

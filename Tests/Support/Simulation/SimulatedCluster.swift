@@ -51,7 +51,21 @@ package final class SimulatedCluster: @unchecked Sendable {
     package var loopCount = 1
     /// The time between two flushes that no write has asked for. 0 = each tick flushes.
     var flushMilliseconds: UInt64 = 0
-    var slowDisks: [String: Scenario.SlowDisk] = [:]
+    var slowDisks: [String: SlowDisk] = [:]
+    /// How much longer than usual the flushes of some machines take, in milliseconds.
+    var flushDelays: [String: UInt64] = [:]
+    /// For how many milliseconds a client's request stalls its node.
+    var requestCost: ClosedRange<Int>?
+    /// Clients need one of the `SimulatedToken`s.
+    var hasTokens = false
+    /// A machine on which no process starts.
+    var lostHost: String?
+    /// Is told of the steps of the protocol at which faults are aimed.
+    var onMoment: ((FaultSchedule.Moment, _ node: String) -> Void)?
+    /// Is told of each write that an honest client sends.
+    var onClientWrite: ((any MutationRequest) -> Void)?
+    /// The newest view of each shard that a node has written.
+    private(set) var views: [Int: ShardView] = [:]
     /// If false, records are flushed only when a write waits for the disk.
     package var flushesUnasked = true
     /// Nodes that make checkpoints now and then though nothing needs them, or nil for all.
@@ -81,8 +95,8 @@ package final class SimulatedCluster: @unchecked Sendable {
     package var hungDisks: Set<String> = []
     /// The map in force.
     package private(set) var map: ShardMap?
-    /// The checkers of the shards' copies. It is nil in a scripted scenario, which makes its own checks.
-    var copyCheckers: CopyCheckers?
+    /// It is nil in a scripted scenario, which makes its own checks.
+    var checkers: Checkers?
     /// All nodes are on one machine: the system knows which processes have ended.
     package let isLocal: Bool
 
@@ -96,6 +110,8 @@ package final class SimulatedCluster: @unchecked Sendable {
     /// When processes ended, as instants.
     var ends: [UInt64: UInt64] = [:]
     package private(set) var losses: [Loss] = []
+    /// The indices of the `losses` that no caller may notice, because the shard is durable.
+    private(set) var invisibleLosses: Set<Int> = []
     package private(set) var viewCount = 0
     /// What must not happen whatever becomes of the machines.
     package internal(set) var faults: [String] = []
@@ -156,10 +172,10 @@ package final class SimulatedCluster: @unchecked Sendable {
 
     /// Nothing happens any more; what was planned is forgotten.
     package func stop() {
+        for process in processes.values { process.forgetWaiting() }
         agenda = Agenda()
         network = Network()
-        copyCheckers = nil
-        for process in processes.values { process.forgetWaiting() }
+        (checkers, onMoment, onClientWrite) = (nil, nil, nil)
         processes = [:]
         twins = [:]
     }
@@ -204,7 +220,7 @@ package final class SimulatedCluster: @unchecked Sendable {
         let change = RegistryChange(key: "map", expected: current?.revision ?? 0, value: Array(map.json().utf8))
         _ = registry.table.replace([change])
         self.map = map
-        copyCheckers?.note(map)
+        checkers?.note(map)
         log("map \(registry.table.revision): \(map.shards.map { map.members(of: $0).joined(separator: ",") })")
         tellNodes()
     }
@@ -215,17 +231,16 @@ package final class SimulatedCluster: @unchecked Sendable {
     }
 
     func replace(_ changes: [RegistryChange]) -> [RegistryOutcome] {
-        let old = Dictionary(uniqueKeysWithValues: registry.table.entries(since: 0).map { ($0.key, $0.value) })
         let outcomes = registry.table.replace(changes)
         for (change, outcome) in zip(changes, outcomes) {
             if case .written = outcome, change.key == "map", let planned = try? ShardMap(json: change.value) {
                 map = planned
-                copyCheckers?.note(planned)
+                checkers?.note(planned)
             }
             guard case .written = outcome, change.key.hasPrefix("shard/"), let shard = Int(change.key.dropFirst(6)),
                 let view = try? ShardView(json: change.value)
             else { continue }
-            changed(shard, from: old[change.key].flatMap { try? ShardView(json: $0) }, to: view)
+            changed(shard, from: views.updateValue(view, forKey: shard), to: view)
         }
         tellNodes()
         return outcomes
@@ -237,7 +252,8 @@ package final class SimulatedCluster: @unchecked Sendable {
             guard let process = processes[name] else { continue }
             after(UInt64.random(in: registry.delayMilliseconds, using: &random)) { [self] in
                 guard processes[name] === process, !registry.isAway(for: name, process.number) else { return }
-                let entries = registry.table.entries(since: 0)
+                let entries = registry.table.entries(since: process.toldRevision)
+                process.toldRevision = registry.table.revision
                 process.whenAwake { [self] in
                     process.node.registryChanged(entries)
                     followLevelChange()
@@ -259,7 +275,10 @@ package final class SimulatedCluster: @unchecked Sendable {
         numbered = all
     }
 
+    func startIfDown(_ name: String) { if processes[name] == nil { start(name) } }
+
     package func start(_ name: String) {
+        if name == lostHost { return }
         lastProcess += 1
         let number = lastProcess
         let clock = ProcessClock(clocks[name] ?? MachineClock(), now: now)
@@ -281,7 +300,7 @@ package final class SimulatedCluster: @unchecked Sendable {
                 volumes[number] = disk
             } catch {
                 log("\(name) can't start: \(error)")
-                return after(100) { if self.processes[name] == nil { self.start(name) } }
+                return after(100) { self.startIfDown(name) }
             }
         }
         if let found = data?.found {
@@ -299,6 +318,7 @@ package final class SimulatedCluster: @unchecked Sendable {
             times: times,
             ablations: ablations,
             durability: durability,
+            hasTokens: hasTokens,
             environment: environment,
             report: { [unowned self] event in
                 reports.append((name, event))
@@ -330,11 +350,13 @@ package final class SimulatedCluster: @unchecked Sendable {
             )
             let change = RegistryChange(key: key, expected: current?.revision ?? 0, value: registration.json)
             guard case .written(let incarnation)? = registry.table.replace([change]).first else { return }
+            finishSlowFlush(of: process)
             if !process.node.claimDisk(incarnation: incarnation) {
                 log("\(name) can't write to its disk")
                 crash(name)
-                return after(100) { if self.processes[name] == nil { self.start(name) } }
+                return after(100) { self.startIfDown(name) }
             }
+            process.toldRevision = 0
             tellNodes()
         }
     }
@@ -364,19 +386,28 @@ package final class SimulatedCluster: @unchecked Sendable {
         for body in process.resume() { process.whenAwake(body) }
     }
 
+    /// The process does nothing for a moment, unless that would take it beyond a third of its time.
+    func stall(_ process: SimulatedProcess, for milliseconds: UInt64) {
+        guard now >= process.nextStall else { return }
+        process.nextStall = now + 3 * milliseconds
+        process.stall()
+        after(milliseconds) { for body in process.endStall() { process.whenAwake(body) } }
+    }
+
     /// Of these processes, those of which the system knows that they have ended.
     func findEnded(_ processes: [UInt64]) -> Set<UInt64> { isLocal ? ended.intersection(processes) : [] }
 
     private func tick(_ name: String, _ process: SimulatedProcess) {
         after(UInt64.random(in: 45...55, using: &random)) { [self] in
             guard lives(process) else { return }
-            if !process.isHung {
+            if process.isHung { return tick(name, process) }
+            process.whenAwake { [self] in
                 process.node.tick()
                 process.maintain()
                 writeToDisk(name, process)
                 process.planPasses()
+                tick(name, process)
             }
-            tick(name, process)
         }
     }
 
@@ -395,13 +426,39 @@ package final class SimulatedCluster: @unchecked Sendable {
                 endTwin(member.node)
             }
         }
-        copyCheckers?.note(view, of: shard, after: old)
+        checkers?.note(view, of: shard, after: old)
+        if let primary = view.primary { onMoment?(.viewChange, primary.node) }
     }
 
     /// A primary has opened the stream of the shard's last recovery.
-    func noteRecovery(of shard: Int, remains: Loss.Remains) {
+    func noteRecovery(of shard: Int, remains: Loss.Remains, isInvisible: Bool) {
         guard let index = losses.lastIndex(where: { $0.shard == shard }) else { return }
         (losses[index].span.end, losses[index].remains) = (instant(), remains)
+        if isInvisible, remains != .all { invisibleLosses.insert(index) }
+    }
+
+    /// The members of a shard whose processes still run.
+    func runningMembers(of shard: Int) -> [String] {
+        views[shard]?.members.filter { living($0.process) != nil }.map(\.node) ?? []
+    }
+
+    func shard(of key: [UInt8]) -> Int { key.withUnsafeBytes { identity.routing.shard(of: $0) } }
+
+    /// One key with this prefix for each shard, in their order.
+    func keyOfEachShard(prefix: String) -> [[UInt8]] {
+        var (keys, number) = ([Int: [UInt8]](), 0)
+        while keys.count < identity.shardCount {
+            number += 1
+            let key = Array("\(prefix)\(number)".utf8)
+            keys[shard(of: key)] = key
+        }
+        return keys.sorted { $0.key < $1.key }.map(\.value)
+    }
+
+    /// A `request_id` with the time of a machine's wall clock.
+    func newRequestID(on name: String) -> String {
+        let digits = String(UInt128(wall(name)) << 80 | UInt128(random.next()), radix: 16)
+        return String(repeating: "0", count: 32 - digits.count) + digits
     }
 
     private func names(_ replicas: [ShardView.Replica]) -> String {

@@ -21,13 +21,13 @@ final class SimulatedEnvironment: NodeEnvironment, StreamObserver, @unchecked Se
     var now: MonotonicTime { MonotonicTime(milliseconds: clock.steady(cluster.now)) }
     var wall: WallTime { WallTime(milliseconds: cluster.wall(name)) }
 
-    var streamObserver: (any StreamObserver)? { cluster.copyCheckers == nil ? nil : self }
+    var streamObserver: (any StreamObserver)? { cluster.checkers == nil ? nil : self }
 
     func willOpen(shard: Int, stream: UInt64, after last: Version, values: [ObservedRecord]) {
-        cluster.copyCheckers?[shard].willOpen(stream: stream, after: last, values: values, on: name)
+        cluster.checkers?[shard].willOpen(stream: stream, after: last, values: values, on: name)
     }
 
-    func didAppend(_ entry: ObservedEntry, shard: Int) { cluster.copyCheckers?[shard].didAppend(entry, by: process) }
+    func didAppend(_ entry: ObservedEntry, shard: Int) { cluster.checkers?[shard].didAppend(entry, by: process) }
 
     /// Runs `body` when the process is awake, if it still lives.
     private func then(_ body: @escaping () -> Void) {
@@ -44,7 +44,8 @@ final class SimulatedEnvironment: NodeEnvironment, StreamObserver, @unchecked Se
         timeoutMilliseconds: UInt32,
         _ completion: @escaping @Sendable (Result<Request.Response, RPCError>) -> Void
     ) {
-        let (asker, timeout) = (cluster.living(process), UInt64(timeoutMilliseconds))
+        guard let asker = cluster.living(process) else { return }
+        let timeout = UInt64(timeoutMilliseconds)
         cluster.send(request, from: name, as: asker, to: node, timeoutMilliseconds: timeout) {
             [sent = cluster.now] result in
             self.then {

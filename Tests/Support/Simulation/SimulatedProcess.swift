@@ -16,6 +16,12 @@ package final class SimulatedProcess {
     package let number: UInt64
     /// Stopped without being gone: it does nothing, and what reaches it waits.
     package private(set) var isHung = false
+    /// Like `isHung`, but only for a moment: its timers fire as soon as it goes on.
+    private var isStalled = false
+    /// When it may stall again, by the cluster's time.
+    var nextStall: UInt64 = 0
+    /// The revision of the registry up to which it has been told of changes.
+    var toldRevision: UInt64 = 0
     /// It was told to end, and hands over its shards.
     var isEnding = false
     private var backlog: [() -> Void] = []
@@ -34,6 +40,8 @@ package final class SimulatedProcess {
     var nextFlush: UInt64 = 0
     var diskBusyUntil: UInt64 = 0
     var isFlushPlanned = false
+    /// The flush that is under way. It holds the lock of the log's writer.
+    var slowFlush: SlowFlush?
 
     /// Few, as the keys of a simulation are.
     static let bucketCount = 64
@@ -49,6 +57,7 @@ package final class SimulatedProcess {
         times: ReplicationTimes,
         ablations: Set<Ablation>,
         durability: ClusterSettings.Durability,
+        hasTokens: Bool,
         environment: any NodeEnvironment,
         report: @escaping @Sendable (ReplicationEvent) -> Void
     ) {
@@ -73,7 +82,8 @@ package final class SimulatedProcess {
             environment: environment,
             report: report
         )
-        loops = (0..<loopCount).map { [node] _ in Loop(node, environment) }
+        let rules = hasTokens ? AccessRules(SimulatedToken.accessList) : nil
+        loops = (0..<loopCount).map { [node] _ in Loop(node, rules, environment) }
     }
 
     /// That of the first event loop.
@@ -87,6 +97,7 @@ package final class SimulatedProcess {
         _ request: Request,
         connection: UInt64,
         from cluster: ClusterIdentity? = nil,
+        token: SimulatedToken = .application,
         loop index: Int = 0,
         isRouted: Bool = false,
         timeoutMilliseconds: UInt64,
@@ -94,6 +105,9 @@ package final class SimulatedProcess {
     ) {
         let (handler, answers) = (loops[index].handler, loops[index].answers)
         if let cluster, !handler.isMember(connection: connection) { introduce(cluster, connection, loop: index) }
+        if Request.method != .introduce, handler.isAnonymous(connection: connection) {
+            handler.authenticator?.present(token: token.bytes, on: connection)
+        }
         lastRequest += 1
         let number = lastRequest
         answers.expect(number) { header, body in
@@ -178,15 +192,26 @@ package final class SimulatedProcess {
             loop.answers.forget()
             loop.answers.onWake = {}
         }
+        finishFlush()
     }
+
+    func finishFlush() { exchange(&slowFlush, with: nil)?.finish() }
 
     /// Runs `body` at once, or when the process goes on.
     func whenAwake(_ body: @escaping () -> Void) {
-        if isHung { backlog.append(body) } else { body() }
+        if isHung || isStalled { backlog.append(body) } else { body() }
     }
 
     /// The node has memory for everything.
     func liftLimit() { pool.limitBytes = 0 }
+
+    func stall() { isStalled = true }
+
+    /// - Returns: what has waited.
+    func endStall() -> [() -> Void] {
+        isStalled = false
+        return exchange(&backlog, with: [])
+    }
 
     func hang() { isHung = true }
 
@@ -206,9 +231,9 @@ private final class Loop: @unchecked Sendable {
     /// When it runs its next pass, by the steady clock.
     private var nextPass = MonotonicTime.max
 
-    init(_ node: Node, _ environment: any NodeEnvironment) {
+    init(_ node: Node, _ rules: AccessRules?, _ environment: any NodeEnvironment) {
         self.environment = environment
-        handler = node.makeHandler(answers: answers)
+        handler = node.makeHandler(answers: answers, rules: rules)
         answers.onWake = { [unowned self] in planPass() }
     }
 

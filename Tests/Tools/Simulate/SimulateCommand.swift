@@ -27,8 +27,11 @@ struct SimulateCommand: AsyncParsableCommand {
     @Flag(help: "Leave out each common rule in turn until the check notices it, in so many histories at most.")
     var eachRule = false
 
-    @Flag(help: "Every history has nodes with disks, and power cuts.")
-    var disks = false
+    @Option(help: "A fault to leave out, to find those that a violation needs.")
+    var without: [Fault] = []
+
+    @Flag(help: "Known failures count as violations.")
+    var strict = false
 
     @Option(help: "Every history has a planned cluster of so many nodes.")
     var plannedNodes: Int?
@@ -44,28 +47,29 @@ struct SimulateCommand: AsyncParsableCommand {
 
     func validate() throws {
         if histories < 1 { throw ValidationError("--histories must be above 0") }
-        if let plannedNodes, plannedNodes < 4 { throw ValidationError("--planned-nodes must be at least 4") }
+        if let plannedNodes, plannedNodes < 3 { throw ValidationError("--planned-nodes must be at least 3") }
         if jobs < 1 { throw ValidationError("--jobs must be above 0") }
         if eachRule && !unsafeOff.isEmpty { throw ValidationError("--each-rule and --unsafe-off exclude each other") }
     }
 
     func run() async throws {
         if eachRule { return try await leaveOutEachRule() }
+        let seeds = "\(seed)…\(seed &+ UInt64(histories - 1))"
+        FileHandle.standardOutput.write(Data("seeds \(seeds)\n".utf8))
         var totals = Totals()
         var firstBad: (seed: UInt64, events: [String])?
         await forEachHistory(without: Set(unsafeOff)) { report in
-            totals.add(report)
-            if report.isGood { return true }
+            totals.add(report, isBad: !violations(of: report).isEmpty)
+            if violations(of: report).isEmpty { return true }
             // Not buffered, so that a long run shows it at once.
-            FileHandle.standardOutput.write(Data("\(Self.problems(of: report))\n".utf8))
+            FileHandle.standardOutput.write(Data("\(problems(of: report))\n".utf8))
             if report.scenario.seed <= (firstBad?.seed ?? UInt64.max) {
                 firstBad = (report.scenario.seed, report.events)
             }
             return true
         }
         if verbose { print((firstBad?.events ?? totals.story).joined(separator: "\n")) }
-        let seeds = "\(seed)…\(seed &+ UInt64(histories - 1))"
-        print("seeds \(seeds): \(totals.line)")
+        print(totals.lines.joined(separator: "\n"))
         if let result {
             let page = ResultPage(
                 path: result,
@@ -93,11 +97,11 @@ struct SimulateCommand: AsyncParsableCommand {
             var found: SimulatedHistory.Report?
             await forEachHistory(without: [rule]) { report in
                 count += 1
-                if !report.isGood { found = report }
+                if !violations(of: report).isEmpty { found = report }
                 return found == nil
             }
             if let found {
-                print("\(rule.rawValue): noticed in history \(count): \(Self.problems(of: found))")
+                print("\(rule.rawValue): noticed in history \(count): \(problems(of: found))")
             } else {
                 print("\(rule.rawValue): NOT noticed in \(count) histories")
                 missed.append(rule.rawValue)
@@ -114,27 +118,31 @@ struct SimulateCommand: AsyncParsableCommand {
         await withTaskGroup(of: SimulatedHistory.Report.self) { group in
             for index in 0..<histories {
                 if index >= jobs, let report = await group.next(), !take(report) { return }
-                var scenario = Scenario(seed: seed &+ UInt64(index))
+                var scenario = Scenario(seed: seed &+ UInt64(index), plannedNodes: plannedNodes)
                 scenario.ablations = rules
-                if let plannedNodes { scenario.addPlanner(nodeCount: plannedNodes) }
-                // A scenario with one sick node checks that the healthy nodes stay, so it must not cut their power.
-                if disks, scenario.sickness == nil {
-                    scenario.addDisks(power: 300...1500, trouble: index % 2 == 0 ? 300...2000 : nil)
-                }
-                let history = SimulatedHistory(scenario, isLogging: verbose)
-                group.addTask { await Self.run(history) }
+                for fault in without { scenario.pauses[fault] = nil }
+                group.addTask { [scenario, verbose] in Self.run(scenario, isLogging: verbose) }
             }
             for await report in group where !take(report) { return }
         }
     }
 
-    @concurrent
-    private static func run(_ history: SimulatedHistory) async -> SimulatedHistory.Report { history.run() }
+    private static func run(_ scenario: Scenario, isLogging: Bool) -> SimulatedHistory.Report {
+        // A broken invariant ends the process. The crash report then has the seed as the name of the thread.
+        Thread.current.name = "seed \(scenario.seed)"
+        return SimulatedHistory(scenario, isLogging: isLogging).run()
+    }
 
-    private static func problems(of report: SimulatedHistory.Report) -> String {
-        let problems = report.failures + report.violations.map(\.description)
-        return "seed \(report.scenario.seed): \(problems.joined(separator: "; "))"
+    private func violations(of report: SimulatedHistory.Report) -> [Finding] {
+        strict ? report.findings : report.violations
+    }
+
+    private func problems(of report: SimulatedHistory.Report) -> String {
+        violations(of: report).map { finding in
+            "seed \(report.scenario.seed): \(finding) [after \(finding.faults.map(\.rawValue).sorted().joined(separator: " "))]"
+        }.joined(separator: "\n")
     }
 }
 
+extension Fault: ExpressibleByArgument {}
 extension Ablation: ExpressibleByArgument {}

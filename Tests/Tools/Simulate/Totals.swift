@@ -7,11 +7,15 @@ struct Totals {
     private var counts: [String: Int] = [:]
     private var faults: [String: Int] = [:]
     private var recoveries: [String: Int] = [:]
+    private var shapes: [String: Int] = [:]
+    private var checks: [Promise: (count: Int, histories: Int)] = [:]
+    /// The seeds of the histories that have met each known failure.
+    private var known: [String: Set<UInt64>] = [:]
     private var bad = 0
     private var gaps: [String: UInt64] = [:]
     private(set) var story: [String] = []
 
-    mutating func add(_ report: SimulatedHistory.Report) {
+    mutating func add(_ report: SimulatedHistory.Report, isBad: Bool) {
         histories += 1
         milliseconds += report.milliseconds
         counts["operations", default: 0] += report.operations
@@ -19,7 +23,7 @@ struct Totals {
         counts["failed calls", default: 0] += report.failedCalls
         counts["losses", default: 0] += report.losses
         counts["views", default: 0] += report.views
-        for (kind, count) in report.faults { faults[kind, default: 0] += count }
+        for (kind, count) in report.faults { faults[kind.rawValue, default: 0] += count }
         recoveries.merge(report.recoveries, uniquingKeysWith: +)
         gaps["no Get", default: 0] = max(gaps["no Get"] ?? 0, report.readGap)
         gaps["no Set", default: 0] = max(gaps["no Set"] ?? 0, report.writeGap)
@@ -28,12 +32,36 @@ struct Totals {
             report.replicasAfter
         )
         story += report.events
-        if !report.isGood { bad += 1 }
+        if isBad { bad += 1 }
+        let scenario = report.scenario
+        shapes["within the tolerated faults", default: 0] += report.isTolerated ? 1 : 0
+        shapes["planned and durable", default: 0] +=
+            scenario.planning != nil && scenario.hasDisks && scenario.isDurable ? 1 : 0
+        shapes["with 256 shards", default: 0] += scenario.shardCount == 256 ? 1 : 0
+        for (promise, count) in report.checks {
+            let before = checks[promise] ?? (0, 0)
+            checks[promise] = (before.count + count, before.histories + 1)
+        }
+        for failure in report.findings.compactMap(KnownFailure.matching) {
+            known[failure.cause, default: []].insert(scenario.seed)
+        }
     }
 
-    var line: String {
-        "\(histories) histories of \(milliseconds / 1000) s in all; \(Self.list(counts)); faults: \(Self.list(faults)); "
-            + "recoveries: \(Self.list(recoveries)); longest, in ms: \(Self.list(gaps)); violations: \(bad)"
+    var lines: [String] {
+        var lines = [
+            "\(histories) histories of \(milliseconds / 1000) s in all: \(Self.list(shapes))", Self.list(counts),
+            "faults: \(Self.list(faults))", "recoveries: \(Self.list(recoveries))",
+            "longest, in ms: \(Self.list(gaps))",
+        ]
+        for promise in Promise.allCases {
+            let (count, histories) = checks[promise] ?? (0, 0)
+            lines.append("checked \(promise.rawValue) \(count) times, in \(histories) histories")
+        }
+        for failure in KnownFailure.all {
+            let seeds = known[failure.cause, default: []].sorted()
+            lines.append("known failure in \(seeds.count) histories \(seeds.prefix(3)): \(failure.cause)")
+        }
+        return lines + ["histories with violations: \(bad)"]
     }
 
     var columns: [(column: String, cell: String)] {
@@ -41,7 +69,8 @@ struct Totals {
             + ["operations", "unknown writes", "views"].map { ($0, "\(counts[$0] ?? 0)") }
             + [
                 ("faults", "\(faults.values.reduce(0, +))"),
-                ("power cuts of all", "\(faults["power cut of all"] ?? 0)"),
+                ("within the tolerated faults", "\(shapes["within the tolerated faults"] ?? 0)"),
+                ("known failures", "\(Set(known.values.joined()).count)"),
                 ("longest without a Set, ms", "\(gaps["no Set"] ?? 0)"), ("violations", "\(bad)"),
             ]
     }

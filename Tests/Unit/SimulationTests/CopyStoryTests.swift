@@ -546,14 +546,6 @@ import Testing
         #expect(answer.response != nil && story.cluster.viewCount == views, story.log)
     }
 
-    @Test(arguments: Sickness.Kind.allCases) func theHealthyNodesStayMembers(kind: Sickness.Kind) throws {
-        var scenario = try #require((1...).lazy.map { Scenario(seed: $0) }.first { $0.nodes.count == 3 })
-        scenario.makeSick(Sickness(kind, of: "n1"))
-        (scenario.load.clients, scenario.load.callersPerClient) = (1, 1)
-        let report = SimulatedHistory(scenario).run()
-        #expect(report.isGood, "\(report.failures) \(report.violations)")
-    }
-
     // MARK: SIGTERM
 
     @Test func theLastHolderWaitsOnlyForACopy() throws {

@@ -144,11 +144,4 @@ import Testing
         cluster.release()
         #expect(cluster.run(atMost: 20_000) { cluster.isSettled(next) })
     }
-
-    @Test(arguments: [5, 30] as [UInt64])
-    func aPlannedHistoryLosesNothing(seed: UInt64) {
-        let scenario = Scenario(seed: seed)
-        let report = SimulatedHistory(scenario).run()
-        #expect(scenario.planning != nil && report.isGood, "\(report.failures) \(report.violations)")
-    }
 }

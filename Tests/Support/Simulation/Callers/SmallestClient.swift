@@ -23,7 +23,7 @@ final class SmallestClient: StoreClient {
             if left == 0 { return done(nil) }
             send(GetRequest(key: key, withMetadata: true), min(left, timeoutMilliseconds / 4)) { [self] result in
                 if case .success(let response) = result { return done(response) }
-                cluster.after(5, ask)
+                cluster.after(pause(until: deadline, of: timeoutMilliseconds), ask)
             }
         }
         ask()
@@ -35,11 +35,12 @@ final class SmallestClient: StoreClient {
         let deadline = cluster.now + timeoutMilliseconds
         var request = request
         var isInDoubt = false
-        if kind.hasIDs { request.call = newCall(began: cluster.wall(name)) }
+        if kind.ids == .callIDs { request.call = newCall(began: cluster.wall(name)) }
+        if kind.ids == .requestIDs { request.requestID = cluster.newRequestID(on: name) }
         func ask() {
             let left = deadline - min(deadline, cluster.now)
             if left == 0 { return done(isInDoubt ? .unknown : .failed) }
-            let wait = kind.hasIDs ? min(left, timeoutMilliseconds / 4) : left
+            let wait = kind.ids != .withoutIDs ? min(left, timeoutMilliseconds / 4) : left
             guard isDelete else { return send(request, wait, ended) }
             send(DeleteRequest(like: request), wait, ended)
         }
@@ -49,16 +50,24 @@ final class SmallestClient: StoreClient {
                 done(response.isConditionFailed ? .conditionFailed(response.version) : .done(response.version))
             case .failure(let error):
                 if error.code == .deadlineExceeded || error.reason == .indeterminate { isInDoubt = true }
-                if error.code == .unknown || isInDoubt && (!kind.hasIDs || error.reason == .tooOld) {
+                if error.code == .unknown || isInDoubt && (kind.ids == .withoutIDs || error.reason == .tooOld) {
                     return done(.unknown)
                 }
-                if kind.hasIDs, error.reason == .tooOld {
+                if error.code == .failedPrecondition, error.reason == .wrongClock {
+                    return done(isInDoubt ? .unknown : .failed)
+                }
+                if kind.ids == .callIDs, error.reason == .tooOld {
                     request.call = newCall(began: max(error.serverTimeMilliseconds, error.callFloorMilliseconds + 1))
                 }
-                cluster.after(5, ask)
+                cluster.after(pause(until: deadline, of: timeoutMilliseconds), ask)
             }
         }
         ask()
+    }
+
+    /// The pause before a retry grows with the age of the call.
+    private func pause(until deadline: UInt64, of timeout: UInt64) -> UInt64 {
+        min(200, 5 + (cluster.now + timeout - deadline) / 4)
     }
 
     private func newCall(began: UInt64) -> CallID {

@@ -6,6 +6,8 @@ internal import KVWire
 /// What the callers of all clients do, one call after the other each, and what they saw.
 final class SimulatedLoad {
     static let shortLives: ClosedRange<Int> = 20...2000
+    /// These outlast a restart of the cluster.
+    static let longLives: ClosedRange<Int> = 2000...100_000
 
     private let scenario: Scenario
     private let cluster: SimulatedCluster
@@ -44,6 +46,10 @@ final class SimulatedLoad {
     }
 
     func start() {
+        // Sessions that nobody writes again. They must outlive all restarts.
+        for key in cluster.keyOfEachShard(prefix: "idle").prefix(8) {
+            write(clients[0], "\(clients[0].name).idle", key, false, random.number(20_000...600_000)) {}
+        }
         for (client, name) in zip(clients, scenario.clients) {
             for caller in 1...scenario.load.callersPerClient { next(client, "\(name).\(caller)") }
         }
@@ -70,7 +76,8 @@ final class SimulatedLoad {
         let key = scenario.key(load.contents.key(&random))
         if random.chance(load.readShare) { return read(client, name, key) { _ in done() } }
         let isDelete = random.chance(load.deleteShare)
-        let life = !isDelete && random.chance(load.expiringShare) ? random.number(Self.shortLives) : 0
+        let lives = random.chance(0.6) ? Self.shortLives : Self.longLives
+        let life = !isDelete && random.chance(load.expiringShare) ? random.number(lives) : 0
         guard random.chance(load.conditionalShare) else {
             return write(client, name, key, isDelete, life, .none, .none, done)
         }

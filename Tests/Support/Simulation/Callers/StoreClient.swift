@@ -13,7 +13,7 @@ package protocol StoreClient: AnyObject {
 extension DeleteRequest {
     /// With the key, the call and the condition of a Set.
     init(like set: SetRequest) {
-        self.init(key: set.key, call: set.call, condition: set.condition)
+        self.init(key: set.key, call: set.call, condition: set.condition, requestID: set.requestID)
     }
 }
 

@@ -69,14 +69,14 @@ final class SimulatedWatcher {
     }
 
     /// Only committed values are reported: each is a read between the begin of its Set and the report.
-    func reads(of load: [Operation]) -> [Operation] {
+    func reads(of load: [Operation], losses: [Loss]) -> [Operation] {
         var begins: [[UInt8]: UInt64] = [:]
         for operation in load {
             if case .write(let value?, _) = operation.action { begins[value] = operation.span.begin }
         }
         return told.compactMap { change, time in
             let span = Span(begins[change.value] ?? 0, time)
-            if cluster.losses.contains(where: { $0.overlaps(span) }) { return nil }
+            if losses.contains(where: { ($0.remains != .all || $0.repeatsCalls) && $0.overlaps(span) }) { return nil }
             let version = change.version.rawValue
             return Operation(
                 client: "watcher",

@@ -89,7 +89,9 @@ struct StreamTree {
             )
         }
         add(entry, as: observed.version)
-        if observed.call.client != 0 {
+        // The hostile token uses the ids of other callers.
+        let isHostile = observed.records.first?.key.starts(with: SimulatedToken.hostilePrefix.utf8) == true
+        if observed.call.client != 0, !isHostile {
             versionsOfCalls[Call(client: observed.call.client, number: observed.call.number), default: []]
                 .append(observed.version)
         }
@@ -129,6 +131,11 @@ struct StreamTree {
     }
 
     func value(of key: Int, _ version: Version) -> [UInt8]? { values[Record(key: key, version: version)]?.summary }
+
+    /// The simulated time from which a value may have expired.
+    func earliestEnd(of record: ObservedRecord) -> UInt64? {
+        keyIndices[record.key].flatMap { values[Record(key: $0, version: record.version)] }?.earliestEnd
+    }
 
     /// The version of a key's value, unless that expires.
     func lasting(_ key: Int, in state: State) -> Version {

@@ -10,8 +10,8 @@ struct Holders {
         var node: String
         /// It has the writes that were acknowledged before this instant.
         var until: UInt64
-        /// Its process lives, or has closed its log. Otherwise it is a disk, which is sure to have only durable writes.
-        var hasAllLevels: Bool
+        /// Its process lives, or has closed its log. Otherwise it is a disk, which has only what was flushed.
+        var isComplete: Bool
         /// It has begun to catch up since it was a member.
         var mayBeMixed: Bool
     }
@@ -75,12 +75,13 @@ struct Holders {
     func copies(in cluster: SimulatedCluster) -> [Copy] {
         holders.sorted { $0.key < $1.key }.compactMap { name, holder in
             let hasMemory = cluster.processes[name]?.number == holder.process
-            let hasDisk = holder.disk.map { $0 === cluster.disks[name] || $0 === cluster.unmounted[name] } ?? false
+            let isThere = holder.disk === cluster.disks[name] || holder.disk === cluster.unmounted[name]
+            let hasDisk = isThere && holder.disk?.hasFlippedBits == false
             guard hasMemory || hasDisk else { return nil }
             return Copy(
                 node: name,
                 until: min(lastMemberships[name] ?? 0, cluster.instant()),
-                hasAllLevels: hasMemory || cluster.closedLogs.contains(holder.process),
+                isComplete: hasMemory || cluster.closedLogs.contains(holder.process),
                 mayBeMixed: catchingUp.contains(name)
             )
         }

@@ -45,6 +45,7 @@ final class SimulatedCalls {
     private var history = CallHistory()
     /// Those of old values and value conditions, for the checker of Sets.
     private var operations: [Operation] = []
+    private var sessionDoubts: [CallHistory.Doubt] = []
     private var lastSeen: [UInt8] = []
     private var counter: Int64 = 0
     /// The keys that a scan must show, and when their Sets began.
@@ -61,7 +62,12 @@ final class SimulatedCalls {
 
     func start() {
         for watcher in watchers { watcher.poll() }
-        if scenario.usesRedis { for _ in 1...3 { loop(readByRun) } }
+        if scenario.usesRedis {
+            for _ in 1...2 {
+                loop(readByRun)
+                loop(swapByRun)
+            }
+        }
         for work in scenario.work {
             switch work {
             case .counter: for _ in 1...2 { loop { self.increment(by: Int64(self.random.number(1...9)), $0) } }
@@ -89,22 +95,32 @@ final class SimulatedCalls {
         if scenario.work.contains(.counter) { increment(by: 0) {} }
         if scenario.work.contains(.transactions) { audit {} }
         stop()
-        return history.violations(losses: cluster.losses) + watchers.flatMap { $0.finish(map) }
+        return watchers.flatMap { $0.finish(map) }
+    }
+
+    /// - Parameter keepsDeadlines: no value may expire early.
+    func violations(losses: [Loss], keepsDeadlines: Bool) -> [String] {
+        var history = history
+        history.keepsDeadlines = keepsDeadlines
+        if keepsDeadlines { history.doubts += sessionDoubts }
+        return history.violations(losses: losses)
     }
 
     /// What the checker of Sets can check, beside these operations of the load.
-    func operations(beside load: [Operation]) -> [Operation] {
+    func operations(beside load: [Operation], losses: [Loss], keepsDeadlines: Bool) -> [Operation] {
         // A call that meets a loss may be executed twice, and tells only what its second execution found.
         let own = operations.map { operation in
-            guard case .write(let value, _) = operation.action,
-                cluster.losses.contains(where: { $0.overlaps(operation.span) })
-            else { return operation }
             var operation = operation
+            // A Touch may have given the value a deadline.
+            if !keepsDeadlines, operation.isWrite { operation.ttlMilliseconds = UInt64(Self.longLife) }
+            guard case .write(let value, _) = operation.action,
+                losses.contains(where: { $0.repeatsCalls && $0.overlaps(operation.span) })
+            else { return operation }
             operation.action = .write(value, .none)
             if operation.outcome == .failed { operation.outcome = .unknown }
             return operation
         }
-        return own + watchers.flatMap { $0.reads(of: load) }
+        return own + watchers.flatMap { $0.reads(of: load, losses: losses) }
     }
 
     private func loop(_ work: @escaping (@escaping () -> Void) -> Void) {
@@ -145,7 +161,9 @@ final class SimulatedCalls {
         let amount = Int64(random.number(1...1000))
         if scenario.usesRedis, random.chance(0.5) {
             let commands = zip(keys, [amount, -amount]).map { ["INCRBY", Self.redisKey($0), "\($1)"] }
-            return write(RunRequest(commands)) { _, _ in done() }
+            var run = RunRequest(commands)
+            run.atomic = random.chance(0.5)
+            return write(run) { _, _ in done() }
         }
         let moves = zip(keys, [amount, -amount]).map {
             TransactRequest.Operation(request: .increment(IncrementRequest(key: $0, amount: $1)))
@@ -186,6 +204,29 @@ final class SimulatedCalls {
             for (key, value) in zip(keys, response.bulkReplies) {
                 let read = Operation.Action.read(value.map { Contents.summary(of: $0) })
                 operations.append(Operation(client: "run", key: key, action: read, span: span))
+            }
+        }
+    }
+
+    /// A Redis transaction: WATCH and GET, then MULTI, SET and EXEC.
+    private func swapByRun(_ done: @escaping () -> Void) {
+        let (key, value, begin) = (Array("{db0}:watched".utf8), newName("w"), cluster.instant())
+        send(GetRequest(key: key, withMetadata: true), timeoutMilliseconds: 1000) { [self] result in
+            guard case .success(let found) = result, !isStopped else { return done() }
+            let old = found.wasFound ? found.value : nil
+            operations.append(
+                Operation(client: "exec", key: key, action: .read(old), span: Span(begin, cluster.instant()))
+            )
+            var run = RunRequest([["SET", Self.redisKey(key), String(decoding: value, as: UTF8.self)]])
+            run.atomic = true
+            run.watched = [.init(key: Array(Self.redisKey(key).utf8), version: found.version)]
+            write(run) { [self] end, span in
+                let action = Operation.Action.write(value, old.map(Operation.Condition.value) ?? .absent)
+                var operation = Operation(client: "exec", key: key, action: action, outcome: .failed, span: span)
+                if case .unknown = end { (operation.outcome, operation.span.end) = (.unknown, Span.never) }
+                if case .done(let response) = end, !response.isConditionFailed { operation.outcome = .done }
+                operations.append(operation)
+                done()
             }
         }
     }
@@ -247,7 +288,7 @@ final class SimulatedCalls {
             write(request) { end, _ in if case .done(let response) = end { next(response) } else { done() } }
         }
         func expect(_ holds: Bool, _ text: String) {
-            if !holds { history.doubts.append(.init(text, Span(begin, cluster.instant()))) }
+            if !holds { sessionDoubts.append(.init(text, Span(begin, cluster.instant()))) }
         }
         let get = TransactRequest.Operation(request: .get(GetRequest(key: key)))
         let change = SetRequest(key: key, value: [2], condition: .present, keepTTL: true)
@@ -345,7 +386,6 @@ final class SimulatedCalls {
                 case .failure(let error):
                     if error.code == .deadlineExceeded || error.reason == .indeterminate { isInDoubt = true }
                     if error.code == .unknown || isInDoubt && error.reason == .tooOld { return end(.unknown) }
-                    if error.code == .invalidArgument { history.doubts.append(.init("\(error)", Span(0, 0))) }
                     if error.reason == .tooOld {
                         name(began: max(error.serverTimeMilliseconds, error.callFloorMilliseconds + 1))
                     }

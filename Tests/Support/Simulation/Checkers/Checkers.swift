@@ -1,0 +1,68 @@
+internal import KVCore
+internal import KVNode
+internal import KVSharding
+internal import KVWire
+
+/// The checkers that watch one history while it runs. The cluster tells them what happens.
+final class Checkers {
+    let ledger: FaultLedger
+    let verdict: Verdict
+    let progress: ProgressChecker
+    let shards: [ShardChecker]
+    private unowned let cluster: SimulatedCluster
+    private let hasDefaultMinimum: Bool
+    private var lastMap: ShardMap?
+
+    /// Make it before the cluster's first map.
+    init(_ scenario: Scenario, _ cluster: SimulatedCluster) {
+        let ledger = FaultLedger(cluster)
+        let verdict = Verdict(cluster, ledger)
+        let disks = DiskChecker(scenario, cluster, ledger, verdict)
+        (self.cluster, self.ledger, self.verdict) = (cluster, ledger, verdict)
+        hasDefaultMinimum = scenario.minMembers == nil
+        progress = ProgressChecker(scenario, cluster, ledger, verdict)
+        shards = (1...scenario.shardCount).map { ShardChecker(shard: $0, cluster, ledger, verdict, disks) }
+        cluster.checkers = self
+    }
+
+    subscript(shard: Int) -> ShardChecker { shards[shard - 1] }
+
+    /// The recoveries of all shards, by kind.
+    var recoveries: [String: Int] { shards.reduce(into: [:]) { $0.merge($1.counts, uniquingKeysWith: +) } }
+
+    func note(_ map: ShardMap) {
+        if let old = exchange(&lastMap, with: map) { progress.noteEnd(of: old) }
+        ledger.note(map, hasDefaultMinimum: hasDefaultMinimum)
+        for checker in shards { checker.note(map) }
+    }
+
+    func note(_ view: ShardView, of shard: Int, after old: ShardView?) {
+        self[shard].note(view)
+        if let old { progress.note(view, of: shard, after: old) }
+    }
+
+    /// A process has answered a request with success. That is a promise, even if the answer does not arrive.
+    func note<Request: RequestMessage>(_ response: Request.Response, to request: Request, by process: SimulatedProcess)
+    {
+        if let get = request as? GetRequest, let response = response as? GetResponse {
+            return self[cluster.shard(of: get.key)].noteAnswer(with: response.version, isRead: true)
+        }
+        if let copy = request as? ReplicateRequest, let receipt = response as? Receipt {
+            return self[copy.shard].note(receipt, by: process.name)
+        }
+        guard let write = request as? any MutationRequest else { return }
+        let checker = self[cluster.shard(of: write.key)]
+        if write is SetRequest, let response = response as? MutationResponse, !response.version.isNone {
+            checker.noteAnswer(with: response.version, isRead: response.isConditionFailed)
+        } else if !write.callerID.isNone, !write.key.starts(with: SimulatedToken.hostilePrefix.utf8) {
+            let call = StreamTree.Call(client: write.callerID.client, number: write.callerID.number)
+            checker.noteAnswer(to: call, by: process.number)
+        }
+    }
+
+    /// A process has refused the write of an honest client. Those are well-formed, and use no id twice.
+    func note(_ error: RPCError) {
+        guard error.code == .invalidArgument else { return }
+        verdict.report(ledger.counts[.hostileToken] == nil ? .wrongAnswer : .stolenCallID, "a write fails: \(error)")
+    }
+}

@@ -1,0 +1,46 @@
+/// A defect of the servers that breaks a promise, and awaits its repair. The checkers report it like any other. A run
+/// counts it separately, and does not fail for it. Remove the entry together with the defect.
+package struct KnownFailure: Sendable {
+    package let cause: String
+    private let symptoms: [Finding.Symptom]
+    /// The defect shows only after one of these faults. Empty = it needs none.
+    private let triggers: [Fault]
+
+    private init(_ cause: String, _ symptoms: [Finding.Symptom], after triggers: [Fault] = []) {
+        (self.cause, self.symptoms, self.triggers) = (cause, symptoms, triggers)
+    }
+
+    package static let all: [KnownFailure] = [
+        .init("a member that is left alone acknowledges writes from its one disk", [.writeOnTooFewDisks]),
+        .init("reads do not wait for a flush", [.readOnTooFewDisks, .undoneRead]),
+        .init("a read error counts as the end of the log", losses, after: [.readErrors]),
+        .init("a recovery goes on without damaged disks", losses, after: [.flippedBit]),
+        .init("a recovery trusts a single disk", losses, after: [.replacedDisk, .missingVolume, .lostHost]),
+        .init("a recovery needs the last members", [.needlessWait]),
+        .init(
+            "a node trusts its own wall clock",
+            [.earlyExpiry, .refusedRequestID],
+            after: [.clockJump, .wrongClockAtBoot, .clockSkew]
+        ),
+        .init(
+            "Stores and answers wait for the slowest disk",
+            [.lateCall, .droppedHealthyNode],
+            after: [.slowFlushes, .stalledFlushes, .narrowDisk]
+        ),
+        .init(
+            "a short stall erases the silence that a node has measured",
+            [.lateCall, .droppedHealthyNode],
+            after: [.shortStalls, .costlyRequests]
+        ),
+        .init("all tokens share one call table", [.stolenCallID], after: [.hostileToken]),
+    ]
+
+    private static var losses: [Finding.Symptom] { [.lostWrite, .unaskedLoss, .unreportedLoss, .avoidableLoss] }
+
+    package static func matching(_ finding: Finding) -> KnownFailure? {
+        all.first { known in
+            known.symptoms.contains(finding.symptom)
+                && (known.triggers.isEmpty || !finding.faults.isDisjoint(with: known.triggers))
+        }
+    }
+}

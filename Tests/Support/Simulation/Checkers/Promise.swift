@@ -1,0 +1,67 @@
+/// The promises of docs/consistency.md, under the names that they have there.
+package enum Promise: String, Sendable, CaseIterable {
+    case linearizability, durability, recovery, clocks, progress, membership, isolation, convergence
+    case noSilentLoss = "no silent loss"
+}
+
+/// A broken promise.
+package struct Finding: Sendable, CustomStringConvertible {
+    /// What a checker has seen.
+    package enum Symptom: String, Sendable {
+        case wrongAnswer, wrongCopy
+        case writeOnTooFewDisks, readOnTooFewDisks, lostWrite, undoneRead
+        case needlessWait
+        case earlyExpiry, refusedRequestID
+        case lateCall, droppedHealthyNode
+        case exceededPermissions, stolenCallID
+        case unhealed
+        case unaskedLoss, unreportedLoss, avoidableLoss
+
+        package var promise: Promise {
+            switch self {
+            case .wrongAnswer, .wrongCopy: .linearizability
+            case .writeOnTooFewDisks, .readOnTooFewDisks, .lostWrite, .undoneRead: .durability
+            case .needlessWait: .recovery
+            case .earlyExpiry, .refusedRequestID: .clocks
+            case .lateCall: .progress
+            case .droppedHealthyNode: .membership
+            case .exceededPermissions, .stolenCallID: .isolation
+            case .unhealed: .convergence
+            case .unaskedLoss, .unreportedLoss, .avoidableLoss: .noSilentLoss
+            }
+        }
+    }
+
+    package let symptom: Symptom
+    package let text: String
+    /// The faults that had been injected until then.
+    package let faults: Set<Fault>
+
+    package var description: String { "\(symptom.promise.rawValue) (\(symptom)): \(text)" }
+}
+
+/// Collects the findings of one history, and counts how often each promise was checked.
+final class Verdict {
+    private unowned let cluster: SimulatedCluster
+    private let ledger: FaultLedger
+    /// The first one of each symptom.
+    private(set) var findings: [Finding] = []
+    private(set) var checks: [Promise: Int] = [:]
+
+    init(_ cluster: SimulatedCluster, _ ledger: FaultLedger) { (self.cluster, self.ledger) = (cluster, ledger) }
+
+    func count(_ promise: Promise, times: Int = 1) { checks[promise, default: 0] += times }
+
+    func has(_ symptom: Finding.Symptom) -> Bool { findings.contains { $0.symptom == symptom } }
+
+    func report(_ symptom: Finding.Symptom, _ text: String) {
+        if has(symptom) { return }
+        let finding = Finding(symptom: symptom, text: text, faults: Set(ledger.counts.keys))
+        cluster.log("VIOLATION of \(finding)")
+        findings.append(finding)
+    }
+
+    func report(_ symptom: Finding.Symptom, _ texts: [String]) {
+        if !texts.isEmpty { report(symptom, texts.prefix(3).joined(separator: "; ")) }
+    }
+}

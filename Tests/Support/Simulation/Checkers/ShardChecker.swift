@@ -1,0 +1,270 @@
+internal import KVCore
+internal import KVHistory
+internal import KVMembership
+internal import KVNode
+internal import KVSharding
+internal import KVWire
+
+/// Checks one shard against the entries that its primaries have appended, and the answers that they have given:
+/// - Whenever a primary opens a view, its copy is the shard after one entry, and no deadline has moved forward. After a
+///   recovery it may be a mixed copy instead, if the view reports that and no better copy is left.
+/// - A durable shard loses a write that a caller has seen only if an operator has run `recover`.
+/// - Any shard loses such a write only in a recovery that reports it, and only if no copy is left that must have it.
+final class ShardChecker {
+    /// A caller has been told of an entry: its writer, or a reader.
+    private struct Acknowledgement {
+        var version: Version
+        var stream: UInt64
+        var isRead: Bool
+        var isDurable: Bool
+        var instant: UInt64
+    }
+
+    /// What was true when the views of a recovery were written.
+    private struct Circumstances {
+        var reported = ReportedLoss.nothing
+        var copies: [Holders.Copy] = []
+        /// The cluster is durable, and no operator has accepted a loss.
+        var forbidsLoss = false
+        var isTolerated = false
+    }
+
+    private struct Recovery {
+        var stream: UInt64
+        var circumstances: Circumstances
+        /// The greatest version before it.
+        var oldTip: Version
+        var root: Version
+        var isMixed: Bool
+        var opening: Version?
+    }
+
+    private let shard: Int
+    private unowned let cluster: SimulatedCluster
+    private let ledger: FaultLedger
+    private let verdict: Verdict
+    private let disks: DiskChecker
+    private var tree = StreamTree()
+    private var holders = Holders()
+    private var views: [UInt64: ShardView] = [:]
+    private var newestView: ShardView?
+    /// The newest stream that a primary has opened.
+    private var openStream: UInt64 = 0
+    private var pending = Circumstances()
+    private var recoveries: [Recovery] = []
+    /// An operator has run `recover` for this shard.
+    private var isGivenUp = false
+    /// The last entry that each process has appended.
+    private var lastEntries: [UInt64: Version] = [:]
+    private var acknowledgements: [Version: Acknowledgement] = [:]
+    private var newestAcknowledged = Version.none
+    private var answeredCalls: Set<StreamTree.Call> = []
+    /// The nodes that have sent a receipt for each entry.
+    private var receipts: [Version: Set<String>] = [:]
+    /// The recoveries, by kind.
+    private(set) var counts: [String: Int] = [:]
+
+    init(shard: Int, _ cluster: SimulatedCluster, _ ledger: FaultLedger, _ verdict: Verdict, _ disks: DiskChecker) {
+        (self.shard, self.cluster, self.ledger, self.verdict, self.disks) = (shard, cluster, ledger, verdict, disks)
+    }
+
+    private func fail(_ symptom: Finding.Symptom, _ text: String) { verdict.report(symptom, "shard \(shard) \(text)") }
+
+    /// The time up to which values may have expired.
+    private var expiryTime: UInt64 { ledger.promisesDeadlines && !verdict.has(.earlyExpiry) ? cluster.now : .max - 1 }
+
+    // MARK: Views
+
+    func note(_ view: ShardView) {
+        if let old = newestView, view.streamStart != old.streamStart {
+            pending.reported = max(pending.reported, view.reportedLoss)
+            pending.copies = holders.copies(in: cluster)
+            pending.forbidsLoss = ledger.isDurable && !isGivenUp
+            pending.isTolerated = ledger.promisesDurability
+            if mustRecover { verdict.count(.recovery) }
+        }
+        (views[view.number], newestView) = (view, view)
+        holders.note(view, of: shard, isOpen: view.streamStart == openStream, in: cluster)
+    }
+
+    func note(_ map: ShardMap) { if let newestView { holders.note(wanted: map.members(of: shard), newestView) } }
+
+    /// An operator has accepted a loss, and has declared the copies of these nodes lost.
+    func giveUp(_ nodes: [String]) {
+        isGivenUp = true
+        for node in nodes { holders.giveUp(node) }
+    }
+
+    /// Whether the shard must resume by itself once the nodes with intact disks run. It need not if one disk is lost
+    /// while another one is catching up.
+    var mustRecover: Bool {
+        guard ledger.promisesDurability, !isGivenUp else { return false }
+        let intact = Set(cluster.disks.keys).subtracting(ledger.harmedDisks)
+        return ledger.harmedDisks.isEmpty || !intact.contains { holders.isCatchingUp($0, in: cluster) }
+    }
+
+    func noteWaitForOperator() {
+        if mustRecover { fail(.needlessWait, "waits for an operator; lost disks: \(ledger.harmedDisks.sorted())") }
+    }
+
+    // MARK: Entries
+
+    func willOpen(stream: UInt64, after last: Version, values: [ObservedRecord], on node: String) {
+        guard let copy = tree.state(of: values) else {
+            return fail(.wrongCopy, "has a value on \(node) that no entry wrote")
+        }
+        for value in values where value.ttlMilliseconds != 0 { checkDeadline(of: value, on: node) }
+        guard let entry = tree.entries[last] else { return begin(stream, at: last, with: copy, on: node) }
+        let keys = tree.differences(of: copy, from: entry.state, now: expiryTime)
+        if keys.isEmpty { return }
+        fail(.wrongCopy, "differs on \(node) from its stream at \(last.place) in \(tree.names(of: keys))")
+    }
+
+    private func checkDeadline(of record: ObservedRecord, on node: String) {
+        guard ledger.promisesDeadlines, let earliest = tree.earliestEnd(of: record) else { return }
+        if !ledger.wrongClocks.isEmpty { verdict.count(.clocks) }
+        let end = cluster.now + UInt64(max(0, record.ttlMilliseconds))
+        guard end < earliest else { return }
+        fail(.earlyExpiry, "ends \(String(decoding: record.key, as: UTF8.self)) \(earliest - end) ms early on \(node)")
+    }
+
+    private func begin(_ stream: UInt64, at root: Version, with copy: StreamTree.State, on node: String) {
+        let (oldTip, prefix) = (tree.tip, tree.newestEntry(with: copy, now: expiryTime))
+        tree.addRoot(root, stream: stream, state: copy, after: prefix)
+        guard stream > openStream else { return }
+        if !oldTip.isNone {
+            cluster.log("shard \(shard) goes on from \(prefix?.place ?? "a mixed copy"), of \(oldTip.place)")
+            if prefix == nil { checkMixedCopy(on: node, stream: stream) }
+            recoveries.append(
+                Recovery(stream: stream, circumstances: pending, oldTip: oldTip, root: root, isMixed: prefix == nil)
+            )
+            counts["reporting \(pending.reported)", default: 0] += 1
+        }
+        openStream = stream
+        guard let view = newestView, view.streamStart == stream else { return }
+        pending = Circumstances()
+        holders.note(view, of: shard, isOpen: true, in: cluster)
+    }
+
+    private func checkMixedCopy(on node: String, stream: UInt64) {
+        let subject = "is no prefix of its stream after the recovery of view \(stream)"
+        guard pending.reported >= .mixedCopy else { return fail(.unreportedLoss, "\(subject), and does not report it") }
+        if pending.forbidsLoss { return fail(.unaskedLoss, "\(subject), and no operator has accepted that") }
+        guard holders.isCatchingUp(node, in: cluster) || ledger.harmedDisks.contains(node) else {
+            return fail(.avoidableLoss, "\(subject), though \(node) was not catching up")
+        }
+        let until = holders.lastMemberships[node] ?? 0
+        let better = pending.copies.first { $0.node != node && $0.isComplete && !$0.mayBeMixed && $0.until > until }
+        if let better { fail(.avoidableLoss, "\(subject), though \(better.node) has a newer exact copy") }
+    }
+
+    func didAppend(_ entry: ObservedEntry, by process: UInt64) {
+        if let fault = tree.append(entry, now: cluster.now) { return fail(.wrongCopy, "has an entry that \(fault)") }
+        lastEntries[process] = entry.version
+        guard entry.isOpening, let recovery = recoveries.last, recovery.opening == nil,
+            tree.entries[entry.version]?.stream == recovery.stream
+        else { return }
+        recoveries[recoveries.count - 1].opening = entry.version
+        let remains = remains(after: recovery, opening: entry.version)
+        cluster.noteRecovery(of: shard, remains: remains, isInvisible: recovery.circumstances.forbidsLoss)
+    }
+
+    /// The keys that a recovery has changed, or whose last writes it has undone, with their values after it.
+    private func remains(after recovery: Recovery, opening: Version) -> Loss.Remains {
+        guard let old = tree.entries[recovery.oldTip], let new = tree.entries[opening] else { return .all }
+        let changed = tree.branch(to: recovery.oldTip).versions.symmetricDifference(tree.branch(to: opening).versions)
+        let keys = Set(changed.flatMap { tree.entries[$0]!.keys })
+            .union(tree.differences(of: new.state, from: old.state, now: expiryTime))
+        if keys.isEmpty { return .all }
+        let values = keys.map { (tree.keys[$0], tree.value(of: $0, new.state[$0])) }
+        return .exactly(Dictionary(uniqueKeysWithValues: values), isMixed: recovery.isMixed)
+    }
+
+    // MARK: Answers
+
+    /// A process has answered a call. The first answer is that of a primary that has executed it, or has its entry.
+    func noteAnswer(to call: StreamTree.Call, by process: UInt64) {
+        guard var versions = tree.versionsOfCalls[call], answeredCalls.insert(call).inserted else { return }
+        if versions.count > 1 {
+            let branch = tree.branch(to: lastEntries[process] ?? .none)
+            versions = versions.filter(branch.versions.contains)
+        }
+        if let version = versions.max() { noteAnswer(with: version) }
+    }
+
+    /// A write is acknowledged when all followers of a view have sent a receipt.
+    func note(_ receipt: Receipt, by node: String) {
+        guard !receipt.version.isNone, receipts[receipt.version, default: []].insert(node).inserted,
+            let view = views[receipt.view], receipts[receipt.version] == Set(view.members.dropFirst().map(\.node))
+        else { return }
+        noteAnswer(with: receipt.version)
+    }
+
+    func noteAnswer(with version: Version, isRead: Bool = false) {
+        guard let entry = tree.entries[version], let key = entry.keys.first else { return }
+        if let known = acknowledgements[version], isRead || !known.isRead { return }
+        // Below `durable`, and after an accepted loss, a lone survivor shows values that only it has.
+        if isRead, !ledger.isDurable || isGivenUp { return }
+        // If the cluster's level has changed since the write was executed, the lower one counts.
+        let isDurable = cluster.durableSince ?? .max < entry.time
+        acknowledgements[version] = Acknowledgement(
+            version: version,
+            stream: entry.stream,
+            isRead: isRead,
+            isDurable: isDurable,
+            instant: cluster.instant()
+        )
+        let isSuspect = version.view != newestView?.number || version.view > newestAcknowledged.view
+        newestAcknowledged = max(newestAcknowledged, version)
+        guard !isGivenUp, let tip = tree.entries[tree.tip], tree.lasting(key, in: tip.state) == version else { return }
+        disks.check(tree.keys[key], at: version, isRead: isRead, isSuspect: isSuspect)
+    }
+
+    // MARK: The end
+
+    /// Call it when no more writes come.
+    /// - Parameter contents: a member's values that never expire, or nil if not all replicas serve.
+    func finish(contents: [[UInt8]: Version]?) {
+        var kept = acknowledgements.values.sorted { $0.version < $1.version }
+        for recovery in recoveries {
+            let (branch, circumstances) = (tree.branch(to: recovery.opening ?? recovery.root), recovery.circumstances)
+            verdict.count(circumstances.forbidsLoss && circumstances.isTolerated ? .durability : .noSilentLoss)
+            kept.removeAll { write in
+                guard write.stream < recovery.stream, !tree.contains(write.version, in: branch) else { return false }
+                if let (symptom, reason) = objection(toLossOf: write, circumstances) {
+                    fail(symptom, "loses \(describe(write)) in the recovery of view \(recovery.stream), \(reason)")
+                }
+                return true
+            }
+        }
+        guard let contents, let last = tree.entries[tree.tip] else { return }
+        let branch = tree.branch(to: tree.tip)
+        if let lost = kept.first(where: { !tree.contains($0.version, in: branch) }) {
+            fail(.wrongCopy, "loses \(describe(lost)) without a recovery")
+        }
+        let keys = tree.keys.indices.filter { contents[tree.keys[$0]] ?? .none != tree.lasting($0, in: last.state) }
+        if !keys.isEmpty { fail(.wrongCopy, "differs in the end from its stream in \(tree.names(of: keys))") }
+    }
+
+    private func objection(toLossOf write: Acknowledgement, _ circumstances: Circumstances) -> (
+        Finding.Symptom, String
+    )? {
+        if circumstances.forbidsLoss {
+            let symptom: Finding.Symptom = circumstances.isTolerated ? .lostWrite : .unaskedLoss
+            return (write.isRead ? .undoneRead : symptom, "and no operator has accepted that")
+        }
+        // A durable write is on the disks of all members but one.
+        let copies = circumstances.copies.filter { $0.until > write.instant }
+        if copies.contains(where: \.isComplete) || write.isDurable && copies.count > 1 {
+            return (write.isRead ? .undoneRead : .avoidableLoss, "though the copies of \(copies.map(\.node)) are left")
+        }
+        if circumstances.reported > (write.isDurable && ledger.isDurable ? .recentWrites : .nothing) { return nil }
+        return (write.isRead ? .undoneRead : .unreportedLoss, "and does not report it")
+    }
+
+    private func describe(_ write: Acknowledgement) -> String {
+        let keys = tree.names(of: tree.entries[write.version]?.keys ?? [])
+        return "the \(write.isDurable ? "durable " : "")write \(write.version.place) of \(keys) "
+            + "(\(write.isRead ? "read" : "acknowledged") at \(write.instant / 1000 - SimulatedCluster.beginning))"
+    }
+}

@@ -1,0 +1,118 @@
+internal import KVMembership
+internal import KVSharding
+
+/// Records the faults that were injected, and derives from them which promises of docs/consistency.md apply. It asks no
+/// server for its opinion.
+final class FaultLedger {
+    enum Subject: Hashable {
+        case node(String)
+        /// The far end of a faulty node's broken link. No node can tell which of the two ends is at fault.
+        case linkEnd(String)
+        /// The registry, the whole network, or several nodes at once.
+        case cluster
+    }
+
+    private struct Episode {
+        var openFaults = 0
+        /// When the last effects of the faults that have ended are over.
+        var quietAt: UInt64 = 0
+    }
+
+    private unowned let cluster: SimulatedCluster
+    private var episodes: [Subject: Episode] = [:]
+    /// When the nodes have forgotten that they missed each other at their start.
+    private let warmAt: UInt64
+    private(set) var counts: [Fault: Int] = [:]
+    /// The machines whose disks have lost flushed data.
+    private(set) var harmedDisks: Set<String> = []
+    /// The nodes whose wall clocks have been wrong.
+    private(set) var wrongClocks: Set<String> = []
+    /// Every map has given each shard at least three replicas, and the default minimum of members.
+    private var hasThreeReplicas = true
+
+    init(_ cluster: SimulatedCluster) {
+        self.cluster = cluster
+        warmAt = cluster.now + 4 * cluster.times.lease
+    }
+
+    // MARK: What was injected
+
+    func count(_ fault: Fault) { counts[fault, default: 0] += 1 }
+
+    func begin(_ subjects: [Subject]) {
+        for subject in subjects { episodes[subject, default: Episode()].openFaults += 1 }
+        let ends = episodes.keys.count { if case .linkEnd = $0 { true } else { false } }
+        if faultyNodes.count > 1 || ends > 1, episodes[.cluster] == nil { episodes[.cluster] = Episode() }
+    }
+
+    /// - Parameter aftermath: for how many milliseconds the fault may still have effects, such as late messages.
+    func end(_ subjects: [Subject], aftermath: UInt64) {
+        for subject in subjects {
+            guard let episode = episodes[subject] else { continue }
+            let quietAt = max(episode.quietAt, cluster.now + aftermath)
+            episodes[subject] = Episode(openFaults: episode.openFaults - 1, quietAt: quietAt)
+        }
+    }
+
+    func noteHarm(toDiskOf node: String) { harmedDisks.insert(node) }
+
+    func noteWrongClock(of node: String) { wrongClocks.insert(node) }
+
+    func note(_ map: ShardMap, hasDefaultMinimum: Bool) {
+        if !hasDefaultMinimum || map.shards.contains(where: { map.members(of: $0).count < 3 }) {
+            hasThreeReplicas = false
+        }
+    }
+
+    /// All nodes count as healthy again once every fault is over, and every shard has the members that the map wants.
+    func refresh() {
+        guard !isCalm, episodes.values.allSatisfy({ $0.openFaults == 0 && $0.quietAt <= cluster.now }),
+            let map = cluster.map,
+            map.shards.allSatisfy({ Set(cluster.runningMembers(of: $0)) == Set(map.members(of: $0)) })
+        else { return }
+        cluster.log("all nodes count as healthy")
+        episodes = [:]
+    }
+
+    // MARK: What is promised
+
+    var isCalm: Bool { episodes.isEmpty }
+
+    var faultyNodes: [String] { episodes.keys.compactMap { if case .node(let name) = $0 { name } else { nil } } }
+
+    /// The cluster's level has been `durable` from the start.
+    var isDurable: Bool { cluster.durableSince == 0 }
+
+    /// On how many disks a value must be before a caller sees it, in a cluster that `isDurable`.
+    var promisedCopies: Int { hasThreeReplicas ? 2 : 1 }
+
+    /// No write that a caller has seen may be lost, unless an operator gives it up.
+    var promisesDurability: Bool { isDurable && harmedDisks.count < promisedCopies }
+
+    /// No value may expire early. Only deadlines on disks depend on wall clocks.
+    var promisesDeadlines: Bool { !cluster.hasDisks || hasCorrectClocks }
+
+    /// Most nodes of every shard have always had the right time.
+    var hasCorrectClocks: Bool { wrongClocks.count <= (hasThreeReplicas ? 1 : 0) }
+
+    /// The history has stayed within the faults that the reference cluster tolerates.
+    var isTolerated: Bool {
+        hasThreeReplicas && promisesDurability && hasCorrectClocks && !counts.keys.contains { $0.reach == .everything }
+    }
+
+    /// The members of a view that must stay members. There are none unless two are healthy, and so is the registry.
+    func protectedMembers(of view: ShardView) -> [String] {
+        // The timers tick every 50 ms, so a shorter lease than this is not to scale.
+        guard episodes[.cluster] == nil, cluster.now >= warmAt, cluster.times.lease >= 10 * ReplicationTimes.tick else {
+            return []
+        }
+        let healthy = view.members.map(\.node).filter { episodes[.node($0)] == nil }
+        return healthy.count < 2 ? [] : healthy.filter { episodes[.linkEnd($0)] == nil }
+    }
+
+    /// The members of a shard at which calls must succeed.
+    func availableMembers(of shard: Int) -> [String] {
+        let members = cluster.views[shard].map(protectedMembers) ?? []
+        return members.count < 2 ? [] : members
+    }
+}

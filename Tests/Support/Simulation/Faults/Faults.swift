@@ -1,0 +1,140 @@
+internal import KVHistory
+internal import KVSharding
+
+/// Injects the faults that a scenario has drawn, each at its own rate, until it heals them all.
+final class Faults {
+    let schedule: FaultSchedule
+    let network: NetworkFaults
+    let person: SimulatedOperator
+    private let processes: ProcessFaults
+    private let machines: MachineFaults
+    private let intruders: Intruders
+    private let cluster: SimulatedCluster
+    private let scenario: Scenario
+
+    /// Make it before the nodes start, because some faults are there from the start.
+    init(_ scenario: Scenario, _ cluster: SimulatedCluster, _ checkers: Checkers) {
+        (self.scenario, self.cluster) = (scenario, cluster)
+        schedule = FaultSchedule(scenario, cluster, checkers.ledger)
+        network = NetworkFaults(schedule)
+        person = SimulatedOperator(schedule, checkers)
+        processes = ProcessFaults(schedule: schedule)
+        machines = MachineFaults(schedule: schedule)
+        intruders = Intruders(schedule, checkers.verdict)
+        for fault in scenario.faults where fault.isStanding { inject(fault) }
+    }
+
+    func start() {
+        cluster.onMoment = schedule.note
+        for fault in scenario.faults where !fault.isStanding && fault != .lostHost {
+            let longest = min(2 * scenario.pauses[fault]!, scenario.milliseconds / (scenario.hasLastingFaults ? 3 : 1))
+            plan(fault, in: 0...longest)
+        }
+    }
+
+    private func plan(_ fault: Fault, in range: ClosedRange<Int>) {
+        schedule.later(range) { [self] in
+            if schedule.random.chance(scenario.aimedShare) {
+                schedule.aim { self.inject(fault) }
+            } else {
+                inject(fault)
+            }
+            let mean = scenario.pauses[fault]!
+            if !scenario.hasLastingFaults { plan(fault, in: mean / 4...2 * mean) }
+        }
+    }
+
+    func inject(_ fault: Fault) {
+        cluster.log("FAULT \(fault)")
+        schedule.ledger.count(fault)
+        switch fault {
+        case .crash: processes.crash()
+        case .stop: processes.stop()
+        case .hang: processes.hang()
+        case .killOfAll: processes.killAll()
+        case .death: processes.die()
+        case .stopsInTurn: processes.stopInTurn()
+        case .pausesInTurn: processes.pauseInTurn()
+        case .throttling: processes.throttle()
+        case .suspension: processes.suspend()
+        case .shortStalls: processes.stallBriefly()
+        case .costlyRequests: processes.chargeForRequests()
+        case .littleMemory: processes.limitMemory()
+
+        case .cutOff: network.cut(sending: true, receiving: true)
+        case .sendsNothing: network.cut(sending: true, receiving: false)
+        case .receivesNothing: network.cut(sending: false, receiving: true)
+        case .cannotDial: network.blockConnections(outgoing: true)
+        case .cannotBeDialled: network.blockConnections(outgoing: false)
+        case .flapping: network.flap()
+        case .messageLoss: network.loseMessages()
+        case .unanswered: network.holdPackets { packet, node in packet.isAnswer && packet.link.to == node }
+        case .wrongMTU: network.holdPackets { packet, node in packet.link.from == node && packet.isLarge }
+        case .brokenLink: network.breakLink()
+        case .clientCut: network.cutClient()
+        case .retransmissions: network.retransmit()
+        case .slowLinks: network.slowDown()
+        case .partition: network.partition()
+        case .badNetwork: network.degradeAll()
+        case .registryOutage: network.disturbRegistry()
+
+        case .powerCut: machines.cutPower()
+        case .lostHost: machines.loseHost()
+        case .writeErrors: machines.failWrites()
+        case .readErrors: machines.failReads()
+        case .fullDisk: machines.fillDisk()
+        case .slowFlushes: machines.slowFlushes()
+        case .stalledFlushes: machines.stallFlushes()
+        case .flippedBit: machines.flipBits()
+        case .replacedDisk: machines.replaceDisk()
+        case .narrowDisk: machines.narrowDisks()
+        case .missingVolume: machines.startWithoutVolumes()
+        case .clockJump: machines.setClock()
+        case .wrongClockAtBoot: machines.bootWithWrongClock()
+        case .clockSkew: machines.skewClocks()
+
+        case .restoredRegistry: person.restoreRegistry()
+        case .mapChange: person.changePlacement()
+        case .levelChange: person.changeLevel()
+        case .secondProcess: person.startTwice()
+        case .hastyRecover: person.giveUpNode()
+        case .advisedRecover: person.followAdvice()
+        case .stranger: intruders.callAsServer()
+        case .hostileToken: intruders.eavesdrop()
+        }
+    }
+
+    /// All machines lose their power, and start again. One node stays away until the standstill is over.
+    func begin(_ outage: Scenario.Outage) {
+        let absent = schedule.target()
+        let others = scenario.nodes.filter { $0 != absent }
+        cluster.log("outage: \(absent) \(outage)")
+        schedule.hold([.cluster]) {}
+        cluster.cutPower(outage == .runsCutOff ? others : scenario.nodes)
+        for name in outage == .restartsCutOff ? scenario.nodes : others { cluster.start(name) }
+        if outage == .staysDown { schedule.restartLater(absent) } else { network.separate([absent]) }
+    }
+
+    /// Ends all faults, except that wrong clocks stay wrong.
+    func heal() {
+        schedule.stop()
+        // Healing restarts some nodes, and no promise of progress covers that.
+        schedule.ledger.begin([.cluster])
+        cluster.log("all is mended")
+        (cluster.onMoment, cluster.onClientWrite, cluster.requestCost) = (nil, nil, nil)
+        cluster.mendAll()
+        cluster.registry.heal()
+        cluster.repairRegistry()
+        cluster.memoryLimits = [:]
+        cluster.hasSlowUpkeep = false
+        machines.heal()
+        for name in scenario.nodes {
+            cluster.processes[name]?.liftLimit()
+            cluster.endTwin(name)
+            cluster.resume(name)
+            cluster.startIfDown(name)
+        }
+        person.heal()
+        cluster.tellNodes()
+    }
+}

@@ -1,0 +1,45 @@
+import Simulation
+import Testing
+
+/// Random histories with fixed seeds. `scripts/simulate.sh` runs many more.
+@Suite struct RandomHistoryTests {
+    @Test(arguments: 2...13 as ClosedRange<UInt64>) func aHistoryKeepsThePromises(seed: UInt64) {
+        let violations = SimulatedHistory(Scenario(seed: seed)).run().violations
+        #expect(violations.isEmpty, "\(violations)")
+    }
+
+    @Test func aLargerPlannedClusterKeepsThePromises() {
+        let violations = SimulatedHistory(Scenario(seed: 5, plannedNodes: 5)).run().violations
+        #expect(violations.isEmpty, "\(violations)")
+    }
+
+    @Test(arguments: [
+        Fault.sendsNothing, .receivesNothing, .unanswered, .brokenLink, .cannotDial, .cannotBeDialled, .messageLoss,
+        .flapping, .pausesInTurn, .throttling, .clientCut, .retransmissions, .wrongMTU, .slowFlushes, .stalledFlushes,
+    ])
+    func theHealthyNodesStayMembersAndAnswer(fault: Fault) {
+        var scenario = Scenario(seed: 1, plannedNodes: 3)
+        scenario.keepOnly(fault)
+        (scenario.load.clients, scenario.load.callersPerClient, scenario.work) = (1, 1, [])
+        let report = SimulatedHistory(scenario).run()
+        #expect(report.violations.isEmpty, "\(report.violations)")
+        #expect(report.faults[fault] == 1 && report.checks[.progress] != nil)
+    }
+
+    @Test func aSeedDecidesTheWholeHistory() {
+        let history = SimulatedHistory(Scenario(seed: 2), isLogging: true)
+        let isRepeated = history.run().events == history.run().events
+        #expect(isRepeated)
+    }
+
+    @Test func faultsCombineFreelyAndMostHistoriesAreOfTheReferenceCluster() {
+        let scenarios = (1...3000).map { Scenario(seed: $0) }
+        let reference = scenarios.filter { $0.planning != nil && $0.hasDisks && $0.isDurable }
+        #expect(reference.count { $0.reach < .everything } > scenarios.count / 2)
+        #expect(reference.contains { $0.shardCount == 256 })
+        for fault in Fault.allCases {
+            let companions = Set(scenarios.filter { $0.pauses[fault] != nil }.flatMap(\.pauses.keys))
+            #expect(companions == Set(Fault.allCases), "\(fault)")
+        }
+    }
+}
