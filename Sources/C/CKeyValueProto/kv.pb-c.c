@@ -700,12 +700,6 @@ void   kv__run_request__watched_key__init
   static const Kv__RunRequest__WatchedKey init_value = KV__RUN_REQUEST__WATCHED_KEY__INIT;
   *message = init_value;
 }
-void   kv__run_request__acl__init
-                     (Kv__RunRequest__Acl         *message)
-{
-  static const Kv__RunRequest__Acl init_value = KV__RUN_REQUEST__ACL__INIT;
-  *message = init_value;
-}
 void   kv__run_request__init
                      (Kv__RunRequest         *message)
 {
@@ -3181,71 +3175,7 @@ const ProtobufCMessageDescriptor kv__run_request__watched_key__descriptor =
   (ProtobufCMessageInit) kv__run_request__watched_key__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__run_request__acl__field_descriptors[3] =
-{
-  {
-    "token_name",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_STRING,
-    0,   /* quantifier_offset */
-    offsetof(Kv__RunRequest__Acl, token_name),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "read_prefixes",
-    2,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_BYTES,
-    offsetof(Kv__RunRequest__Acl, n_read_prefixes),
-    offsetof(Kv__RunRequest__Acl, read_prefixes),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "write_prefixes",
-    3,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_BYTES,
-    offsetof(Kv__RunRequest__Acl, n_write_prefixes),
-    offsetof(Kv__RunRequest__Acl, write_prefixes),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned kv__run_request__acl__field_indices_by_name[] = {
-  1,   /* field[1] = read_prefixes */
-  0,   /* field[0] = token_name */
-  2,   /* field[2] = write_prefixes */
-};
-static const ProtobufCIntRange kv__run_request__acl__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 3 }
-};
-const ProtobufCMessageDescriptor kv__run_request__acl__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "kv.RunRequest.Acl",
-  "Acl",
-  "Kv__RunRequest__Acl",
-  "kv",
-  sizeof(Kv__RunRequest__Acl),
-  3,
-  kv__run_request__acl__field_descriptors,
-  kv__run_request__acl__field_indices_by_name,
-  1,  kv__run_request__acl__number_ranges,
-  (ProtobufCMessageInit) kv__run_request__acl__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor kv__run_request__field_descriptors[12] =
+static const ProtobufCFieldDescriptor kv__run_request__field_descriptors[11] =
 {
   {
     "database",
@@ -3379,21 +3309,8 @@ static const ProtobufCFieldDescriptor kv__run_request__field_descriptors[12] =
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
-  {
-    "acls",
-    13,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Kv__RunRequest, n_acls),
-    offsetof(Kv__RunRequest, acls),
-    &kv__run_request__acl__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
 };
 static const unsigned kv__run_request__field_indices_by_name[] = {
-  11,   /* field[11] = acls */
   7,   /* field[7] = atomic */
   4,   /* field[4] = call */
   1,   /* field[1] = commands */
@@ -3410,7 +3327,7 @@ static const ProtobufCIntRange kv__run_request__number_ranges[2 + 1] =
 {
   { 1, 0 },
   { 7, 5 },
-  { 0, 12 }
+  { 0, 11 }
 };
 const ProtobufCMessageDescriptor kv__run_request__descriptor =
 {
@@ -3420,7 +3337,7 @@ const ProtobufCMessageDescriptor kv__run_request__descriptor =
   "Kv__RunRequest",
   "kv",
   sizeof(Kv__RunRequest),
-  12,
+  11,
   kv__run_request__field_descriptors,
   kv__run_request__field_indices_by_name,
   2,  kv__run_request__number_ranges,

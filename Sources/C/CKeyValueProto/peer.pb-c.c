@@ -97,6 +97,51 @@ void   kv__introduce_response__free_unpacked
   assert(message->base.descriptor == &kv__introduce_response__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
+void   kv__caller_grant__init
+                     (Kv__CallerGrant         *message)
+{
+  static const Kv__CallerGrant init_value = KV__CALLER_GRANT__INIT;
+  *message = init_value;
+}
+size_t kv__caller_grant__get_packed_size
+                     (const Kv__CallerGrant *message)
+{
+  assert(message->base.descriptor == &kv__caller_grant__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t kv__caller_grant__pack
+                     (const Kv__CallerGrant *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &kv__caller_grant__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t kv__caller_grant__pack_to_buffer
+                     (const Kv__CallerGrant *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &kv__caller_grant__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Kv__CallerGrant *
+       kv__caller_grant__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Kv__CallerGrant *)
+     protobuf_c_message_unpack (&kv__caller_grant__descriptor,
+                                allocator, len, data);
+}
+void   kv__caller_grant__free_unpacked
+                     (Kv__CallerGrant *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &kv__caller_grant__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 void   kv__registry_entry__init
                      (Kv__RegistryEntry         *message)
 {
@@ -742,6 +787,70 @@ const ProtobufCMessageDescriptor kv__introduce_response__descriptor =
   kv__introduce_response__field_indices_by_name,
   1,  kv__introduce_response__number_ranges,
   (ProtobufCMessageInit) kv__introduce_response__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__caller_grant__field_descriptors[3] =
+{
+  {
+    "name",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Kv__CallerGrant, name),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "read_prefixes",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Kv__CallerGrant, n_read_prefixes),
+    offsetof(Kv__CallerGrant, read_prefixes),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "write_prefixes",
+    3,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Kv__CallerGrant, n_write_prefixes),
+    offsetof(Kv__CallerGrant, write_prefixes),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__caller_grant__field_indices_by_name[] = {
+  0,   /* field[0] = name */
+  1,   /* field[1] = read_prefixes */
+  2,   /* field[2] = write_prefixes */
+};
+static const ProtobufCIntRange kv__caller_grant__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor kv__caller_grant__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.CallerGrant",
+  "CallerGrant",
+  "Kv__CallerGrant",
+  "kv",
+  sizeof(Kv__CallerGrant),
+  3,
+  kv__caller_grant__field_descriptors,
+  kv__caller_grant__field_indices_by_name,
+  1,  kv__caller_grant__number_ranges,
+  (ProtobufCMessageInit) kv__caller_grant__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor kv__registry_entry__field_descriptors[3] =

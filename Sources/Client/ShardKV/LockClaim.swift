@@ -16,7 +16,7 @@ public struct LockClaim: Hashable, Sendable {
     public let ttl: Duration
     /// How long to wait for the lock: 0 to 10 s.
     public let wait: Duration
-    /// The queue ticket from the caller's previous refusal, or 0 at first. The lowest ticket gets the lock first.
+    /// The queue ticket from the caller's previous refusal, or 0 at first. The oldest ticket gets the lock first.
     public let ticket: UInt64
 
     /// Creates a claim.

@@ -129,11 +129,12 @@ package final class Node: Sendable {
             directory: replicas.directory,
             environment: environment,
             times: times,
-            client: context.randomNumber(1) | 1 << 63,
+            client: context.secretNumber(for: "forwarded calls") | 1 << 63,
+            callers: context.callers,
             budget: context.budget,
             ablations: ablations
         )
-        proofs = MembershipProofs(secret: ClusterSecret(cluster.secret))
+        proofs = MembershipProofs(secret: context.secret)
     }
 
     /// Creates the handler of one event loop. The loop must also call its `maintain`, for background work.

@@ -1,5 +1,6 @@
 import KVCore
 import KVMembership
+import KVSecurity
 import KVSharding
 import KVStorage
 import KVWire
@@ -10,6 +11,8 @@ final class NodeContext: Sendable {
     /// A random number that distinguishes the processes of one node.
     let process: UInt64
     let cluster: ClusterIdentity
+    let secret: ClusterSecret
+    let callers: Callers
     let settings: NodeSettings
     let pool: MemoryPool
     let budget: MemoryBudget
@@ -36,6 +39,8 @@ final class NodeContext: Sendable {
         (self.name, self.process, self.cluster) = (name, process, cluster)
         (self.settings, self.times, self.ablations) = (NodeSettings(settings), times, ablations)
         (self.pool, budget, self.log) = (pool, MemoryBudget(pool: pool), log)
+        secret = ClusterSecret(cluster.secret)
+        callers = Callers(secret: secret)
         self.environment = environment
         self.report = report
     }
@@ -55,10 +60,9 @@ final class NodeContext: Sendable {
     /// docs/replication.md).
     var hasRoom: Bool { pool.limitBytes == 0 || pool.allocatedBytes < pool.limitBytes - pool.limitBytes / 64 }
 
-    /// The element at `index` of a random sequence that is seeded with `process`, so simulations are reproducible.
-    func randomNumber(_ index: UInt64) -> UInt64 {
-        var random = SeededRandom(seed: process)
-        for _ in 0..<index { _ = random.next() }
-        return random.next()
+    /// A number for this process and purpose that clients cannot predict, although HELLO publishes `process`. It is
+    /// derived from the cluster's secret instead of drawn, so that simulations are reproducible.
+    func secretNumber(for purpose: String) -> UInt64 {
+        secret.number(for: purpose, withUnsafeBytes(of: process.littleEndian) { Array($0) })
     }
 }

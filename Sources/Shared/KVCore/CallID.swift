@@ -11,6 +11,8 @@ public struct CallID: Sendable, Hashable, BitwiseCopyable {
     /// Identifies a sequence of calls, to any shards, that never overlap in time. It is 0 if the call is in no
     /// sequence.
     public var lane: UInt64
+    /// The caller to which the id belongs. It is not part of a request: the node that executes the write sets it.
+    public var owner: CallerID
 
     /// The placeholder for a write without an id.
     @inlinable public static var none: CallID { CallID(client: 0, number: 0, firstOpen: 0, began: 0) }
@@ -23,6 +25,7 @@ public struct CallID: Sendable, Hashable, BitwiseCopyable {
         self.firstOpen = firstOpen
         self.began = began
         self.lane = lane
+        owner = .unrestricted
     }
 
     /// Whether this is the placeholder for a write without an id.

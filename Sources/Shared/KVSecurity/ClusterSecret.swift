@@ -42,6 +42,11 @@ package struct ClusterSecret: Sendable {
     /// A hash for comparing secrets. It cannot be used to authenticate.
     package var fingerprint: String { Self.hexadecimal(digest(of: Array("fingerprint".utf8))) }
 
+    /// Derives a number that only holders of the secret can compute, and that reveals nothing about other such numbers.
+    package func number(for purpose: String, _ input: [UInt8]) -> UInt64 {
+        digest(of: Array("number for \(purpose)\0".utf8) + input).prefix(8).reduce(0) { $0 << 8 | UInt64($1) }
+    }
+
     private static func hexadecimal(_ bytes: [UInt8]) -> String {
         bytes.map { byte in
             let digits = String(byte, radix: 16)

@@ -15,11 +15,20 @@ from grpc_status import rpc_status
 class Cluster(harness.Cluster):
     """Follows a map file, in which a node may have no shard. For a quick start there are no disks and no etcd.
 
-    A secure one has a token for each permission, and the certificate `web`, which may read.
+    A secure one has hash tags, a token for each permission, and the certificate `web`, which may read.
     """
 
     def __init__(self, nodes: int, shard_map: list[list[str]], secure: bool = False) -> None:
-        super().__init__(nodes, shard_map=shard_map, etcd_members=0, disks=False, secure=secure, grpc=True, start=False)
+        super().__init__(
+            nodes,
+            shard_map=shard_map,
+            hash_tags=secure,
+            etcd_members=0,
+            disks=False,
+            secure=secure,
+            grpc=True,
+            start=False,
+        )
         self.targets = {name: node.options["grpc_listen"] for name, node in self.nodes.items()}
         with self.starting():
             if self.credentials:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 import unittest
 
 import admin_pb2
@@ -91,6 +92,16 @@ class SecurityTests(unittest.TestCase):
         store.Get(get, timeout=10, metadata=bearer["read"])
         self.assert_refused(UNKNOWN_CALLER, "no token", store.Get, get)
         self.assert_refused(UNKNOWN_CALLER, "no token", admin.Recover, recover)
+
+    def test_a_reader_neither_takes_nor_reads_the_result_of_a_writers_id(self) -> None:
+        writer, reader = (self.store(self.cluster.credentials.tokens[name]) for name in ("write", "read"))
+        # Both nodes have some of these databases.
+        for database in range(4):
+            call = kv.CallId(client=database + 1, began_ms=int(time.time() * 1000))
+            run = kv.RunRequest(database=database, commands=b"*2\r\n$4\r\nINCR\r\n$1\r\nn\r\n", call=call)
+            for _ in range(2):
+                self.assertIn(b"-NOPERM", reader.Run(run, timeout=10).value)
+                self.assertEqual(writer.Run(run, timeout=10).value, b":1\r\n")
 
     def test_certificates_count_as_tokens_do(self) -> None:
         store = self.store(certificate="web")

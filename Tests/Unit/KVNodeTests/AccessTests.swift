@@ -149,7 +149,7 @@ struct AccessTests {
     @Test func errorsSayWhatIsMissing() throws {
         let list = try AccessList("web read certificate")
         func message(_ method: Method, names: [String] = [], token: TokenDigest? = nil) -> String? {
-            var caller = Caller(certificateNames: names, token: token)
+            var caller = Credentials(certificateNames: names, token: token)
             caller.lookUp(in: list)
             return caller.refusal(of: method, at: "n1").description
         }
@@ -286,7 +286,6 @@ struct AccessTests {
         let guarded = try GuardedServer("shop read,write certificate prefix={db0}:shop:")
         guarded.handler.identified(connection: 7, names: ["shop"])
         var run = RunRequest([["SET", "shop:1", "v"], ["SET", "blog", "v"], ["RENAME", "shop:1", "blog"]])
-        run.acls = [.init(tokenName: "forged", readPrefixes: [[]], writePrefixes: [[]])]
         #expect(guarded.send([(.run, run.encoded())], connection: 7) == [.ok])
         run.database = 1
         #expect(guarded.send([(.run, run.encoded())], connection: 7) == [.ok])

@@ -1,6 +1,7 @@
 import KVCore
 import KVDiskLog
 import KVMembership
+import KVSecurity
 import KVSharding
 import KVStorage
 import KVWire
@@ -33,7 +34,8 @@ final class Replicas {
         memoryLimitBytes: Int = 0,
         hasDisks: Bool = false,
         members: Int = 3,
-        ablations: Ablations = []
+        ablations: Ablations = [],
+        rules: AccessRules? = nil
     ) {
         let disks = hasDisks ? (1...3).map { SimulatedDisk(seed: $0) } : []
         let servers = (0..<3).map { index in
@@ -42,7 +44,8 @@ final class Replicas {
                 shardCount: shardCount,
                 memoryLimitBytes: memoryLimitBytes,
                 durableLog: hasDisks ? try! disks[index].startLog() : nil,
-                ablations: ablations
+                ablations: ablations,
+                rules: rules
             )
         }
         (n1, n2, n3, self.disks) = (servers[0], servers[1], servers[2], disks)

@@ -40,13 +40,14 @@ final class Server {
         memoryLimitBytes: Int = 0,
         durableLog: RecordLog? = nil,
         ablations: Ablations = [],
-        rules: AccessRules? = nil
+        rules: AccessRules? = nil,
+        secret: String = "secret"
     ) {
         self.limits = limits
         node = Node(
             name: name ?? "n1",
             process: name.map { UInt64($0.utf8.last!) } ?? 42,
-            cluster: ClusterIdentity(name: "test", shardCount: shardCount, secret: "secret"),
+            cluster: ClusterIdentity(name: "test", shardCount: shardCount, secret: secret),
             settings: ClusterSettings(durability: durableLog == nil ? .memory : .durable, limits: limits),
             pool: MemoryPool(limitBytes: memoryLimitBytes, hashSeed: 7),
             serverVersion: "test",

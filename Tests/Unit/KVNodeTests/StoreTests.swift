@@ -11,7 +11,7 @@ enum StreamBytes {
     /// An entry without a call that sets a key. It follows the one whose version is less by 1.
     static func entry(_ version: Version, key: [UInt8], value: [UInt8]) -> [UInt8] {
         let record = halves(key.count, value.count) + words(0) + key + value
-        return halves(80 + record.count, 0) + words(version.rawValue, version.rawValue - 1, 0, 0, 0, 0, 0, 0, 0)
+        return halves(88 + record.count, 0) + words(version.rawValue, version.rawValue - 1, 0, 0, 0, 0, 0, 0, 0, 0)
             + record
     }
 

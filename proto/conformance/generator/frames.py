@@ -313,7 +313,8 @@ def frames():
     ]
     seen = {entry.get("message") for entry in encoded}
     nested = {kind for fields in SCHEMA.messages.values() for _, _, kind, _ in fields}
-    missing = set(SCHEMA.messages) - seen - nested
+    # CallerGrant is a part of the envelope between nodes, and never a payload.
+    missing = set(SCHEMA.messages) - seen - nested - {"CallerGrant"}
     assert not missing, f"no frame holds {missing}"
     return {
         "preface": b"ShardKV\x02".hex(),

@@ -34,7 +34,6 @@ typedef struct Kv__TransactRequest__Operation Kv__TransactRequest__Operation;
 typedef struct Kv__LockRequest Kv__LockRequest;
 typedef struct Kv__RunRequest Kv__RunRequest;
 typedef struct Kv__RunRequest__WatchedKey Kv__RunRequest__WatchedKey;
-typedef struct Kv__RunRequest__Acl Kv__RunRequest__Acl;
 typedef struct Kv__ScanRequest Kv__ScanRequest;
 typedef struct Kv__ScanResponse Kv__ScanResponse;
 typedef struct Kv__ScanResponse__Item Kv__ScanResponse__Item;
@@ -578,8 +577,8 @@ struct  Kv__LockRequest
    */
   uint32_t wait_ms;
   /*
-   * The caller's place in the queue; the lowest ticket gets the lock first. With 0, the primary assigns its current
-   * time in microseconds since 1970.
+   * The caller's place in the queue, from an earlier answer. With 0, or a ticket that was issued to another caller or
+   * for another lock, the request joins the end of the queue.
    */
   uint64_t ticket;
   /*
@@ -604,23 +603,6 @@ struct  Kv__RunRequest__WatchedKey
 #define KV__RUN_REQUEST__WATCHED_KEY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__run_request__watched_key__descriptor) \
     , {0,NULL}, 0 }
-
-
-/*
- * The key prefixes that a token allows. An empty prefix allows all keys.
- */
-struct  Kv__RunRequest__Acl
-{
-  ProtobufCMessage base;
-  char *token_name;
-  size_t n_read_prefixes;
-  ProtobufCBinaryData *read_prefixes;
-  size_t n_write_prefixes;
-  ProtobufCBinaryData *write_prefixes;
-};
-#define KV__RUN_REQUEST__ACL__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&kv__run_request__acl__descriptor) \
-    , (char *)protobuf_c_empty_string, 0,NULL, 0,NULL }
 
 
 /*
@@ -668,16 +650,10 @@ struct  Kv__RunRequest
   protobuf_c_boolean with_version;
   size_t n_watched;
   Kv__RunRequest__WatchedKey **watched;
-  /*
-   * A command must satisfy all of these ACLs. The node that knows the caller adds that caller's ACL, because only the
-   * primary learns which keys a script uses. Applications leave it empty.
-   */
-  size_t n_acls;
-  Kv__RunRequest__Acl **acls;
 };
 #define KV__RUN_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__run_request__descriptor) \
-    , 0, {0,NULL}, 0, 0, NULL, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0,NULL, 0,NULL }
+    , 0, {0,NULL}, 0, 0, NULL, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0,NULL }
 
 
 /*
@@ -1401,9 +1377,6 @@ void   kv__lock_request__free_unpacked
 /* Kv__RunRequest__WatchedKey methods */
 void   kv__run_request__watched_key__init
                      (Kv__RunRequest__WatchedKey         *message);
-/* Kv__RunRequest__Acl methods */
-void   kv__run_request__acl__init
-                     (Kv__RunRequest__Acl         *message);
 /* Kv__RunRequest methods */
 void   kv__run_request__init
                      (Kv__RunRequest         *message);
@@ -1792,9 +1765,6 @@ typedef void (*Kv__LockRequest_Closure)
 typedef void (*Kv__RunRequest__WatchedKey_Closure)
                  (const Kv__RunRequest__WatchedKey *message,
                   void *closure_data);
-typedef void (*Kv__RunRequest__Acl_Closure)
-                 (const Kv__RunRequest__Acl *message,
-                  void *closure_data);
 typedef void (*Kv__RunRequest_Closure)
                  (const Kv__RunRequest *message,
                   void *closure_data);
@@ -2036,7 +2006,6 @@ extern const ProtobufCMessageDescriptor kv__transact_request__operation__descrip
 extern const ProtobufCMessageDescriptor kv__lock_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__run_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__run_request__watched_key__descriptor;
-extern const ProtobufCMessageDescriptor kv__run_request__acl__descriptor;
 extern const ProtobufCMessageDescriptor kv__scan_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__scan_response__descriptor;
 extern const ProtobufCMessageDescriptor kv__scan_response__item__descriptor;

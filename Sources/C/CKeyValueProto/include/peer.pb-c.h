@@ -17,6 +17,7 @@ PROTOBUF_C__BEGIN_DECLS
 
 typedef struct Kv__IntroduceRequest Kv__IntroduceRequest;
 typedef struct Kv__IntroduceResponse Kv__IntroduceResponse;
+typedef struct Kv__CallerGrant Kv__CallerGrant;
 typedef struct Kv__RegistryEntry Kv__RegistryEntry;
 typedef struct Kv__HeartbeatRequest Kv__HeartbeatRequest;
 typedef struct Kv__HeartbeatResponse Kv__HeartbeatResponse;
@@ -65,6 +66,29 @@ struct  Kv__IntroduceResponse
 #define KV__INTRODUCE_RESPONSE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__introduce_response__descriptor) \
     , {0,NULL} }
+
+
+/*
+ * The caller of a forwarded request, as the node that authenticated it knows it. PROTOCOL.md describes its envelope.
+ */
+struct  Kv__CallerGrant
+{
+  ProtobufCMessage base;
+  /*
+   * The caller's name in the access list.
+   */
+  char *name;
+  /*
+   * An empty prefix allows all keys, and an empty list none.
+   */
+  size_t n_read_prefixes;
+  ProtobufCBinaryData *read_prefixes;
+  size_t n_write_prefixes;
+  ProtobufCBinaryData *write_prefixes;
+};
+#define KV__CALLER_GRANT__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__caller_grant__descriptor) \
+    , (char *)protobuf_c_empty_string, 0,NULL, 0,NULL }
 
 
 /*
@@ -425,6 +449,25 @@ Kv__IntroduceResponse *
 void   kv__introduce_response__free_unpacked
                      (Kv__IntroduceResponse *message,
                       ProtobufCAllocator *allocator);
+/* Kv__CallerGrant methods */
+void   kv__caller_grant__init
+                     (Kv__CallerGrant         *message);
+size_t kv__caller_grant__get_packed_size
+                     (const Kv__CallerGrant   *message);
+size_t kv__caller_grant__pack
+                     (const Kv__CallerGrant   *message,
+                      uint8_t             *out);
+size_t kv__caller_grant__pack_to_buffer
+                     (const Kv__CallerGrant   *message,
+                      ProtobufCBuffer     *buffer);
+Kv__CallerGrant *
+       kv__caller_grant__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   kv__caller_grant__free_unpacked
+                     (Kv__CallerGrant *message,
+                      ProtobufCAllocator *allocator);
 /* Kv__RegistryEntry methods */
 void   kv__registry_entry__init
                      (Kv__RegistryEntry         *message);
@@ -654,6 +697,9 @@ typedef void (*Kv__IntroduceRequest_Closure)
 typedef void (*Kv__IntroduceResponse_Closure)
                  (const Kv__IntroduceResponse *message,
                   void *closure_data);
+typedef void (*Kv__CallerGrant_Closure)
+                 (const Kv__CallerGrant *message,
+                  void *closure_data);
 typedef void (*Kv__RegistryEntry_Closure)
                  (const Kv__RegistryEntry *message,
                   void *closure_data);
@@ -773,6 +819,7 @@ void kv__peer_service__get_commits(ProtobufCService *service,
 
 extern const ProtobufCMessageDescriptor kv__introduce_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__introduce_response__descriptor;
+extern const ProtobufCMessageDescriptor kv__caller_grant__descriptor;
 extern const ProtobufCMessageDescriptor kv__registry_entry__descriptor;
 extern const ProtobufCMessageDescriptor kv__heartbeat_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__heartbeat_response__descriptor;

@@ -1,3 +1,4 @@
+import KVCore
 import KVRedis
 import KVSecurity
 import KVWire
@@ -16,14 +17,18 @@ final class AccessControl: Authenticator {
     /// The state of one connection. It is a class so that consecutive requests can reuse it without a dictionary
     /// lookup.
     private final class Entry {
-        @exclusivity(unchecked) var caller = Caller()
+        @exclusivity(unchecked) var credentials = Credentials()
         @exclusivity(unchecked) var name = ClientName()
         @exclusivity(unchecked) var counter: RequestMeter.TokenCounter?
-        @exclusivity(unchecked) var runACL: [UInt8]?
+        @exclusivity(unchecked) var caller: Caller?
     }
 
     /// The server's ACL, or nil if clients need no token.
     private let rules: AccessRules?
+    private let callers: Callers
+    private let unrestricted: Caller
+    /// The caller in the last envelope, which the next one probably has too.
+    private var lastForwarded: Caller?
     private let node: String
     private let meter: RequestMeter
     /// Lets any connection call server-only methods. It is set only by the mutation test `Ablation.membership`.
@@ -35,8 +40,9 @@ final class AccessControl: Authenticator {
     /// The anonymous entry that is used for a closed connection.
     private let nobody = Entry()
 
-    init(rules: AccessRules?, node: String, meter: RequestMeter, trustsNonMembers: Bool) {
+    init(rules: AccessRules?, callers: Callers, node: String, meter: RequestMeter, trustsNonMembers: Bool) {
         self.rules = rules
+        (self.callers, unrestricted) = (callers, callers.unrestricted)
         self.node = node
         self.meter = meter
         self.trustsNonMembers = trustsNonMembers
@@ -45,21 +51,21 @@ final class AccessControl: Authenticator {
 
     // MARK: Callers
 
-    private func caller(_ connection: UInt64) -> Caller { entry(connection).caller }
-    func isMember(_ connection: UInt64) -> Bool { entry(connection).caller.isMember }
-    func isKnown(_ connection: UInt64) -> Bool { isMember(connection) || entry(connection).caller.grant != nil }
+    private func credentials(_ connection: UInt64) -> Credentials { entry(connection).credentials }
+    func isMember(_ connection: UInt64) -> Bool { entry(connection).credentials.isMember }
+    func isKnown(_ connection: UInt64) -> Bool { isMember(connection) || entry(connection).credentials.grant != nil }
 
     func name(of connection: UInt64) -> ClientName { entry(connection).name }
 
     /// Changes a connection's identity, and looks up its permissions again.
-    func update(_ connection: UInt64, _ change: (inout Caller) -> Void) {
+    func update(_ connection: UInt64, _ change: (inout Credentials) -> Void) {
         let entry = entries[connection] ?? Entry()
         entries[connection] = entry
-        change(&entry.caller)
-        entry.caller.lookUp(in: list)
-        entry.name = ClientName(token: entry.caller.name, host: entry.caller.host)
-        entry.runACL = entry.caller.isMember ? nil : entry.caller.grant.flatMap(RunACL.encodedField)
-        entry.counter = entry.caller.grant.map { meter.counter(ofToken: $0.name) }
+        change(&entry.credentials)
+        entry.credentials.lookUp(in: list)
+        entry.name = ClientName(token: entry.credentials.name, host: entry.credentials.host)
+        entry.caller = entry.credentials.isMember ? nil : entry.credentials.grant.map { callers.caller(with: $0) }
+        entry.counter = entry.credentials.grant.map { meter.counter(ofToken: $0.name) }
     }
 
     func present(token: [UInt8]?, on connection: UInt64) {
@@ -71,8 +77,8 @@ final class AccessControl: Authenticator {
     func authenticate(_ request: AuthenticateRequest, on connection: UInt64) throws(RPCError) {
         guard rules != nil else { return }
         present(token: Array(request.token.utf8), on: connection)
-        if caller(connection).grant != nil { return }
-        throw audited(RPCError(.unauthenticated, caller(connection).missingProof(at: node)), on: connection)
+        if credentials(connection).grant != nil { return }
+        throw audited(RPCError(.unauthenticated, credentials(connection).missingProof(at: node)), on: connection)
     }
 
     func forget(_ connection: UInt64) { (entries[connection], latest) = (nil, nil) }
@@ -96,16 +102,48 @@ final class AccessControl: Authenticator {
 
     // MARK: Decisions
 
-    func verdict(on method: Method, of connection: UInt64) -> Verdict {
+    /// Sets a request's caller, and decides whether the request may run.
+    @inline(__always)
+    func identify(_ frame: RequestFrame) -> (request: NodeRequest, verdict: Verdict) {
+        var (request, verdict) = (NodeRequest(frame, from: unrestricted), Verdict.allowed)
+        // Without an ACL, only the methods between nodes are restricted.
+        if rules != nil || frame.method.isForMembers {
+            (request.caller, verdict) = callerAndVerdict(on: frame.method, of: frame.connection)
+        }
+        return (Envelope.begins(frame.payload) ? opened(request) : request, verdict)
+    }
+
+    /// Takes a request and its caller out of another node's envelope. Any other envelope stays closed, and so fails to
+    /// decode.
+    @inline(never)
+    private func opened(_ request: NodeRequest) -> NodeRequest {
+        guard isMember(request.connection), let envelope = Envelope(request.payload) else { return request }
+        if lastForwarded?.encodedGrant.elementsEqual(envelope.encodedGrant) != true {
+            lastForwarded = callers.caller(encodedGrant: Array(envelope.encodedGrant))
+        }
+        guard let caller = lastForwarded else { return request }
+        var inner = request.with(payload: envelope.request)
+        (inner.caller, inner.hasNodeCall) = (caller, envelope.hasNodeCall)
+        return inner
+    }
+
+    private func callerAndVerdict(on method: Method, of connection: UInt64) -> (Caller, Verdict) {
         let entry = entry(connection)
-        if entry.caller.isMember { return .allowed }
+        return (entry.caller ?? unrestricted, verdict(on: method, of: entry))
+    }
+
+    func verdict(on method: Method, of connection: UInt64) -> Verdict { verdict(on: method, of: entry(connection)) }
+
+    @inline(__always)
+    private func verdict(on method: Method, of entry: Entry) -> Verdict {
+        if entry.credentials.isMember { return .allowed }
         guard rules != nil else { return method.isForMembers && !trustsNonMembers ? .denied : .allowed }
         switch method.need {
         case .nothing: return .allowed
         case .membership: return .denied
-        case .anyPermission: return entry.caller.grant == nil ? .denied : .allowed
+        case .anyPermission: return entry.credentials.grant == nil ? .denied : .allowed
         case .permission(let permission):
-            guard entry.caller.grant?.permissions.contains(permission) == true else { return .denied }
+            guard entry.credentials.grant?.permissions.contains(permission) == true else { return .denied }
             if prefixes(of: entry, for: permission) == nil { return .allowed }
             return method.namesItsKeys ? .limited : .denied
         }
@@ -120,11 +158,8 @@ final class AccessControl: Authenticator {
         return prefixes.contains { redisKey.starts(with: $0.bytes) }
     }
 
-    /// The encoded field that limits this caller's Redis commands, or nil if the caller may read and write every key.
-    func runACL(of connection: UInt64) -> [UInt8]? { entry(connection).runACL }
-
     /// Checks all permissions of a request that is not on the hot path. An administrative call goes to the audit log.
-    func admit(_ request: RequestFrame) throws(RPCError) {
+    func admit(_ request: NodeRequest) throws(RPCError) {
         let (method, connection) = (request.method, request.connection)
         switch verdict(on: method, of: connection) {
         case .denied: throw denial(of: method, on: connection)
@@ -139,16 +174,15 @@ final class AccessControl: Authenticator {
                 throw denial(of: method, on: connection)
             }
         case .allowed:
-            guard let rules, method.need == .permission(.administer) || method == .raiseVersions else { return }
-            let caller = caller(connection)
-            rules.audit.note(.init(.administrative, name: caller.name, host: caller.host, method.name))
+            guard method.need == .permission(.administer) || method == .raiseVersions else { return }
+            audit(.administrative, request, method.name)
         }
     }
 
     @inline(__always)
     private func prefixes(of entry: Entry, for permission: Permissions) -> [KeyPrefix]? {
-        if permission == .read { return entry.caller.grant?.readPrefixes }
-        return permission == .write ? entry.caller.grant?.writePrefixes : nil
+        if permission == .read { return entry.credentials.grant?.readPrefixes }
+        return permission == .write ? entry.credentials.grant?.writePrefixes : nil
     }
 
     // MARK: Records
@@ -159,7 +193,7 @@ final class AccessControl: Authenticator {
     /// Returns the error for a request that is not allowed, and writes it to the audit log.
     func denial(of method: Method, on connection: UInt64) -> RPCError {
         guard rules != nil, method.need != .membership else { return denial(ofNonMember: connection, method.name) }
-        return audited(caller(connection).refusal(of: method, at: node), on: connection)
+        return audited(credentials(connection).refusal(of: method, at: node), on: connection)
     }
 
     /// Returns and audits the error for a call that only members of the cluster may make.
@@ -175,10 +209,18 @@ final class AccessControl: Authenticator {
         return error
     }
 
+    /// Writes a line to the audit log under the name of the request's caller, also if another node has forwarded it.
+    func audit(_ kind: AuditLog.Kind, _ request: NodeRequest, _ text: String) {
+        let credentials = credentials(request.connection)
+        let name = request.caller.id == .unrestricted ? credentials.name : request.caller.name
+        rules?.audit.note(.init(kind, name: name, host: credentials.host, text))
+    }
+
     func audited(_ error: RPCError, on connection: UInt64) -> RPCError {
-        let caller = caller(connection)
-        let kind: AuditLog.Kind = caller.grant == nil && error.code != .permissionDenied ? .unauthenticated : .denied
-        rules?.audit.note(.init(kind, name: caller.name, host: caller.host, error.message))
+        let credentials = credentials(connection)
+        let kind: AuditLog.Kind =
+            credentials.grant == nil && error.code != .permissionDenied ? .unauthenticated : .denied
+        rules?.audit.note(.init(kind, name: credentials.name, host: credentials.host, error.message))
         return error
     }
 }

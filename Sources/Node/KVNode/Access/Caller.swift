@@ -1,50 +1,91 @@
+import KVCore
 import KVSecurity
 import KVWire
+import Synchronization
 
-/// The client of a connection: the credentials that it has presented, and the permissions that the ACL gives it.
-struct Caller {
-    /// The caller's IP address.
-    var host = ""
-    /// Whether the caller is a server of the cluster, or an operator who has the cluster's secret.
-    var isMember = false
-    /// The DNS names in the caller's verified certificate. They are used only if it has sent no token.
-    var certificateNames: [String] = []
-    var token: TokenDigest?
-    /// The caller's permissions, or nil if the caller is not in the access list.
-    private(set) var grant: Grant?
-
-    /// The caller's name in the access list, `(cluster)` for another server, or `(none)` if it is unknown.
-    var name: String { isMember ? "(cluster)" : grant?.name ?? "(none)" }
-
-    /// Looks up the caller's permissions. Call it whenever the credentials or the list change.
-    mutating func lookUp(in list: AccessList) {
-        grant = if let token { list.grant(of: token) } else { list.grant(ofCertificate: certificateNames) }
+/// On whose behalf a request runs: a name of the access list, and the keys that its token may use.
+///
+/// The node that authenticates a request sets its caller, and other nodes learn it from an `Envelope`. Call ids, lanes,
+/// lock tickets, snapshots and watches belong to the caller's `id`. The value is one pointer into the node's `Callers`.
+struct Caller: BitwiseCopyable, @unchecked Sendable {
+    fileprivate struct Details {
+        let id: CallerID
+        let grant: CallerGrant
+        let encodedGrant: [UInt8]
+        let isUnlimited: Bool
     }
 
-    /// Returns an error that explains which credential or permission the caller lacks.
-    func refusal(of method: Method, at node: String) -> RPCError {
-        let needed: Permissions = if case .permission(let permission) = method.need { permission } else { [] }
-        let what = "\(method.name) needs \(needed.isEmpty ? "a token" : "the permission \(needed)")"
-        guard let grant else { return RPCError(.unauthenticated, "\(what), and \(missingProof(at: node))") }
-        guard grant.permissions.isSuperset(of: needed) else {
-            return RPCError(.permissionDenied, "\(what), and this caller has \(grant.permissions)")
+    fileprivate let details: UnsafeMutablePointer<Details>
+
+    /// Depends only on the name, so it is the same at every node, and before and after the rotation of a token.
+    var id: CallerID { details.pointee.id }
+    var name: String { details.pointee.grant.name }
+    var encodedGrant: [UInt8] { details.pointee.encodedGrant }
+    /// Whether the caller may read and write every key.
+    var isUnlimited: Bool { details.pointee.isUnlimited }
+
+    /// Whether the caller may read a Redis key, or write it if `writing` is set.
+    /// - Parameter database: the prefix of the database's keys, such as `{db0}:`.
+    func mayUse(_ key: UnsafeRawBufferPointer, in database: [UInt8], writing: Bool) -> Bool {
+        hasPrefix(in: database, writing: writing) { key.starts(with: $0) }
+    }
+
+    func mayUseSomeKey(in database: [UInt8], writing: Bool) -> Bool {
+        hasPrefix(in: database, writing: writing) { _ in true }
+    }
+
+    /// Whether one of the caller's prefixes can match keys of the database, and its part after `database` passes
+    /// `test`.
+    private func hasPrefix(in database: [UInt8], writing: Bool, where test: (ArraySlice<UInt8>) -> Bool) -> Bool {
+        (writing ? details.pointee.grant.writePrefixes : details.pointee.grant.readPrefixes).contains {
+            database.starts(with: $0.prefix(database.count)) && test($0.dropFirst(database.count))
         }
-        let prefixes = (needed == .write ? grant.writePrefixes : grant.readPrefixes) ?? []
-        let listed = prefixes.map { "\"\($0)\"" }.joined(separator: " or ")
-        let limit = "\(grant.name) may \(needed) only keys that begin with \(listed)"
-        let remedy = method == .getShardContents ? "scan that prefix, or use" : "use"
-        return RPCError(
-            .permissionDenied,
-            method.namesItsKeys
-                ? "\(method.name) names other keys, and \(limit)"
-                : "\(method.name) covers a whole shard, and \(limit): \(remedy) a token without prefixes"
-        )
+    }
+}
+
+/// Owns the callers that a node has seen, for as long as the node exists. Only an edit of an access list can add one.
+final class Callers: Sendable {
+    /// The caller of requests that need no token: those at a server without an ACL, and the cluster's own.
+    let unrestricted: Caller
+    private let secret: ClusterSecret
+    private let known = Mutex<[[UInt8]: Caller]>([:])
+
+    init(secret: ClusterSecret) {
+        self.secret = secret
+        unrestricted = Self.allocate(.unrestricted, CallerGrant(readPrefixes: [[]], writePrefixes: [[]]))
     }
 
-    func missingProof(at node: String) -> String {
-        if token != nil { return "\(node) does not know the token: it is revoked, or not yet in --tokens" }
-        return certificateNames.isEmpty
-            ? "the client has sent no token: commands take it from --token-file or SHARDKV_TOKEN"
-            : "\(node) lists no certificate of \(certificateNames.joined(separator: ", ")): add it to --tokens"
+    deinit {
+        for caller in known.withLock({ Array($0.values) }) + [unrestricted] {
+            caller.details.deinitialize(count: 1).deallocate()
+        }
+    }
+
+    func caller(with grant: Grant) -> Caller {
+        let read = grant.permissions.contains(.read) ? grant.readPrefixes?.map(\.bytes) ?? [[]] : []
+        let write = grant.permissions.contains(.write) ? grant.writePrefixes?.map(\.bytes) ?? [[]] : []
+        return caller(with: CallerGrant(name: grant.name, readPrefixes: read, writePrefixes: write))
+    }
+
+    /// Returns nil if the bytes are not a `CallerGrant`.
+    func caller(encodedGrant bytes: [UInt8]) -> Caller? {
+        known.withLock { $0[bytes] } ?? (try? CallerGrant(decoding: bytes)).map { caller(with: $0) }
+    }
+
+    private func caller(with grant: CallerGrant) -> Caller {
+        let encoded = grant.encoded()
+        return known.withLock { known in
+            if let caller = known[encoded] { return caller }
+            let caller = Self.allocate(CallerID(nameHash: secret.number(for: "caller", Array(grant.name.utf8))), grant)
+            known[encoded] = caller
+            return caller
+        }
+    }
+
+    private static func allocate(_ id: CallerID, _ grant: CallerGrant) -> Caller {
+        let isUnlimited = grant.readPrefixes == [[]] && grant.writePrefixes == [[]]
+        let details = UnsafeMutablePointer<Caller.Details>.allocate(capacity: 1)
+        details.initialize(to: .init(id: id, grant: grant, encodedGrant: grant.encoded(), isUnlimited: isUnlimited))
+        return Caller(details: details)
     }
 }

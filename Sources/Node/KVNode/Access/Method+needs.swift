@@ -18,7 +18,7 @@ extension Method {
         switch self {
         case .authenticate, .introduce: .nothing
         case .getStatus, .getShardMap, .getView: .anyPermission
-        // Each command of a Run is then checked against the caller's ACL: see `RunACL`.
+        // Each command of a Run is then checked against the caller's ACL: see `DraftKeyspace`.
         case .run: .permission(.read)
         case .get, .getShardContents, .scan, .watch: .permission(.read)
         case .set, .delete, .replicate, .raiseVersions, .increment, .touch, .transact, .lock: .permission(.write)

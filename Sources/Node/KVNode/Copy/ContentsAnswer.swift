@@ -14,7 +14,7 @@ final class ContentsAnswer: LongAnswer {
     private let loop: LoopContext
     private let request: GetShardContentsRequest
     /// The request's frame. Its payload must not be used.
-    private let frame: RequestFrame
+    private let frame: NodeRequest
     private let store: ShardStore
     /// Identifies the local replica, to detect that it was dropped or replaced between two steps.
     private let generation: UInt64
@@ -34,7 +34,7 @@ final class ContentsAnswer: LongAnswer {
     init(
         _ loop: LoopContext,
         _ request: GetShardContentsRequest,
-        _ frame: RequestFrame,
+        _ frame: NodeRequest,
         store: ShardStore,
         generation: UInt64,
         from cursor: ScanCursor

@@ -14,7 +14,7 @@ struct ContentsService {
     init(_ loop: LoopContext, router: RequestRouter) { (self.loop, self.router) = (loop, router) }
 
     /// Returns the object that writes the page in steps, or nil if the response is in `output` or will be sent later.
-    func contents(_ frame: RequestFrame, now: MonotonicTime, _ output: OutputBuffer) throws(RPCError) -> ContentsAnswer?
+    func contents(_ frame: NodeRequest, now: MonotonicTime, _ output: OutputBuffer) throws(RPCError) -> ContentsAnswer?
     {
         let request = try GetShardContentsRequest(decoding: frame.payload)
         let shard = request.shard
@@ -58,13 +58,7 @@ struct ContentsService {
         if request.maxPageBytes == 0 && store.statistics.liveBytes > loop.settings.maxResponseBytes {
             throw .shardTooLarge(shard, limit: loop.settings.maxResponseBytes)
         }
-        let bare = RequestFrame(
-            method: frame.method,
-            requestID: frame.requestID,
-            timeoutMilliseconds: frame.timeoutMilliseconds,
-            payload: UnsafeRawBufferPointer(start: nil, count: 0),
-            connection: frame.connection
-        )
+        let bare = frame.with(payload: UnsafeRawBufferPointer(start: nil, count: 0))
         return ContentsAnswer(loop, request, bare, store: store, generation: generation, from: cursor)
     }
 
@@ -80,7 +74,7 @@ struct ContentsService {
     /// token is valid only once, because the snapshot frees the records that it has returned.
     private func answerFromSnapshot(
         _ request: GetShardContentsRequest,
-        _ frame: RequestFrame,
+        _ frame: NodeRequest,
         generation: UInt64,
         now: MonotonicTime,
         _ output: OutputBuffer
@@ -91,7 +85,11 @@ struct ContentsService {
         let version = try loop.withStream(request.shard) { stream -> Result<Version, RPCError> in
             guard stream.generation == generation else { return .failure(.stalePage(of: request.shard)) }
             if token == nil, !stream.settings.hasRoomForSnapshots { return .failure(Overload.error) }
-            let found = token == nil ? stream.beginSnapshot(now: now) : stream.snapshots.first { $0.id == token?.store }
+            let owner = frame.caller.id
+            let found =
+                token == nil
+                ? stream.beginSnapshot(for: owner, now: now)
+                : stream.snapshots.first { $0.id == token?.store && $0.owner == owner }
             guard let snapshot = found else { return .failure(.stalePage(of: request.shard)) }
             var next: PageToken {
                 let cursor = ScanCursor(stripe: 0, position: snapshot.pageCount)
@@ -126,7 +124,7 @@ struct ContentsService {
     /// `position` is the number of parts.
     private func answerWithoutRecords(
         _ request: GetShardContentsRequest,
-        _ frame: RequestFrame,
+        _ frame: NodeRequest,
         cursor: ScanCursor,
         generation: UInt64,
         now: MonotonicTime,

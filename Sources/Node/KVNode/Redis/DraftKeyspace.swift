@@ -12,6 +12,7 @@ final class DraftKeyspace: Keyspace {
     private struct State {
         var draft: Draft
         let request: UnsafePointer<Kv__RunRequest>
+        let caller: Caller
         let partition: RedisPartition
         let tag: Bytes
         let limits: Limits
@@ -50,12 +51,26 @@ final class DraftKeyspace: Keyspace {
     deinit { state.deallocate() }
 
     /// Starts a Run on `draft`, which must be empty.
-    func begin(_ request: UnsafePointer<Kv__RunRequest>, in partition: RedisPartition, tag: Bytes, on draft: Draft) {
+    func begin(
+        _ request: UnsafePointer<Kv__RunRequest>,
+        from caller: Caller,
+        in partition: RedisPartition,
+        tag: Bytes,
+        on draft: Draft
+    ) {
         let offset = settings.wall(at: draft.now).milliseconds &- draft.now.milliseconds
         if Int64(bitPattern: offset &- wallOffset).magnitude > 1 { wallOffset = offset }
         let (limits, now) = (settings.cluster.limits, Int64(clamping: draft.now.milliseconds &+ wallOffset))
         state.initialize(
-            to: State(draft: draft, request: request, partition: partition, tag: tag, limits: limits, now: now)
+            to: State(
+                draft: draft,
+                request: request,
+                caller: caller,
+                partition: partition,
+                tag: tag,
+                limits: limits,
+                now: now
+            )
         )
         index.resize(to: 4, &state.pointee.draft, in: &memory)
     }
@@ -76,6 +91,12 @@ final class DraftKeyspace: Keyspace {
         return deniedKey.take()
     }
 
+    /// Whether a caller may read, or write, any key of the partition's database.
+    @inline(__always)
+    func allows(_ caller: Caller, in partition: RedisPartition, writing: Bool) -> Bool {
+        caller.isUnlimited || caller.mayUseSomeKey(in: aclPrefixes[partition.database], writing: writing)
+    }
+
     // MARK: Keyspace
 
     var now: Int64 { state.pointee.now }
@@ -85,7 +106,7 @@ final class DraftKeyspace: Keyspace {
     var isFull: Bool { state.pointee.writtenBytes >= maxValueBytes / 4 || state.pointee.workBytes >= 4 << 20 }
 
     func obstacle(to key: Bytes, writing: Bool) -> KeyObstacle? {
-        if !acl.isUnlimited, !acl.allows(key, in: aclPrefix, writing: writing) {
+        if !caller.isUnlimited, !caller.mayUse(key, in: aclPrefix, writing: writing) {
             deniedKey = aclPrefix + key.prefix(100)
             return .denied
         }
@@ -146,11 +167,11 @@ final class DraftKeyspace: Keyspace {
 
     // MARK: Items
 
-    private var acl: RunACL { RunACL(state.pointee.request) }
+    private var caller: Caller { state.pointee.caller }
     private var aclPrefix: [UInt8] { aclPrefixes[state.pointee.partition.database] }
     private var isReadOnly: Bool { state.pointee.request.pointee.read_only != 0 }
 
-    private func mayUseDatabase(writing: Bool) -> Bool { acl.allowsSomeKey(in: aclPrefix, writing: writing) }
+    private func mayUseDatabase(writing: Bool) -> Bool { allows(caller, in: state.pointee.partition, writing: writing) }
 
     private func ttl(until expiresAt: Int64) -> Int64 { expiresAt == 0 ? 0 : max(expiresAt, now + 1) - now }
 
@@ -158,7 +179,10 @@ final class DraftKeyspace: Keyspace {
 
     private func writableItem(_ name: Bytes, in space: RecordSpace) -> UnsafeMutablePointer<Draft.Item>? {
         if isReadOnly { return nil }
-        if space == .script, !mayUseDatabase(writing: true) { fail(.scriptDenied) }
+        guard mayUseDatabase(writing: true) else {
+            if space == .script { fail(.scriptDenied) }
+            return nil
+        }
         return item(name, in: space)
     }
 

@@ -47,6 +47,7 @@ final class RunExecutor {
     private let wholeDatabases: [Location]
 
     @exclusivity(unchecked) private var current: UnsafePointer<Kv__RunRequest>?
+    @exclusivity(unchecked) private var caller: Caller?
     @exclusivity(unchecked) private var location: Location
     /// Whether no Run has been executed yet in this iteration of the event loop.
     @exclusivity(unchecked) private var isNewPass = true
@@ -69,7 +70,7 @@ final class RunExecutor {
     func beginPass() { isNewPass = true }
 
     /// Makes a request the current Run.
-    func decode(_ payload: Bytes) throws(Refusal) {
+    func decode(_ payload: Bytes, from caller: Caller) throws(Refusal) {
         current = nil
         decoder.reset(firstPayloadBytes: payload.count)
         guard let request = decoder.run(payload) else { throw .malformed }
@@ -83,7 +84,7 @@ final class RunExecutor {
         if partition != location.partition {
             location = partition.isSharded ? Location(partition, table.settings) : wholeDatabases[partition.database]
         }
-        current = UnsafePointer(request)
+        (current, self.caller) = (UnsafePointer(request), caller)
     }
 
     // MARK: The current Run
@@ -92,6 +93,10 @@ final class RunExecutor {
     var shard: Int { location.shard }
     /// The hash tag that all keys of the Run begin with.
     var tag: Bytes { location.tag }
+    /// Whether the Run can write. Otherwise it is a read, which leaves no result in the call table.
+    var mayWrite: Bool {
+        request.pointee.read_only == 0 && keyspace.allows(caller!, in: location.partition, writing: true)
+    }
 
     /// Runs the commands under the shard's lock, and fills in the response. If it throws, the draft must be dropped.
     /// - Returns: the version of the newest record that the commands have read.
@@ -106,7 +111,7 @@ final class RunExecutor {
         let start = clocks.wallMicroseconds()
         defer { microsecondsInPass += max(0, clocks.wallMicroseconds() - start) }
         scripts?.beginRun()
-        keyspace.begin(request, in: location.partition, tag: tag, on: draft)
+        keyspace.begin(request, from: caller!, in: location.partition, tag: tag, on: draft)
         do throws(RunFailure) {
             if hasChangedWatchedKey {
                 response.pointee.condition_failed = 1
@@ -185,9 +190,6 @@ final class RunExecutor {
             digest.add(watched.pointee.key)
             digest.add(watched.pointee.version)
         }
-        // Include the name of a restricted token, so that its holder cannot read another token's stored replies by
-        // reusing an id.
-        if run.n_acls > 0 { for byte in RunACL(request).tokenName.utf8 { digest.add(byte) } }
     }
 
     /// Calls `body` with the first key of each of the first 128 commands, for `shardkv top`.

@@ -1,5 +1,6 @@
 import CKeyValueProto
 import KVCore
+import KVSecurity
 import KVWire
 
 /// Answers Run, a batch of Redis commands. A Run is executed like any other write, unless it only reads (rule S6 of
@@ -20,32 +21,11 @@ final class RunService {
         (frames, responder, access) = (loop.frames, loop.responder, loop.access)
     }
 
-    /// Adds the caller's ACL to the request first, so that every node that gets the Run enforces it.
     @inline(never)
     func run(_ exchange: Exchange) -> Refusal? {
-        let original = exchange.request.pointee
-        guard loop.needsTokens, let acl = access.runACL(of: original.connection) else {
-            return runWithACL(exchange)
-        }
-        return (acl + original.payload).withUnsafeBytes { payload in
-            var request = RequestFrame(
-                method: .run,
-                requestID: original.requestID,
-                timeoutMilliseconds: original.timeoutMilliseconds,
-                payload: payload,
-                connection: original.connection
-            )
-            request.isRouted = original.isRouted
-            return withUnsafePointer(to: request) {
-                runWithACL(Exchange(request: $0, now: exchange.now, output: exchange.output))
-            }
-        }
-    }
-
-    private func runWithACL(_ exchange: Exchange) -> Refusal? {
         let mutation = Mutation.run(.passUnretained(runs))
         do throws(Refusal) {
-            try runs.decode(exchange.request.pointee.payload)
+            try runs.decode(exchange.request.pointee.payload, from: exchange.request.pointee.caller)
             try mutation.options.checkID()
         } catch { return error }
         defer { if let key = runs.end() { auditDenial(of: key, exchange) } }
@@ -54,7 +34,7 @@ final class RunService {
         }
         // The key hashes are placeholders, because a Run finds and hashes its keys as it executes.
         let refusal =
-            runs.request.pointee.read_only == 0
+            runs.mayWrite
             ? writes.write(mutation, at: KeyPlace(hash: 0, fingerprint: 0), of: runs.shard, exchange)
             : readRun(of: runs.shard, mutation.options, exchange)
         if let refusal { runs.note(refusal) }
@@ -109,8 +89,9 @@ final class RunService {
 
     @inline(never)
     private func auditDenial(of key: [UInt8], _ exchange: Exchange) {
-        let (token, key) = (RunACL(runs.request).tokenName, String(decoding: key, as: UTF8.self))
-        let error = RPCError(.permissionDenied, "\(token.debugDescription) may not use the key \(key.debugDescription)")
-        responder.meter.fail(.run, access.audited(error, on: exchange.request.pointee.connection).code)
+        let (request, key) = (exchange.request.pointee, String(decoding: key, as: UTF8.self))
+        let text = "\(request.caller.name.debugDescription) may not use the key \(key.debugDescription)"
+        access.audit(.denied, request, text)
+        responder.meter.fail(.run, .permissionDenied)
     }
 }

@@ -11,6 +11,7 @@ import Synchronization
 final class BatchDecoder {
     private let decoder = RequestDecoder()
     private let commands = UnsafeMutablePointer<Command>.allocate(capacity: ServerConnection.batchLimit)
+    private let identified = UnsafeMutablePointer<NodeRequest>.allocate(capacity: ServerConnection.batchLimit)
 
     // Copied from the loop's context, to save each request an indirection.
     private let table: ShardTable
@@ -18,24 +19,30 @@ final class BatchDecoder {
     private let settings: NodeSettings
     private let routing: KeyRouting
     private let access: AccessControl
-    private let needsTokens: Bool
 
     init(_ loop: LoopContext) {
         (table, pool, settings, routing) = (loop.table, loop.pool, loop.settings, loop.routing)
-        (access, needsTokens) = (loop.access, loop.needsTokens)
+        access = loop.access
     }
 
-    deinit { commands.deallocate() }
+    deinit {
+        commands.deallocate()
+        identified.deallocate()
+    }
 
     /// The commands of the last batch. They are valid until the next call of `decode`.
     var decoded: UnsafePointer<Command> { UnsafePointer(commands) }
+    /// The requests of those commands, with their callers.
+    var decodedRequests: UnsafePointer<NodeRequest> { UnsafePointer(identified) }
 
     /// Decodes requests until the decoder's arena is full, and returns how many it decoded: at least one.
     func decode(_ requests: UnsafeBufferPointer<RequestFrame>) -> Int {
         decoder.reset(firstPayloadBytes: requests[0].payload.count)
         var count = 0
         while count < min(requests.count, ServerConnection.batchLimit) {
-            (commands + count).initialize(to: command(requests[count]))
+            let (request, verdict) = access.identify(requests[count])
+            (identified + count).initialize(to: request)
+            (commands + count).initialize(to: command(request, verdict))
             if case .refused = commands[count], decoder.isFull, count > 0 { break }
             count += 1
             // End the batch after an Authenticate, because the permissions of the following requests depend on its
@@ -48,10 +55,7 @@ final class BatchDecoder {
     }
 
     @inline(__always)
-    private func command(_ request: RequestFrame) -> Command {
-        // Without an ACL, only the methods between nodes are restricted.
-        let isChecked = needsTokens || request.method.isForMembers
-        let verdict = isChecked ? access.verdict(on: request.method, of: request.connection) : .allowed
+    private func command(_ request: NodeRequest, _ verdict: AccessControl.Verdict) -> Command {
         if verdict == .denied { return .denied }
         let mutation: Mutation?
         switch request.method {

@@ -8,7 +8,7 @@ struct ColdMethod: Sendable {
     /// Answers a request in one of four ways: it appends a RESPONSE frame to the output, arranges to send one later,
     /// returns a `LongAnswer` that writes it in steps, or throws the error to send.
     typealias Answer =
-        @Sendable (NodeHandler, RequestFrame, _ now: MonotonicTime, OutputBuffer) throws(RPCError) -> (any LongAnswer)?
+        @Sendable (NodeHandler, NodeRequest, _ now: MonotonicTime, OutputBuffer) throws(RPCError) -> (any LongAnswer)?
 
     /// The size limit of a method's requests, which bounds the time to decode one.
     enum Size {
@@ -30,7 +30,7 @@ struct ColdMethod: Sendable {
 
     func answer(
         _ handler: NodeHandler,
-        _ request: RequestFrame,
+        _ request: NodeRequest,
         now: MonotonicTime,
         _ output: OutputBuffer
     ) throws(RPCError) -> (any LongAnswer)? {
@@ -38,7 +38,7 @@ struct ColdMethod: Sendable {
         return try body(handler, request, now, output)
     }
 
-    private static func check(_ request: RequestFrame, _ size: Size, _ limits: Limits) throws(RPCError) {
+    private static func check(_ request: NodeRequest, _ size: Size, _ limits: Limits) throws(RPCError) {
         let maxBytes =
             switch size {
             case .small: 2048
@@ -162,7 +162,7 @@ struct ColdMethod: Sendable {
     }
 
     /// Defers the response, and returns a completion handler that sends it.
-    private static func reply<Response: Message>(to frame: RequestFrame, _ handler: NodeHandler)
+    private static func reply<Response: Message>(to frame: NodeRequest, _ handler: NodeHandler)
         -> @Sendable (Result<Response, RPCError>) -> Void
     {
         let address = handler.loop.responder.address(of: frame)

@@ -10,8 +10,9 @@ final class ConnectionLiveness: Sendable {
 
 /// Forwards requests to their shard's primary, and retries them through a failover, as a client would.
 final class Forwarder: Sendable {
-    /// The caller of a request that is forwarded.
-    struct Caller: Sendable {
+    /// Where a forwarded request came from, and where its response goes.
+    struct Origin: Sendable {
+        let caller: Caller
         let shard: Int
         let address: ReplyAddress
         /// When the caller stops waiting, by the monotonic clock.
@@ -30,6 +31,8 @@ final class Forwarder: Sendable {
     /// The client number in the ids that this node gives to writes without one, so that its retries are deduplicated
     /// (rule S5 of docs/replication.md).
     private let client: UInt64
+    /// Keeps the callers of the requests in flight valid.
+    private let callers: Callers
     private let series = Mutex<[Int: CallSeries]>([:])
 
     /// The estimated memory overhead of a forwarded request.
@@ -43,6 +46,7 @@ final class Forwarder: Sendable {
         environment: any NodeEnvironment,
         times: ReplicationTimes,
         client: UInt64,
+        callers: Callers,
         budget: MemoryBudget,
         ablations: Ablations
     ) {
@@ -50,6 +54,7 @@ final class Forwarder: Sendable {
         self.environment = environment
         self.times = times
         self.client = client
+        self.callers = callers
         self.budget = budget
         self.ablations = ablations
     }
@@ -64,6 +69,7 @@ final class Forwarder: Sendable {
     /// - Parameter bytes: the expected size of the response.
     func relay(
         _ request: some RequestMessage,
+        for caller: Caller,
         to node: String,
         timeoutMilliseconds: UInt64,
         bytes: Int,
@@ -73,7 +79,7 @@ final class Forwarder: Sendable {
         // Time out earlier than the caller does, so that it gets an error about the other node instead of blaming this
         // one.
         let timeout = UInt32(clamping: max(1, timeoutMilliseconds * 3 / 4))
-        environment.send(request, to: node, timeoutMilliseconds: timeout) { [budget] result in
+        environment.forward(request, for: caller, to: node, timeoutMilliseconds: timeout) { [budget] result in
             budget.forwarded.subtract(bytes, ordering: .relaxed)
             switch result {
             case .success(let response): address.send(response)
@@ -85,19 +91,19 @@ final class Forwarder: Sendable {
     // MARK: Reads
 
     /// Forwards a read. The request must be marked so that its recipient does not forward it again.
-    func read(_ request: some RequestMessage, for caller: Caller) {
-        budget.forwarded.add(caller.bytes + Self.requestBytes, ordering: .relaxed)
-        attemptRead(request, caller, lastError: nil)
+    func read(_ request: some RequestMessage, for origin: Origin) {
+        budget.forwarded.add(origin.bytes + Self.requestBytes, ordering: .relaxed)
+        attemptRead(request, origin, lastError: nil)
     }
 
-    private func attemptRead(_ request: some RequestMessage, _ caller: Caller, lastError: RPCError?) {
-        guard isWaiting(caller) else { return end(caller, giveUp(caller, after: lastError)) }
-        send(request, caller) { [self] result, caller in
+    private func attemptRead(_ request: some RequestMessage, _ origin: Origin, lastError: RPCError?) {
+        guard isWaiting(origin) else { return end(origin, giveUp(origin, after: lastError)) }
+        send(request, origin) { [self] result, origin in
             switch result {
-            case .success(let response): end(caller, response)
+            case .success(let response): end(origin, response)
             case .failure(let error) where error.isWorthRetrying:
-                later(caller) { self.attemptRead(request, caller, lastError: error) }
-            case .failure(let error): end(caller, error)
+                later(origin) { self.attemptRead(request, origin, lastError: error) }
+            case .failure(let error): end(origin, error)
             }
         }
     }
@@ -117,68 +123,68 @@ final class Forwarder: Sendable {
 
     /// Forwards a write.
     /// - Parameter repeated: the write's id, if this node already executed it while it was the primary.
-    func write<Request: MutationRequest>(_ request: Request, repeating repeated: CallID? = nil, for caller: Caller) {
-        budget.forwarded.add(caller.bytes + Self.requestBytes, ordering: .relaxed)
+    func write<Request: MutationRequest>(_ request: Request, repeating repeated: CallID? = nil, for origin: Origin) {
+        budget.forwarded.add(origin.bytes + Self.requestBytes, ordering: .relaxed)
         var write = ForwardedWrite(request: request, isNamedHere: request.callerID.isNone, isInDoubt: repeated != nil)
         write.request.view = View.Number.unknown
-        if write.isNamedHere { write.request.call = repeated ?? beginCall(of: caller.shard) }
+        if write.isNamedHere { write.request.call = repeated ?? beginCall(of: origin.shard) }
         if Request.method == .lock, let lock = request as? LockRequest {
             write.waitEnd = environment.now + UInt64(clamping: lock.waitMilliseconds)
         }
-        attempt(write, caller)
+        attempt(write, origin)
     }
 
-    private func attempt<Request>(_ write: ForwardedWrite<Request>, _ caller: Caller) {
-        guard isWaiting(caller) else { return fail(write, caller, giveUp(caller, after: write.lastError)) }
+    private func attempt<Request>(_ write: ForwardedWrite<Request>, _ origin: Origin) {
+        guard isWaiting(origin) else { return fail(write, origin, giveUp(origin, after: write.lastError)) }
         var request = write.request
         if let waitEnd = write.waitEnd, var lock = request as? LockRequest {
             lock.waitMilliseconds = Int(waitEnd.milliseconds(since: environment.now))
             request = lock as? Request ?? request
         }
-        send(request, caller) { [self] result, caller in
+        send(request, hasNodeCall: write.isNamedHere, origin) { [self] result, origin in
             var write = write
             switch result {
             case .success(let response):
-                endCall(write.request.call, of: caller.shard)
-                if write.waitEnd != nil, write.isNamedHere, release(write.request.key, after: response, caller) {
-                    return end(caller, directory.notReady(caller.shard))
+                endCall(write, of: origin.shard)
+                if write.waitEnd != nil, write.isNamedHere, release(write.request.key, after: response, origin) {
+                    return end(origin, directory.notReady(origin.shard))
                 }
-                return end(caller, response)
+                return end(origin, response)
             case .failure(let error) where write.waitEnd != nil && error.reason == .lockIsHeld:
-                var caller = caller
-                caller.attempts = 0
-                return attempt(write, caller)
+                var origin = origin
+                origin.attempts = 0
+                return attempt(write, origin)
             case .failure(let error) where error.reason == .tooOld && write.isNamedHere && !write.isInDoubt:
-                endCall(write.request.call, of: caller.shard)
-                write.request.call = beginCall(of: caller.shard, after: error)
+                endCall(write, of: origin.shard)
+                write.request.call = beginCall(of: origin.shard, after: error)
             case .failure(let error) where error.isWorthRetrying || error.reason == .overloaded && write.isInDoubt:
                 if error.reason == .indeterminate { write.isInDoubt = true }
                 write.lastError = error
-            case .failure(let error): return fail(write, caller, error)
+            case .failure(let error): return fail(write, origin, error)
             }
-            later(caller) { [write] in self.attempt(write, caller) }
+            later(origin) { [write] in self.attempt(write, origin) }
         }
     }
 
     /// Releases a lock that was acquired for a caller that has disconnected (L3). Returns whether it did. Use it only
     /// if the caller sent no id: a caller with an id could retry, get the stored result, and believe that it holds the
     /// released lock.
-    private func release(_ key: [UInt8], after response: MutationResponse, _ caller: Caller) -> Bool {
+    private func release(_ key: [UInt8], after response: MutationResponse, _ origin: Origin) -> Bool {
         guard !response.isConditionFailed, !response.wasFound, !ablations.contains(.abandonedLock),
-            caller.connection?.hasEnded.load(ordering: .relaxed) == true
+            origin.connection?.hasEnded.load(ordering: .relaxed) == true
         else { return false }
-        send(DeleteRequest(key: key, condition: .version(response.version)), caller) { _, _ in }
+        send(DeleteRequest(key: key, condition: .version(response.version)), origin) { _, _ in }
         return true
     }
 
     /// Fails a write. An error covers only its own attempt, so the outcome is reported as unknown if an earlier attempt
     /// may have run.
-    private func fail<Request>(_ write: ForwardedWrite<Request>, _ caller: Caller, _ error: RPCError) {
-        endCall(write.request.call, of: caller.shard)
+    private func fail<Request>(_ write: ForwardedWrite<Request>, _ origin: Origin, _ error: RPCError) {
+        endCall(write, of: origin.shard)
         // `idReused` proves that no attempt has run, and UNKNOWN already says that one may have.
-        guard write.isInDoubt, error.reason != .idReused, error.code != .unknown else { return end(caller, error) }
+        guard write.isInDoubt, error.reason != .idReused, error.code != .unknown else { return end(origin, error) }
         let mayRepeat = !write.isNamedHere && error.code == .unavailable
-        end(caller, .inDoubt(error.message, mayRepeat: mayRepeat, view: directory.view(of: caller.shard)))
+        end(origin, .inDoubt(error.message, mayRepeat: mayRepeat, view: directory.view(of: origin.shard)))
     }
 
     private func beginCall(of shard: Int, after refusal: RPCError? = nil) -> CallID {
@@ -192,56 +198,64 @@ final class Forwarder: Sendable {
         }
     }
 
-    private func endCall(_ call: CallID, of shard: Int) {
-        if call.client == client { series.withLock { $0[shard]?.end(call) } }
+    private func endCall<Request>(_ write: ForwardedWrite<Request>, of shard: Int) {
+        let call = write.request.call
+        if write.isNamedHere, call.client == client { series.withLock { $0[shard]?.end(call) } }
     }
 
     // MARK: Attempts
 
-    private func isWaiting(_ caller: Caller) -> Bool {
-        environment.now < caller.deadline && caller.connection?.hasEnded.load(ordering: .relaxed) != true
+    private func isWaiting(_ origin: Origin) -> Bool {
+        environment.now < origin.deadline && origin.connection?.hasEnded.load(ordering: .relaxed) != true
     }
 
     /// Sends one attempt to the current primary. Its timeout is normally shorter than a failover, so an attempt at a
     /// hung primary does not delay the retry at the new one.
     private func send<Request: RequestMessage>(
         _ request: Request,
-        _ caller: Caller,
-        _ completion: @escaping @Sendable (Result<Request.Response, RPCError>, Caller) -> Void
+        hasNodeCall: Bool = false,
+        _ origin: Origin,
+        _ completion: @escaping @Sendable (Result<Request.Response, RPCError>, Origin) -> Void
     ) {
-        var next = caller
+        var next = origin
         next.attempts += 1
-        guard let view = directory.view(of: caller.shard), view.number > 0, let primary = view.members.first else {
-            return completion(.failure(directory.notReady(caller.shard)), next)
+        guard let view = directory.view(of: origin.shard), view.number > 0, let primary = view.members.first else {
+            return completion(.failure(directory.notReady(origin.shard)), next)
         }
-        let allowed = times.silence + UInt64(caller.bytes / Self.bytesPerMillisecond)
+        let allowed = times.silence + UInt64(origin.bytes / Self.bytesPerMillisecond)
         let timeout = min(
             Request.method == .getShardContents ? times.bulk : allowed,
-            caller.deadline.milliseconds(since: environment.now)
+            origin.deadline.milliseconds(since: environment.now)
         )
-        environment.send(request, to: primary.node, timeoutMilliseconds: UInt32(clamping: max(1, timeout))) { [next] in
+        environment.forward(
+            request,
+            for: origin.caller,
+            hasNodeCall: hasNodeCall,
+            to: primary.node,
+            timeoutMilliseconds: UInt32(clamping: max(1, timeout))
+        ) { [next] in
             completion($0, next)
         }
     }
 
-    private func later(_ caller: Caller, _ body: @escaping @Sendable () -> Void) {
-        environment.after(milliseconds: min(times.heartbeat, 2 << UInt64(min(caller.attempts, 16))), body)
+    private func later(_ origin: Origin, _ body: @escaping @Sendable () -> Void) {
+        environment.after(milliseconds: min(times.heartbeat, 2 << UInt64(min(origin.attempts, 16))), body)
     }
 
-    private func giveUp(_ caller: Caller, after lastError: RPCError?) -> RPCError {
-        var error = directory.notReady(caller.shard)
-        if let lastError { error.message = "the primary of shard \(caller.shard) did not answer: \(lastError.message)" }
+    private func giveUp(_ origin: Origin, after lastError: RPCError?) -> RPCError {
+        var error = directory.notReady(origin.shard)
+        if let lastError { error.message = "the primary of shard \(origin.shard) did not answer: \(lastError.message)" }
         return error
     }
 
-    private func end(_ caller: Caller, _ response: some Message) {
-        budget.forwarded.subtract(caller.bytes + Self.requestBytes, ordering: .relaxed)
-        caller.address.send(response)
+    private func end(_ origin: Origin, _ response: some Message) {
+        budget.forwarded.subtract(origin.bytes + Self.requestBytes, ordering: .relaxed)
+        origin.address.send(response)
     }
 
-    private func end(_ caller: Caller, _ error: RPCError) {
-        budget.forwarded.subtract(caller.bytes + Self.requestBytes, ordering: .relaxed)
-        caller.address.send(error)
+    private func end(_ origin: Origin, _ error: RPCError) {
+        budget.forwarded.subtract(origin.bytes + Self.requestBytes, ordering: .relaxed)
+        origin.address.send(error)
     }
 }
 

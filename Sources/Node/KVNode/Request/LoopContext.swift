@@ -42,10 +42,11 @@ final class LoopContext {
         (table, pool, settings, routing) = (node.table, node.pool, node.settings, node.cluster.routing)
         (index, inbox) = node.replicas.inboxes.add(answers)
         loopBit = LoopSignals.bit(ofLoop: index)
-        responder = Responder(node, answers: answers, client: node.context.randomNumber(UInt64(index) + 2))
+        responder = Responder(node, answers: answers, client: node.context.secretNumber(for: "calls of loop \(index)"))
         let trustsNonMembers = node.ablations.contains(.membership)
         access = AccessControl(
             rules: rules,
+            callers: node.context.callers,
             node: node.name,
             meter: responder.meter,
             trustsNonMembers: trustsNonMembers
@@ -122,7 +123,7 @@ final class LoopContext {
     /// Removes the page that begins at `start` from `output` and holds it, unless the replica has already committed
     /// `version` (rule S4 of docs/replication.md).
     func holdPage(
-        _ frame: RequestFrame,
+        _ frame: NodeRequest,
         from start: Int,
         in output: OutputBuffer,
         of shard: Int,

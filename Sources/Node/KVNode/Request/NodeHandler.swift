@@ -35,6 +35,7 @@ package final class NodeHandler: RequestHandler {
 
     // Copied from the parts above, to save each request an indirection.
     private let commands: UnsafePointer<Command>
+    private let decodedRequests: UnsafePointer<NodeRequest>
     private let responder: Responder
     private let meter: RequestMeter
     private let needsTokens: Bool
@@ -46,7 +47,7 @@ package final class NodeHandler: RequestHandler {
         waiting = LazyWaitingRoom(loop)
         router = RequestRouter(loop, waiting: waiting)
         decoder = BatchDecoder(loop)
-        commands = decoder.decoded
+        (commands, decodedRequests) = (decoder.decoded, decoder.decodedRequests)
         reads = ReadService(loop, router: router)
         writes = WriteService(loop, router: router)
         locks = LockService(loop, writes: writes, router: router, waiting: waiting)
@@ -56,7 +57,8 @@ package final class NodeHandler: RequestHandler {
         sender = loop.index == 0 ? StreamSender(loop) : nil
         commitQuestions = CommitQuestions(loop)
         maintenance = LoopMaintenance(loop)
-        observer = LoadObserver(node, access: access, runs: runExecutor, seed: node.process &+ UInt64(loop.index))
+        let seed = node.context.secretNumber(for: "samples of loop \(loop.index)")
+        observer = LoadObserver(node, access: access, runs: runExecutor, seed: seed)
     }
 
     // MARK: Requests
@@ -77,7 +79,7 @@ package final class NodeHandler: RequestHandler {
         let count = decoder.decode(requests)
         var answered = 0
         repeat {
-            dispatch(answered, Exchange(request: requests.baseAddress! + answered, now: now, output: output))
+            dispatch(answered, Exchange(request: decodedRequests + answered, now: now, output: output))
             answered += 1
         } while answered < count && output.count &+ lateBytes < outputLimit
         return answered
@@ -97,14 +99,15 @@ package final class NodeHandler: RequestHandler {
             let count = decoder.decode(UnsafeBufferPointer(rebasing: requests[first...]))
             for index in 0..<count {
                 responder.resetLateBytes()
-                dispatch(index, Exchange(request: requests.baseAddress! + first + index, now: now, output: output))
+                dispatch(index, Exchange(request: decodedRequests + index, now: now, output: output))
                 answered(first + index, lateBytes)
             }
             first += count
         }
     }
 
-    package func begin(_ request: RequestFrame, now: MonotonicTime, output: OutputBuffer) -> (any LongAnswer)? {
+    package func begin(_ frame: RequestFrame, now: MonotonicTime, output: OutputBuffer) -> (any LongAnswer)? {
+        let request = access.identify(frame).request
         responder.startTiming()
         responder.resetLateBytes()
         let start = responder.batchStart
@@ -157,7 +160,7 @@ package final class NodeHandler: RequestHandler {
         loop.frames.error(exchange.id, error, to: exchange.output)
     }
 
-    private func beginCold(_ request: RequestFrame, now: MonotonicTime, output: OutputBuffer) -> (any LongAnswer)? {
+    private func beginCold(_ request: NodeRequest, now: MonotonicTime, output: OutputBuffer) -> (any LongAnswer)? {
         do throws(RPCError) {
             guard let method = coldMethods[request.method] else {
                 throw Refusal.unknownMethod.error(method: request.method, node: node)
@@ -225,9 +228,9 @@ package final class NodeHandler: RequestHandler {
     /// A certificate with a node's name proves membership of the cluster, just as the cluster's secret does.
     package func identified(connection: UInt64, names: [String]) {
         let nodes = node.addresses
-        access.update(connection) { caller in
-            caller.certificateNames = names
-            if names.contains(where: { nodes[$0] != nil }) { caller.isMember = true }
+        access.update(connection) { credentials in
+            credentials.certificateNames = names
+            if names.contains(where: { nodes[$0] != nil }) { credentials.isMember = true }
         }
     }
 

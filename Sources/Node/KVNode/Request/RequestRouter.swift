@@ -19,11 +19,7 @@ final class RequestRouter {
     @inline(never)
     func refuse(_ refusal: Refusal, _ exchange: Exchange) {
         var refusal = refusal
-        // Do not forward a Run (Redis commands) from here: it must travel with its caller's ACL, which this frame
-        // lacks.
-        if case .notHosted(let shard) = refusal, exchange.request.pointee.isRouted,
-            exchange.request.pointee.method != .run
-        {
+        if case .notHosted(let shard) = refusal, exchange.request.pointee.isRouted {
             guard let other = forward(exchange.request.pointee, of: shard, now: exchange.now) else { return }
             refusal = other
         }
@@ -44,13 +40,14 @@ final class RequestRouter {
     /// Forwards a Get, a write or a GetShardContents to the shard's primary, or returns why it cannot.
     /// - Parameter answerBytes: the expected size of the response.
     @inline(never)
-    func forward(_ request: RequestFrame, of shard: Int, answerBytes: Int = 0, now: MonotonicTime) -> Refusal? {
+    func forward(_ request: NodeRequest, of shard: Int, answerBytes: Int = 0, now: MonotonicTime) -> Refusal? {
         guard node.directory.view(of: shard)?.members.isEmpty != true else { return .notHosted(shard: shard) }
         let (bytes, forwarder) = (request.payload.count + answerBytes, node.forwarder)
         guard forwarder.hasRoom(for: bytes) else { return .overloaded }
-        func caller() -> Forwarder.Caller {
+        func origin() -> Forwarder.Origin {
             loop.responder.expectLate(bytes: answerBytes)
-            return Forwarder.Caller(
+            return Forwarder.Origin(
+                caller: request.caller,
                 shard: shard,
                 address: loop.responder.address(of: request),
                 deadline: loop.responder.deadline(of: request, now: now),
@@ -63,21 +60,21 @@ final class RequestRouter {
             case .get:
                 var get = try GetRequest(decoding: request.payload)
                 get.view = View.Number.unknown
-                forwarder.read(get, for: caller())
+                forwarder.read(get, for: origin())
             case .getShardContents:
-                forwarder.read(try GetShardContentsRequest(decoding: request.payload), for: caller())
+                forwarder.read(try GetShardContentsRequest(decoding: request.payload), for: origin())
             case .lock: forward(try LockRequest(decoding: request.payload), request, of: shard, now: now)
             default:
                 guard let type = request.method.writeRequest else { return .notHosted(shard: shard) }
                 let write = try type.init(decoding: request.payload)
-                forwarder.write(write, for: caller())
+                forwarder.write(write, for: origin())
             }
             return nil
         } catch { return .malformed }
     }
 
     /// Forwards a Lock, and extends its deadline by the time that it may wait (rule L3 of docs/replication.md).
-    private func forward(_ lock: LockRequest, _ frame: RequestFrame, of shard: Int, now: MonotonicTime) {
+    private func forward(_ lock: LockRequest, _ frame: NodeRequest, of shard: Int, now: MonotonicTime) {
         let wait = min(
             UInt64(clamping: lock.waitMilliseconds),
             LockWaiter.longestWait,
@@ -85,23 +82,24 @@ final class RequestRouter {
         )
         var lock = lock
         lock.waitMilliseconds = Int(wait)
-        if lock.ticket == 0 { lock.ticket = node.lockQueues.nextTicket(wall: node.environment.wall) }
+        lock.ticket = node.lockTicket(lock.ticket, for: lock.key, of: frame.caller).ticket
         let waiter = ForwardedLock(in: waiting.room)
         waiting.room.park(waiter, for: frame)
         let timeout = frame.timeoutMilliseconds == 0 ? MonotonicTime.max : now + UInt64(frame.timeoutMilliseconds)
-        let caller = Forwarder.Caller(
+        let origin = Forwarder.Origin(
+            caller: frame.caller,
             shard: shard,
             address: loop.responder.address(of: frame),
             deadline: min(loop.responder.deadline(of: frame, now: now) + wait, timeout),
             connection: waiter.liveness,
             bytes: frame.payload.count
         )
-        node.forwarder.write(lock, for: caller)
+        node.forwarder.write(lock, for: origin)
     }
 
     /// Sends an operator's request to the node `name`, for a caller that can reach only this node.
     /// - Returns: false if the name is empty or this node's own, in which case this node must answer.
-    func relay(_ request: some RequestMessage, _ frame: RequestFrame, to name: String, now: MonotonicTime)
+    func relay(_ request: some RequestMessage, _ frame: NodeRequest, to name: String, now: MonotonicTime)
         throws(RPCError) -> Bool
     {
         if name.isEmpty || name == node.name { return false }
@@ -112,6 +110,7 @@ final class RequestRouter {
         let timeout = loop.responder.deadline(of: frame, now: now).milliseconds(since: now)
         node.forwarder.relay(
             request,
+            for: frame.caller,
             to: name,
             timeoutMilliseconds: timeout,
             bytes: bytes,

@@ -50,7 +50,7 @@ final class Responder {
     func expectLate(bytes: Int) { lateBytes += bytes }
 
     /// Defers the answer to a request, and returns where to send it. Call it at most once for each request.
-    func address(of request: RequestFrame) -> ReplyAddress {
+    func address(of request: NodeRequest) -> ReplyAddress {
         lateCount += 1
         var address = ReplyAddress(answers: answers, connection: request.connection, requestID: request.requestID)
         address.observer = (meter, request.method, batchStart)
@@ -59,7 +59,7 @@ final class Responder {
 
     /// The time at which the request's caller stops waiting.
     @inline(__always)
-    func deadline(of request: RequestFrame, now: MonotonicTime) -> MonotonicTime {
+    func deadline(of request: NodeRequest, now: MonotonicTime) -> MonotonicTime {
         let timeout = UInt64(request.timeoutMilliseconds)
         return now + (timeout == 0 ? Self.defaultTimeout : min(timeout, longestCall))
     }
@@ -75,7 +75,9 @@ final class Responder {
     /// Makes an id for a call that came without one, so that this node can retry it safely (S5).
     @inline(__always)
     func nameCall(of shard: Int, _ need: HeldAnswers.Need, began: UInt64) -> CallID {
-        held.pointee.nameCall(of: shard, need, began: began)
+        var call = held.pointee.nameCall(of: shard, need, began: began)
+        call.owner = .nodes
+        return call
     }
 
     /// Removes the response that begins at `start` from `output`, and holds it until `version` is committed and meets
@@ -83,7 +85,7 @@ final class Responder {
     /// stream's `LoopSignals.waiting`, or must schedule a visit to the shard.
     @inline(__always)
     func hold(
-        _ request: RequestFrame,
+        _ request: NodeRequest,
         key: UnsafeRawBufferPointer = .init(start: nil, count: 0),
         from start: Int,
         in output: OutputBuffer,
@@ -98,6 +100,7 @@ final class Responder {
             version: version,
             generation: generation,
             connection: request.connection,
+            caller: request.caller,
             heldAt: now,
             deadline: deadline(of: request, now: now),
             start: batchStart,
@@ -162,7 +165,8 @@ final class Responder {
         if method == .get || method == .getShardContents || method == .scan { return address.send(cause) }
         if answer.namedCall.isNone { return address.send(.inDoubt(cause.message, mayRepeat: true, view: cause.view)) }
         // S5: the caller cannot safely retry a write that had no id, so this node does.
-        let caller = Forwarder.Caller(
+        let origin = Forwarder.Origin(
+            caller: answer.caller,
             shard: shard,
             address: address,
             deadline: answer.deadline,
@@ -170,7 +174,7 @@ final class Responder {
             bytes: request.count
         )
         if let write = try? method.writeRequest?.init(decoding: request) {
-            node.forwarder.write(write, repeating: answer.namedCall, for: caller)
+            node.forwarder.write(write, repeating: answer.namedCall, for: origin)
         } else {
             address.send(.inDoubt(cause.message, mayRepeat: false, view: cause.view))
         }

@@ -56,7 +56,7 @@ final class ScanAnswer: LongAnswer {
     private let service: ScanService
     private let request: ScanRequest
     /// The request's frame, without its payload.
-    private let frame: RequestFrame
+    private let frame: NodeRequest
     private let lastShard: Int
     /// The encoder of Redis-style numeric page tokens, or nil if the caller uses ordinary tokens.
     private let numeric: NumericCursor?
@@ -73,7 +73,7 @@ final class ScanAnswer: LongAnswer {
         _ loop: LoopContext,
         service: ScanService,
         _ request: ScanRequest,
-        _ frame: RequestFrame,
+        _ frame: NodeRequest,
         at place: Place,
         shards: ClosedRange<Int>,
         now: MonotonicTime

@@ -12,7 +12,7 @@ struct ScanService {
     init(_ loop: LoopContext, router: RequestRouter) { (self.loop, self.router) = (loop, router) }
 
     /// Returns the object that writes the page in steps, or nil if the request was forwarded.
-    func scan(_ frame: RequestFrame, now: MonotonicTime) throws(RPCError) -> ScanAnswer? {
+    func scan(_ frame: NodeRequest, now: MonotonicTime) throws(RPCError) -> ScanAnswer? {
         var request = try ScanRequest(decoding: frame.payload)
         let shards = try loop.shards(of: request.prefix, isPrefix: true, for: .scan)
         let numeric = NumericCursor(likeToken: request.pageToken, shards: shards)
@@ -32,14 +32,15 @@ struct ScanService {
         token.isForwarded = true
         request.pageToken = numeric?.encode(token) ?? token.bytes
         loop.responder.expectLate(bytes: request.maxPageBytes)
-        let caller = Forwarder.Caller(
+        let origin = Forwarder.Origin(
+            caller: frame.caller,
             shard: token.shard,
             address: loop.responder.address(of: frame),
             deadline: loop.responder.deadline(of: frame, now: now),
             connection: router.liveness(of: frame.connection),
             bytes: request.maxPageBytes
         )
-        node.forwarder.read(request, for: caller)
+        node.forwarder.read(request, for: origin)
         return nil
     }
 

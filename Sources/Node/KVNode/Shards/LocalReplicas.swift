@@ -38,7 +38,7 @@ final class LocalReplicas: Sendable {
             budget: node.budget,
             log: node.log,
             ablations: node.ablations,
-            seed: node.randomNumber(0),
+            seed: node.secretNumber(for: "call tables"),
             routing: node.cluster.routing,
             cluster: node.settings,
             observer: node.environment.streamObserver

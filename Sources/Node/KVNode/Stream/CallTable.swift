@@ -10,6 +10,8 @@ import KVStorage
 /// it. The *floor* is a cutoff time. The table forgets a call only if it is closed or began at or before the floor, and
 /// rejects such calls as too old, so no call takes effect twice. Any other call that is not in the table is new.
 ///
+/// A client is identified by its number together with the caller that owns it, so callers never share a call.
+///
 /// The table may drop a large response earlier. A retry of that call is then rejected as too old as well.
 struct CallTable: ~Copyable {
     enum Finding {
@@ -36,6 +38,7 @@ struct CallTable: ~Copyable {
     private struct Client {
         /// The client's id, or 0 if the slot is empty.
         var id: UInt64 = 0
+        var owner = CallerID.unrestricted
         var firstOpen: UInt64 = 0
         var newestBegan: UInt64 = 0
         var outcomes: UnsafeMutablePointer<Outcome>?
@@ -103,7 +106,7 @@ struct CallTable: ~Copyable {
 
     @inline(__always)
     func find(_ call: CallID, digest: RequestDigest = .unknown) -> Finding {
-        if let client = slot(of: call.client), client.pointee.id != 0 {
+        if let client = slot(of: call.client, call.owner), client.pointee.id != 0 {
             if call.number < client.pointee.firstOpen { return .tooOld }
             let index = client.pointee.index(of: call.number)
             if index < client.pointee.end, case let outcome = client.pointee.outcomes.unsafelyUnwrapped + index,
@@ -125,7 +128,7 @@ struct CallTable: ~Copyable {
     func prefetch(_ part: Prefetch, of id: UInt64) {
         guard let base = slots.baseAddress else { return }
         if part == .slot { return linux_prefetch(base + hash(id) & (slots.count - 1)) }
-        guard let client = slot(of: id), let outcomes = client.pointee.outcomes else { return }
+        guard let client = slot(of: id, .unrestricted), let outcomes = client.pointee.outcomes else { return }
         linux_prefetch(outcomes + client.pointee.first)
         linux_prefetch(outcomes + client.pointee.end)
     }
@@ -133,7 +136,9 @@ struct CallTable: ~Copyable {
     /// Returns the memory that the client's open calls would need including this one, or 0 if it fits without growing.
     /// Returns nil if the call is too far out of order.
     func bytes(with call: CallID) -> Int? {
-        guard let client = slot(of: call.client), client.pointee.id != 0 else { return MemoryLayout<Outcome>.stride }
+        guard let client = slot(of: call.client, call.owner), client.pointee.id != 0 else {
+            return MemoryLayout<Outcome>.stride
+        }
         let open = client.pointee.end - client.pointee.index(of: call.firstOpen)
         if moveCount > Self.maxMoves, client.pointee.end - client.pointee.index(of: call.number) > 1024 {
             return nil
@@ -154,7 +159,7 @@ struct CallTable: ~Copyable {
         in store: ShardStore? = nil,
         mayAllocate: () -> Bool = { true }
     ) {
-        let client = close(call.client, below: min(call.firstOpen, call.number), began: call.began)
+        let client = close(call, below: min(call.firstOpen, call.number))
         guard call.number >= client.pointee.firstOpen else { return }
         if client.pointee.end == client.pointee.capacity { makeRoom(client) }
         let (outcomes, end) = (client.pointee.outcomes.unsafelyUnwrapped, client.pointee.end)
@@ -190,7 +195,9 @@ struct CallTable: ~Copyable {
 
     /// Undoes the last `note`, after the call's records could not be stored for lack of memory.
     mutating func remove(_ call: CallID) {
-        guard case .some(let client) = slot(of: call.client), let outcomes = client.pointee.outcomes else { return }
+        guard case .some(let client) = slot(of: call.client, call.owner), let outcomes = client.pointee.outcomes else {
+            return
+        }
         let (index, end) = (client.pointee.index(of: call.number), client.pointee.end)
         guard index < end, outcomes[index].number == call.number else { return }
         outcomes[index].response.release(&shared, counting: &responseBytes)
@@ -267,6 +274,7 @@ struct CallTable: ~Copyable {
         func isInPart(_ call: CallID) -> Bool { hash(call.client &+ call.number) % count == part }
         for client in slots where client.id != 0 {
             var call = CallID(client: client.id, number: 0, firstOpen: client.firstOpen, began: client.newestBegan)
+            call.owner = client.owner
             if isInPart(call) { bytes.append(bytesOf: Line(call: call)) }
             for outcome in client.open {
                 (call.number, call.began, call.lane) = (
@@ -307,7 +315,7 @@ struct CallTable: ~Copyable {
             )
             guard StreamEntry.Reference.forEach(in: result.references) else { return false }
             if line.version.isNone {
-                _ = close(line.call.client, below: line.call.firstOpen, began: line.call.began)
+                _ = close(line.call, below: line.call.firstOpen)
             } else {
                 note(
                     line.call,
@@ -325,15 +333,17 @@ struct CallTable: ~Copyable {
     // MARK: Memory
 
     @inline(__always)
-    private mutating func close(_ id: UInt64, below firstOpen: UInt64, began: UInt64) -> UnsafeMutablePointer<Client> {
+    private mutating func close(_ call: CallID, below firstOpen: UInt64) -> UnsafeMutablePointer<Client> {
         if 2 * clientCount >= slots.count { rehash(adding: 1) }
-        let client = slot(of: id).unsafelyUnwrapped
+        let client = slot(of: call.client, call.owner).unsafelyUnwrapped
         if client.pointee.id == 0 {
-            client.pointee.id = id
+            (client.pointee.id, client.pointee.owner) = (call.client, call.owner)
             clientCount += 1
         }
-        newestBegan = max(newestBegan, began)
-        client.pointee.newestBegan = max(client.pointee.newestBegan, began)
+        // A client that began before the cluster had tokens belongs to the first caller that continues it.
+        if client.pointee.owner == .unrestricted { client.pointee.owner = call.owner }
+        newestBegan = max(newestBegan, call.began)
+        client.pointee.newestBegan = max(client.pointee.newestBegan, call.began)
         client.pointee.firstOpen = max(client.pointee.firstOpen, firstOpen)
         while client.pointee.first < client.pointee.end,
             client.pointee.outcomes.unsafelyUnwrapped[client.pointee.first].number < firstOpen
@@ -349,10 +359,12 @@ struct CallTable: ~Copyable {
 
     /// The client's slot, or the empty one where it belongs. It is nil if the table has no slots.
     @inline(__always)
-    private func slot(of id: UInt64) -> UnsafeMutablePointer<Client>? {
+    private func slot(of id: UInt64, _ owner: CallerID) -> UnsafeMutablePointer<Client>? {
         guard let base = slots.baseAddress else { return nil }
         var index = hash(id) & (slots.count - 1)
-        while base[index].id != id && base[index].id != 0 { index = (index + 1) & (slots.count - 1) }
+        while base[index].id != 0, base[index].id != id || !base[index].owner.matches(owner) {
+            index = (index + 1) & (slots.count - 1)
+        }
         return base + index
     }
 
@@ -367,7 +379,7 @@ struct CallTable: ~Copyable {
         while count < 3 * (clientCount + added) { count *= 2 }
         slots = count == 0 ? UnsafeMutableBufferPointer(start: nil, count: 0) : .allocate(capacity: count)
         slots.initialize(repeating: Client())
-        for client in old where client.id != 0 { slot(of: client.id)?.pointee = client }
+        for client in old where client.id != 0 { slot(of: client.id, client.owner)?.pointee = client }
         tableBytes += (count - old.count) * MemoryLayout<Client>.stride
         old.deallocate()
     }

@@ -22,6 +22,7 @@ struct HeldAnswers: ~Copyable {
         /// abandoned.
         var generation: UInt64
         var connection: UInt64
+        var caller: Caller
         var heldAt: MonotonicTime
         /// When its caller stops waiting.
         var deadline: MonotonicTime

@@ -18,7 +18,8 @@ final class ShardSnapshot {
         var bytes: Int { 128 + value.key.count + value.value.count }
     }
 
-    /// The maximum number of snapshots per replica, and the time after which an unread snapshot is discarded.
+    /// The maximum number of snapshots per replica and caller, and the time after which an unread snapshot is
+    /// discarded.
     static let maxCount = 4
     static let idleMilliseconds: UInt64 = 60_000
     private static let maxPageBytes = 1 << 20
@@ -27,6 +28,8 @@ final class ShardSnapshot {
 
     /// Identifies the snapshot in page tokens.
     let id: UInt64
+    /// The only caller that may read the snapshot.
+    let owner: CallerID
     /// The version of the last write that the snapshot includes.
     let version: Version
     private let store: ShardStore
@@ -41,8 +44,16 @@ final class ShardSnapshot {
     /// Whether the snapshot was abandoned because saving the replaced records took more memory than the node allows.
     private(set) var hasOverflowed = false
 
-    init(id: UInt64, of store: ShardStore, at version: Version, settings: StreamSettings, now: MonotonicTime) {
+    init(
+        id: UInt64,
+        owner: CallerID,
+        of store: ShardStore,
+        at version: Version,
+        settings: StreamSettings,
+        now: MonotonicTime
+    ) {
         self.id = id
+        self.owner = owner
         self.version = version
         self.store = store
         self.settings = settings
@@ -119,16 +130,17 @@ final class ShardSnapshot {
 }
 
 extension ShardStream {
-    /// Begins a snapshot at the newest entry. At the limit, it evicts the least recently read snapshot.
-    mutating func beginSnapshot(now: MonotonicTime) -> ShardSnapshot? {
+    /// Begins a snapshot at the newest entry. At the limit, it evicts that caller's least recently read snapshot.
+    mutating func beginSnapshot(for owner: CallerID, now: MonotonicTime) -> ShardSnapshot? {
         guard let store else { return nil }
-        if snapshots.count >= ShardSnapshot.maxCount, let idle = snapshots.min(by: { $0.readAt < $1.readAt }) {
+        let own = snapshots.filter { $0.owner == owner }
+        if own.count >= ShardSnapshot.maxCount, let idle = own.min(by: { $0.readAt < $1.readAt }) {
             snapshots.removeAll { $0 === idle }
         }
         // Set the top bit to distinguish the id from a replica's generation, which other page tokens store in the same
         // field.
         let id = settings.snapshotCount.add(1, ordering: .relaxed).newValue | 1 << 63
-        snapshots.append(ShardSnapshot(id: id, of: store, at: last, settings: settings, now: now))
+        snapshots.append(ShardSnapshot(id: id, owner: owner, of: store, at: last, settings: settings, now: now))
         return snapshots.last
     }
 

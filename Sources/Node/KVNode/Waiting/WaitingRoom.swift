@@ -85,7 +85,7 @@ final class WaitingRoom {
         self.loop = loop
         interests = loop.table.settings.interests
         mailbox = Mailbox(loop.responder.answers)
-        random = SeededRandom(seed: ~loop.node.context.randomNumber(UInt64(loop.index) + 2))
+        random = SeededRandom(seed: loop.node.context.secretNumber(for: "watches of loop \(loop.index)"))
         routes = Array(repeating: Route(), count: loop.table.shardCount)
     }
 
@@ -99,7 +99,7 @@ final class WaitingRoom {
     }
 
     /// Attaches a request to a waiter, and schedules the waiter to run at the end of this pass.
-    func park(_ waiter: Waiter, for frame: RequestFrame) {
+    func park(_ waiter: Waiter, for frame: NodeRequest) {
         waiters[waiter.number] = waiter
         if waiter.owner != frame.connection {
             charge(-waiter.bytes, to: exchange(&waiter.owner, with: frame.connection))
@@ -178,7 +178,7 @@ final class WaitingRoom {
 
     /// The latest time at which a request must stop waiting for its response to arrive before the caller's timeout. It
     /// is `.max` if there is no timeout.
-    static func latestEnd(of frame: RequestFrame, now: MonotonicTime) -> MonotonicTime {
+    static func latestEnd(of frame: NodeRequest, now: MonotonicTime) -> MonotonicTime {
         let timeout = UInt64(frame.timeoutMilliseconds)
         return timeout == 0 ? .max : now + (timeout - min(500, timeout / 4))
     }

@@ -7,8 +7,7 @@ import KVCore
 /// id (rule S5 of docs/replication.md).
 ///
 /// It omits the fields that may differ between attempts: the number of the replica list (view) that the caller knows,
-/// and a Lock's wait and ticket. All nodes compute the same hash. It detects accidental reuse of an id,
-/// and is no defence against an attacker who knows another caller's id.
+/// and a Lock's wait and ticket. All nodes compute the same hash. It detects accidental reuse of an id by its caller.
 struct RequestDigest: BitwiseCopyable {
     private var state: UInt64 = 0
 

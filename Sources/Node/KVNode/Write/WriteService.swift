@@ -27,7 +27,7 @@ final class WriteService {
     func write(_ mutation: Mutation, at place: KeyPlace, of shard: Int, _ exchange: Exchange) -> Refusal? {
         let options = mutation.options
         var write = Write(
-            call: options.call,
+            call: exchange.request.pointee.owned(options.call),
             hasRequestID: options.hasRequestID,
             isDurable: settings.durability == .durable,
             isNamedHere: !options.hasID

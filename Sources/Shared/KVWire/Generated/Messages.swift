@@ -924,8 +924,8 @@ package struct LockRequest: GeneratedMessage, Hashable {
     /// How long to wait before the answer is condition_failed; more than 10,000 counts as 10,000. To wait longer, send a
     /// new call with the answer's ticket.
     package var waitMilliseconds: Int
-    /// The caller's place in the queue; the lowest ticket gets the lock first. With 0, the primary assigns its current
-    /// time in microseconds since 1970.
+    /// The caller's place in the queue, from an earlier answer. With 0, or a ticket that was issued to another caller or
+    /// for another lock, the request joins the end of the queue.
     package var ticket: UInt64
     /// As in SetRequest.
     package var requestID: String
@@ -1020,9 +1020,6 @@ package struct RunRequest: GeneratedMessage, Hashable {
     package var readOnly: Bool
     package var withVersion: Bool
     package var watched: [RunRequest.WatchedKey]
-    /// A command must satisfy all of these ACLs. The node that knows the caller adds that caller's ACL, because only the
-    /// primary learns which keys a script uses. Applications leave it empty.
-    package var acls: [RunRequest.Acl]
 
     package init(
         database: Int = 0,
@@ -1035,8 +1032,7 @@ package struct RunRequest: GeneratedMessage, Hashable {
         atomic: Bool = false,
         readOnly: Bool = false,
         withVersion: Bool = false,
-        watched: [RunRequest.WatchedKey] = [],
-        acls: [RunRequest.Acl] = []
+        watched: [RunRequest.WatchedKey] = []
     ) {
         self.database = database
         self.commands = commands
@@ -1049,7 +1045,6 @@ package struct RunRequest: GeneratedMessage, Hashable {
         self.readOnly = readOnly
         self.withVersion = withVersion
         self.watched = watched
-        self.acls = acls
     }
 
     package init(_ message: Kv__RunRequest) {
@@ -1064,18 +1059,15 @@ package struct RunRequest: GeneratedMessage, Hashable {
         self.readOnly = message.read_only != 0
         self.withVersion = message.with_version != 0
         self.watched = UnsafeBufferPointer(start: message.watched, count: message.n_watched).map { RunRequest.WatchedKey($0!.pointee) }
-        self.acls = UnsafeBufferPointer(start: message.acls, count: message.n_acls).map { RunRequest.Acl($0!.pointee) }
     }
 
     package var maxEncodedBytes: Int {
-        var count = 71
+        var count = 64
         count += self.commands.count
         count += self.call.maxEncodedBytes
         count += self.requestID.utf8.count
         count += 7 * self.watched.count
         for element in self.watched { count += element.maxEncodedBytes }
-        count += 7 * self.acls.count
-        for element in self.acls { count += element.maxEncodedBytes }
         return count
     }
 
@@ -1103,8 +1095,6 @@ package struct RunRequest: GeneratedMessage, Hashable {
         message.with_version = self.withVersion ? 1 : 0
         message.n_watched = self.watched.count
         message.watched = arena.list(self.watched) { element, arena in element.stored(in: &arena) }
-        message.n_acls = self.acls.count
-        message.acls = arena.list(self.acls) { element, arena in element.stored(in: &arena) }
         return message
     }
 }
@@ -1148,61 +1138,6 @@ extension RunRequest {
             var message = Self.blank
             message.key = self.key.viewed
             message.version = self.version.rawValue
-            return message
-        }
-    }
-}
-
-extension RunRequest {
-    /// The key prefixes that a token allows. An empty prefix allows all keys.
-    package struct Acl: GeneratedMessage, Hashable {
-        package var tokenName: String
-        package var readPrefixes: [[UInt8]]
-        package var writePrefixes: [[UInt8]]
-
-        package init(
-            tokenName: String = "",
-            readPrefixes: [[UInt8]] = [],
-            writePrefixes: [[UInt8]] = []
-        ) {
-            self.tokenName = tokenName
-            self.readPrefixes = readPrefixes
-            self.writePrefixes = writePrefixes
-        }
-
-        package init(_ message: Kv__RunRequest__Acl) {
-            self.tokenName = String(cString: message.token_name!)
-            self.readPrefixes = UnsafeBufferPointer(start: message.read_prefixes, count: message.n_read_prefixes).map { [UInt8]($0.view) }
-            self.writePrefixes = UnsafeBufferPointer(start: message.write_prefixes, count: message.n_write_prefixes).map { [UInt8]($0.view) }
-        }
-
-        package var maxEncodedBytes: Int {
-            var count = 21
-            count += self.tokenName.utf8.count
-            count += 7 * self.readPrefixes.count
-            for element in self.readPrefixes { count += element.count }
-            count += 7 * self.writePrefixes.count
-            for element in self.writePrefixes { count += element.count }
-            return count
-        }
-
-        @inline(__always)
-        static var blank: Kv__RunRequest__Acl {
-            var message = Kv__RunRequest__Acl()
-            kv__run_request__acl__init(&message)
-            return message
-        }
-
-        static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-        @inline(__always)
-        func cMessage(in arena: inout Arena) -> Kv__RunRequest__Acl {
-            var message = Self.blank
-            message.token_name = arena.text(self.tokenName)
-            message.n_read_prefixes = self.readPrefixes.count
-            message.read_prefixes = arena.list(self.readPrefixes) { element, arena in element.viewed }
-            message.n_write_prefixes = self.writePrefixes.count
-            message.write_prefixes = arena.list(self.writePrefixes) { element, arena in element.viewed }
             return message
         }
     }
@@ -4214,6 +4149,61 @@ package struct IntroduceResponse: GeneratedMessage, Hashable {
     func cMessage(in arena: inout Arena) -> Kv__IntroduceResponse {
         var message = Self.blank
         message.proof = self.proof.viewed
+        return message
+    }
+}
+
+/// The caller of a forwarded request, as the node that authenticated it knows it. PROTOCOL.md describes its envelope.
+package struct CallerGrant: GeneratedMessage, Hashable {
+    /// The caller's name in the access list.
+    package var name: String
+    /// An empty prefix allows all keys, and an empty list none.
+    package var readPrefixes: [[UInt8]]
+    package var writePrefixes: [[UInt8]]
+
+    package init(
+        name: String = "",
+        readPrefixes: [[UInt8]] = [],
+        writePrefixes: [[UInt8]] = []
+    ) {
+        self.name = name
+        self.readPrefixes = readPrefixes
+        self.writePrefixes = writePrefixes
+    }
+
+    package init(_ message: Kv__CallerGrant) {
+        self.name = String(cString: message.name!)
+        self.readPrefixes = UnsafeBufferPointer(start: message.read_prefixes, count: message.n_read_prefixes).map { [UInt8]($0.view) }
+        self.writePrefixes = UnsafeBufferPointer(start: message.write_prefixes, count: message.n_write_prefixes).map { [UInt8]($0.view) }
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 21
+        count += self.name.utf8.count
+        count += 7 * self.readPrefixes.count
+        for element in self.readPrefixes { count += element.count }
+        count += 7 * self.writePrefixes.count
+        for element in self.writePrefixes { count += element.count }
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__CallerGrant {
+        var message = Kv__CallerGrant()
+        kv__caller_grant__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__CallerGrant {
+        var message = Self.blank
+        message.name = arena.text(self.name)
+        message.n_read_prefixes = self.readPrefixes.count
+        message.read_prefixes = arena.list(self.readPrefixes) { element, arena in element.viewed }
+        message.n_write_prefixes = self.writePrefixes.count
+        message.write_prefixes = arena.list(self.writePrefixes) { element, arena in element.viewed }
         return message
     }
 }

@@ -274,16 +274,7 @@ class ReplicateRequest(_message.Message):
     def __init__(self, shard: _Optional[int] = ..., write_method: _Optional[int] = ..., write: _Optional[bytes] = ...) -> None: ...
 
 class RunRequest(_message.Message):
-    __slots__ = ["acls", "atomic", "call", "commands", "database", "partition", "read_only", "request_id", "resp3", "view", "watched", "with_version"]
-    class Acl(_message.Message):
-        __slots__ = ["read_prefixes", "token_name", "write_prefixes"]
-        READ_PREFIXES_FIELD_NUMBER: _ClassVar[int]
-        TOKEN_NAME_FIELD_NUMBER: _ClassVar[int]
-        WRITE_PREFIXES_FIELD_NUMBER: _ClassVar[int]
-        read_prefixes: _containers.RepeatedScalarFieldContainer[bytes]
-        token_name: str
-        write_prefixes: _containers.RepeatedScalarFieldContainer[bytes]
-        def __init__(self, token_name: _Optional[str] = ..., read_prefixes: _Optional[_Iterable[bytes]] = ..., write_prefixes: _Optional[_Iterable[bytes]] = ...) -> None: ...
+    __slots__ = ["atomic", "call", "commands", "database", "partition", "read_only", "request_id", "resp3", "view", "watched", "with_version"]
     class WatchedKey(_message.Message):
         __slots__ = ["key", "version"]
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -291,7 +282,6 @@ class RunRequest(_message.Message):
         key: bytes
         version: int
         def __init__(self, key: _Optional[bytes] = ..., version: _Optional[int] = ...) -> None: ...
-    ACLS_FIELD_NUMBER: _ClassVar[int]
     ATOMIC_FIELD_NUMBER: _ClassVar[int]
     CALL_FIELD_NUMBER: _ClassVar[int]
     COMMANDS_FIELD_NUMBER: _ClassVar[int]
@@ -303,7 +293,6 @@ class RunRequest(_message.Message):
     VIEW_FIELD_NUMBER: _ClassVar[int]
     WATCHED_FIELD_NUMBER: _ClassVar[int]
     WITH_VERSION_FIELD_NUMBER: _ClassVar[int]
-    acls: _containers.RepeatedCompositeFieldContainer[RunRequest.Acl]
     atomic: bool
     call: CallId
     commands: bytes
@@ -315,7 +304,7 @@ class RunRequest(_message.Message):
     view: int
     watched: _containers.RepeatedCompositeFieldContainer[RunRequest.WatchedKey]
     with_version: bool
-    def __init__(self, database: _Optional[int] = ..., commands: _Optional[bytes] = ..., partition: _Optional[int] = ..., view: _Optional[int] = ..., call: _Optional[_Union[CallId, _Mapping]] = ..., request_id: _Optional[str] = ..., resp3: bool = ..., atomic: bool = ..., read_only: bool = ..., with_version: bool = ..., watched: _Optional[_Iterable[_Union[RunRequest.WatchedKey, _Mapping]]] = ..., acls: _Optional[_Iterable[_Union[RunRequest.Acl, _Mapping]]] = ...) -> None: ...
+    def __init__(self, database: _Optional[int] = ..., commands: _Optional[bytes] = ..., partition: _Optional[int] = ..., view: _Optional[int] = ..., call: _Optional[_Union[CallId, _Mapping]] = ..., request_id: _Optional[str] = ..., resp3: bool = ..., atomic: bool = ..., read_only: bool = ..., with_version: bool = ..., watched: _Optional[_Iterable[_Union[RunRequest.WatchedKey, _Mapping]]] = ...) -> None: ...
 
 class ScanRequest(_message.Message):
     __slots__ = ["keys_only", "max_page_bytes", "page_token", "prefix"]

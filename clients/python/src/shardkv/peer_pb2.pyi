@@ -5,6 +5,16 @@ from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Map
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
+class CallerGrant(_message.Message):
+    __slots__ = ["name", "read_prefixes", "write_prefixes"]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    READ_PREFIXES_FIELD_NUMBER: _ClassVar[int]
+    WRITE_PREFIXES_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    read_prefixes: _containers.RepeatedScalarFieldContainer[bytes]
+    write_prefixes: _containers.RepeatedScalarFieldContainer[bytes]
+    def __init__(self, name: _Optional[str] = ..., read_prefixes: _Optional[_Iterable[bytes]] = ..., write_prefixes: _Optional[_Iterable[bytes]] = ...) -> None: ...
+
 class GatherRequest(_message.Message):
     __slots__ = ["after", "shard", "view", "views"]
     AFTER_FIELD_NUMBER: _ClassVar[int]

@@ -24,7 +24,7 @@ struct LoadObserver {
     /// Samples a request if one is due. Call it for every request.
     @inline(__always)
     mutating func note(
-        _ request: UnsafePointer<RequestFrame>,
+        _ request: UnsafePointer<NodeRequest>,
         _ command: @autoclosure () -> Command,
         now: MonotonicTime
     ) {
@@ -42,7 +42,7 @@ struct LoadObserver {
     mutating func maintain(now: MonotonicTime) { schedule.adapt(now: now) }
 
     @inline(never)
-    private mutating func sample(_ request: RequestFrame, _ command: Command, now: MonotonicTime) {
+    private mutating func sample(_ request: NodeRequest, _ command: Command, now: MonotonicTime) {
         schedule.planNext()
         // Skip requests from other nodes, because the forwarding node has already counted them.
         if access.isMember(request.connection) { return }
@@ -65,7 +65,7 @@ struct LoadObserver {
     }
 
     @inline(never)
-    private mutating func noteLoopWait(of request: RequestFrame, _ command: Command, now: MonotonicTime) {
+    private mutating func noteLoopWait(of request: NodeRequest, _ command: Command, now: MonotonicTime) {
         if request.method.isForMembers { return }
         isLoopWaitNew = false
         let milliseconds = loopWaitMilliseconds

@@ -2,8 +2,8 @@ import KVCore
 import Synchronization
 
 /// The queues of callers that wait for locks at a primary, ordered by ticket (rule L1 of docs/replication.md). A ticket
-/// is the time at which a caller first asked for the lock. The queues are not replicated: after a failover, the callers
-/// retry with their tickets.
+/// is the time at which a caller first asked for the lock, which `LockTickets` signs. The queues are not replicated:
+/// after a failover, the callers retry with their tickets.
 final class LockQueues: Sendable {
     struct Place: Sendable {
         let ticket: UInt64
@@ -16,7 +16,7 @@ final class LockQueues: Sendable {
         fileprivate(set) var arrival: UInt64 = 0
 
         fileprivate var rank: Rank { Rank(ticket: ticket, arrival: arrival) }
-        fileprivate var name: [UInt64]? { call.isNone ? nil : [call.client, call.number] }
+        fileprivate var name: [UInt64]? { call.isNone ? nil : [call.owner.rawValue, call.client, call.number] }
 
         func isSame(as other: Place) -> Bool { mailbox === other.mailbox && waiter == other.waiter }
         func wake() { mailbox.post(.wake(waiter: waiter)) }

@@ -40,7 +40,7 @@ final class LockService {
 
     /// Executes a Lock whose wait is over, at the end of an iteration of the event loop.
     /// - Parameter hasTurn: whether the waiter is the first in its queue, and so may take the lock if that is free.
-    func execute(_ lock: LockRequest, _ frame: RequestFrame, of shard: Int, hasTurn: Bool, now: MonotonicTime) {
+    func execute(_ lock: LockRequest, _ frame: NodeRequest, of shard: Int, hasTurn: Bool, now: MonotonicTime) {
         let output = waiting.room.output
         defer { output.clear() }
         // The time spent waiting for a lock does not count as latency.

@@ -12,7 +12,7 @@ final class LockWaiter: Waiter {
 
     private let lock: LockRequest
     /// The request's frame, without its payload.
-    private let frame: RequestFrame
+    private let frame: NodeRequest
     private let shard: Int
     private let address: ReplyAddress
     private unowned let service: LockService
@@ -28,7 +28,7 @@ final class LockWaiter: Waiter {
 
     init(
         _ lock: LockRequest,
-        _ frame: RequestFrame,
+        _ frame: NodeRequest,
         of shard: Int,
         in room: WaitingRoom,
         service: LockService,
@@ -45,8 +45,8 @@ final class LockWaiter: Waiter {
         deadline = frame.timeoutMilliseconds == 0 ? nil : now + UInt64(frame.timeoutMilliseconds)
         repeatAt = isForwarded ? latestEnd : .max
         place = LockQueues.Place(
-            ticket: lock.ticket != 0 ? lock.ticket : loop.node.lockQueues.nextTicket(wall: loop.node.environment.wall),
-            call: loop.node.ablations.contains(.lockRetry) ? .none : lock.callerID,
+            ticket: loop.node.lockTicket(lock.ticket, for: lock.key, of: frame.caller).time,
+            call: loop.node.ablations.contains(.lockRetry) ? .none : frame.owned(lock.callerID),
             waitEnd: isForwarded ? waitEnd : min(waitEnd, latestEnd),
             mailbox: room.mailbox,
             waiter: 0
@@ -102,9 +102,10 @@ final class LockWaiter: Waiter {
     /// Executes the request. The waiter leaves the queue only afterwards, so that its successor finds the lock taken.
     private func execute(_ isFirst: Bool, now: MonotonicTime) {
         var request = lock
-        request.ticket = place.ticket
+        let tickets = LockTickets(secret: loop.node.context.secret, caller: self.frame.caller.id, key: lock.key)
+        request.ticket = tickets.ticket(for: place.ticket)
         request.waitMilliseconds = interruption == nil ? Int(place.waitEnd.milliseconds(since: now)) : 0
-        var frame = frame
+        var frame = self.frame
         frame.timeoutMilliseconds = deadline.map { UInt32(clamping: max(1, $0.milliseconds(since: now))) } ?? 0
         room.remove(self)
         service.execute(request, frame, of: shard, hasTurn: isFirst, now: now)
@@ -134,19 +135,4 @@ final class ForwardedLock: Waiter {
 extension RPCError {
     /// Tells a node that forwarded a Lock to retry at once. The primary sends it before that request times out (L3).
     static let lockIsHeld = RPCError(.unavailable, "the lock has another owner: retry", reason: .lockIsHeld)
-}
-
-extension RequestFrame {
-    /// Returns a copy of the frame with a different payload.
-    func with(payload: UnsafeRawBufferPointer) -> RequestFrame {
-        var frame = RequestFrame(
-            method: method,
-            requestID: requestID,
-            timeoutMilliseconds: timeoutMilliseconds,
-            payload: payload,
-            connection: connection
-        )
-        frame.isRouted = isRouted
-        return frame
-    }
 }

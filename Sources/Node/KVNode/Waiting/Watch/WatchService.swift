@@ -11,7 +11,7 @@ struct WatchService {
     init(_ loop: LoopContext, waiting: LazyWaitingRoom) { (self.loop, self.waiting) = (loop, waiting) }
 
     /// Resumes the watcher that answered the caller's previous request, or creates one.
-    func watch(_ frame: RequestFrame, now: MonotonicTime) throws(RPCError) {
+    func watch(_ frame: NodeRequest, now: MonotonicTime) throws(RPCError) {
         let request = try WatchRequest(decoding: frame.payload)
         let shards = try loop.shards(of: request.key, isPrefix: request.isPrefix, for: .watch)
         guard !request.isPrefix || request.key.count <= Interests.maxPrefixBytes else {
@@ -26,7 +26,7 @@ struct WatchService {
             ^ (request.isPrefix ? 1 : 0)
         let room = waiting.room
         let cursor = try cursor(of: request, check: check, shards: shards)
-        var watcher = room.restingWatchers.removeValue(forKey: cursor.name)
+        var watcher = room.restingWatchers.removeValue(forKey: cursor.name(for: frame.caller))
         if let resting = watcher, !resting.expects(request) {
             room.remove(resting)
             watcher = nil
@@ -36,7 +36,7 @@ struct WatchService {
             throw Refusal.tooManyWaiters.error(method: .watch, node: node)
         }
         let interest = room.interests.interest(in: request.key, isPrefix: request.isPrefix, shards: shards, now: now)
-        (watcher ?? Watcher(cursor, of: interest, check: check, in: room, now: now))
+        (watcher ?? Watcher(cursor, of: interest, check: check, for: frame.caller, in: room, now: now))
             .begin(request, frame, of: interest, now: now)
     }
 
@@ -65,7 +65,7 @@ struct WatchService {
 }
 
 extension WatchCursor {
-    /// The key under which a node keeps the cursor's watcher. It differs for a relayed cursor, because a node may serve
-    /// the same watch both directly and for another node.
-    var name: UInt64 { isRelayed ? ~id : id }
+    /// The key under which a node keeps the cursor's watcher. It differs for each caller, and for a relayed cursor,
+    /// because a node may serve the same watch both directly and for another node.
+    func name(for caller: Caller) -> UInt64 { (isRelayed ? ~id : id) ^ caller.id.rawValue }
 }

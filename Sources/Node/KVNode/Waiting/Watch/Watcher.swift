@@ -67,6 +67,7 @@ final class Watcher: Waiter {
     private static let maxCopies = 4
 
     private let id: UInt64
+    private let caller: Caller
     private let isRelayed: Bool
     private let check: UInt32
     private let beganAt: MonotonicTime
@@ -87,9 +88,17 @@ final class Watcher: Waiter {
     private var expiresAt = MonotonicTime.max
     private var isLost = false
 
-    init(_ cursor: WatchCursor, of interest: Interest, check: UInt32, in room: WaitingRoom, now: MonotonicTime) {
+    init(
+        _ cursor: WatchCursor,
+        of interest: Interest,
+        check: UInt32,
+        for caller: Caller,
+        in room: WaitingRoom,
+        now: MonotonicTime
+    ) {
         (id, isRelayed, beganAt) = (cursor.id, cursor.isRelayed, now)
         self.check = check
+        self.caller = caller
         self.interest = interest
         parts = cursor.shards.map { Part(shard: $0.number, position: $0.position) }
         nextPart = Int(room.random.next() % UInt64(parts.count))
@@ -98,7 +107,7 @@ final class Watcher: Waiter {
     }
 
     private var node: Node { room.loop.node }
-    private var name: UInt64 { WatchCursor(id: id, isRelayed: isRelayed, shards: []).name }
+    private var name: UInt64 { WatchCursor(id: id, isRelayed: isRelayed, shards: []).name(for: caller) }
     /// Whether the starting version is known for every shard.
     private var hasBegun: Bool { !parts.contains { $0.position.isFromNow } }
 
@@ -110,7 +119,7 @@ final class Watcher: Waiter {
     /// Whether the request continues from the cursor of this watcher's last answer.
     func expects(_ request: WatchRequest) -> Bool { request.cursor == issued && request.key == interest.key }
 
-    func begin(_ request: WatchRequest, _ frame: RequestFrame, of interest: Interest, now: MonotonicTime) {
+    func begin(_ request: WatchRequest, _ frame: NodeRequest, of interest: Interest, now: MonotonicTime) {
         self.interest = interest
         issued = request.cursor
         let asked = UInt64(clamping: request.waitMilliseconds)
@@ -311,7 +320,8 @@ final class Watcher: Waiter {
         // Read the key at the primary, which makes it write the tombstone for the expired value.
         guard let primary = room.route(of: shard).members.first else { return }
         let get = GetRequest(key: interest.key, metadataOnly: true, view: View.Number.unknown)
-        node.environment.send(get, to: primary, timeoutMilliseconds: UInt32(node.times.silence)) { _ in }
+        node.environment.forward(get, for: caller, to: primary, timeoutMilliseconds: UInt32(node.times.silence)) { _ in
+        }
     }
 
     private func add(_ batch: Batch) {
@@ -389,7 +399,12 @@ final class Watcher: Waiter {
                 cursor: cursor(of: indices, isRelayed: true),
                 waitMilliseconds: Int(wait)
             )
-            node.environment.send(request, to: name, timeoutMilliseconds: UInt32(wait + node.times.bulk)) {
+            node.environment.forward(
+                request,
+                for: caller,
+                to: name,
+                timeoutMilliseconds: UInt32(wait + node.times.bulk)
+            ) {
                 [mailbox = room.mailbox, number, lastRequest] in
                 mailbox.post(.relayed(waiter: number, request: lastRequest, $0))
             }

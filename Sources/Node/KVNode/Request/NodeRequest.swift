@@ -1,0 +1,43 @@
+import KVCore
+import KVWire
+
+/// A request together with its caller, as `AccessControl` makes it from a frame. The caller stays the same while the
+/// request waits, even if its connection presents another token.
+struct NodeRequest {
+    let method: Method
+    /// Whether the caller leaves routing to the node.
+    let isRouted: Bool
+    /// Whether a node that forwarded the request has assigned its call id.
+    var hasNodeCall = false
+    let requestID: UInt32
+    /// How long the caller will wait, or 0 if it set no timeout.
+    var timeoutMilliseconds: UInt32
+    /// The encoded request, without an envelope. It is valid only during the handler's call.
+    var payload: UnsafeRawBufferPointer
+    let connection: UInt64
+    var caller: Caller
+
+    @inline(__always)
+    init(_ frame: RequestFrame, from caller: Caller) {
+        (method, isRouted, requestID) = (frame.method, frame.isRouted, frame.requestID)
+        (timeoutMilliseconds, payload, connection) = (frame.timeoutMilliseconds, frame.payload, frame.connection)
+        self.caller = caller
+    }
+
+    /// Binds the call id from this request's payload to its owner, so that it cannot name another caller's call or
+    /// lane.
+    @inline(__always)
+    func owned(_ call: CallID) -> CallID {
+        var call = call
+        call.owner = hasNodeCall ? .nodes : caller.id
+        if call.lane != 0 { call.lane ^= call.owner.rawValue }
+        return call
+    }
+
+    /// Returns a copy with a different payload.
+    func with(payload: UnsafeRawBufferPointer) -> NodeRequest {
+        var request = self
+        request.payload = payload
+        return request
+    }
+}
