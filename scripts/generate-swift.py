@@ -50,7 +50,6 @@ FIELD_NAMES = {
     "RecoverResponse.message": "text",
     "RemovalReport.in_force": "isInForce",
     "ShardStatus.epoch": "view",
-    "StoreRequest.flush": "flushes",
     "StoreRequest.now_ms": "now",
     "View.epoch": "number",
     "WatchResponse.existing_complete": "isExistingComplete",

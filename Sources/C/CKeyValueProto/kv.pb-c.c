@@ -3845,7 +3845,7 @@ const ProtobufCMessageDescriptor kv__watch_response__descriptor =
   (ProtobufCMessageInit) kv__watch_response__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__get_shard_contents_request__field_descriptors[5] =
+static const ProtobufCFieldDescriptor kv__get_shard_contents_request__field_descriptors[6] =
 {
   {
     "shard",
@@ -3907,6 +3907,18 @@ static const ProtobufCFieldDescriptor kv__get_shard_contents_request__field_desc
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "stale_allowed",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetShardContentsRequest, stale_allowed),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__get_shard_contents_request__field_indices_by_name[] = {
   3,   /* field[3] = copy */
@@ -3914,11 +3926,12 @@ static const unsigned kv__get_shard_contents_request__field_indices_by_name[] = 
   1,   /* field[1] = page_token */
   0,   /* field[0] = shard */
   4,   /* field[4] = snapshot */
+  5,   /* field[5] = stale_allowed */
 };
 static const ProtobufCIntRange kv__get_shard_contents_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 5 }
+  { 0, 6 }
 };
 const ProtobufCMessageDescriptor kv__get_shard_contents_request__descriptor =
 {
@@ -3928,7 +3941,7 @@ const ProtobufCMessageDescriptor kv__get_shard_contents_request__descriptor =
   "Kv__GetShardContentsRequest",
   "kv",
   sizeof(Kv__GetShardContentsRequest),
-  5,
+  6,
   kv__get_shard_contents_request__field_descriptors,
   kv__get_shard_contents_request__field_indices_by_name,
   1,  kv__get_shard_contents_request__number_ranges,

@@ -367,6 +367,102 @@ void   kv__store_response__free_unpacked
   assert(message->base.descriptor == &kv__store_response__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
+void   kv__report_flushes_request__flush__init
+                     (Kv__ReportFlushesRequest__Flush         *message)
+{
+  static const Kv__ReportFlushesRequest__Flush init_value = KV__REPORT_FLUSHES_REQUEST__FLUSH__INIT;
+  *message = init_value;
+}
+void   kv__report_flushes_request__init
+                     (Kv__ReportFlushesRequest         *message)
+{
+  static const Kv__ReportFlushesRequest init_value = KV__REPORT_FLUSHES_REQUEST__INIT;
+  *message = init_value;
+}
+size_t kv__report_flushes_request__get_packed_size
+                     (const Kv__ReportFlushesRequest *message)
+{
+  assert(message->base.descriptor == &kv__report_flushes_request__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t kv__report_flushes_request__pack
+                     (const Kv__ReportFlushesRequest *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &kv__report_flushes_request__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t kv__report_flushes_request__pack_to_buffer
+                     (const Kv__ReportFlushesRequest *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &kv__report_flushes_request__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Kv__ReportFlushesRequest *
+       kv__report_flushes_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Kv__ReportFlushesRequest *)
+     protobuf_c_message_unpack (&kv__report_flushes_request__descriptor,
+                                allocator, len, data);
+}
+void   kv__report_flushes_request__free_unpacked
+                     (Kv__ReportFlushesRequest *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &kv__report_flushes_request__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   kv__report_flushes_response__init
+                     (Kv__ReportFlushesResponse         *message)
+{
+  static const Kv__ReportFlushesResponse init_value = KV__REPORT_FLUSHES_RESPONSE__INIT;
+  *message = init_value;
+}
+size_t kv__report_flushes_response__get_packed_size
+                     (const Kv__ReportFlushesResponse *message)
+{
+  assert(message->base.descriptor == &kv__report_flushes_response__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t kv__report_flushes_response__pack
+                     (const Kv__ReportFlushesResponse *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &kv__report_flushes_response__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t kv__report_flushes_response__pack_to_buffer
+                     (const Kv__ReportFlushesResponse *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &kv__report_flushes_response__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Kv__ReportFlushesResponse *
+       kv__report_flushes_response__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Kv__ReportFlushesResponse *)
+     protobuf_c_message_unpack (&kv__report_flushes_response__descriptor,
+                                allocator, len, data);
+}
+void   kv__report_flushes_response__free_unpacked
+                     (Kv__ReportFlushesResponse *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &kv__report_flushes_response__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 void   kv__gather_request__init
                      (Kv__GatherRequest         *message)
 {
@@ -1033,7 +1129,7 @@ const ProtobufCMessageDescriptor kv__heartbeat_request__descriptor =
   (ProtobufCMessageInit) kv__heartbeat_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__heartbeat_response__field_descriptors[18] =
+static const ProtobufCFieldDescriptor kv__heartbeat_response__field_descriptors[17] =
 {
   {
     "process",
@@ -1114,18 +1210,6 @@ static const ProtobufCFieldDescriptor kv__heartbeat_response__field_descriptors[
     PROTOBUF_C_TYPE_BOOL,
     0,   /* quantifier_offset */
     offsetof(Kv__HeartbeatResponse, has_room),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "unflushed_ms",
-    8,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_FIXED64,
-    0,   /* quantifier_offset */
-    offsetof(Kv__HeartbeatResponse, unflushed_ms),
     NULL,
     NULL,
     0,             /* flags */
@@ -1253,29 +1337,29 @@ static const ProtobufCFieldDescriptor kv__heartbeat_response__field_descriptors[
   },
 };
 static const unsigned kv__heartbeat_response__field_indices_by_name[] = {
-  17,   /* field[17] = calls_crowded */
+  16,   /* field[16] = calls_crowded */
   4,   /* field[4] = change */
-  15,   /* field[15] = copying */
-  14,   /* field[14] = disk_fails */
-  9,   /* field[9] = down */
-  13,   /* field[13] = flush_ms */
+  14,   /* field[14] = copying */
+  13,   /* field[13] = disk_fails */
+  8,   /* field[8] = down */
+  12,   /* field[12] = flush_ms */
   2,   /* field[2] = granted */
   6,   /* field[6] = has_room */
   1,   /* field[1] = incarnation */
-  10,   /* field[10] = late */
-  8,   /* field[8] = leaving */
-  16,   /* field[16] = memory_percent */
-  12,   /* field[12] = padding */
+  9,   /* field[9] = late */
+  7,   /* field[7] = leaving */
+  15,   /* field[15] = memory_percent */
+  11,   /* field[11] = padding */
   0,   /* field[0] = process */
-  11,   /* field[11] = slow */
-  7,   /* field[7] = unflushed_ms */
+  10,   /* field[10] = slow */
   3,   /* field[3] = views */
   5,   /* field[5] = wall_ms */
 };
-static const ProtobufCIntRange kv__heartbeat_response__number_ranges[1 + 1] =
+static const ProtobufCIntRange kv__heartbeat_response__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 18 }
+  { 9, 7 },
+  { 0, 17 }
 };
 const ProtobufCMessageDescriptor kv__heartbeat_response__descriptor =
 {
@@ -1285,14 +1369,14 @@ const ProtobufCMessageDescriptor kv__heartbeat_response__descriptor =
   "Kv__HeartbeatResponse",
   "kv",
   sizeof(Kv__HeartbeatResponse),
-  18,
+  17,
   kv__heartbeat_response__field_descriptors,
   kv__heartbeat_response__field_indices_by_name,
-  1,  kv__heartbeat_response__number_ranges,
+  2,  kv__heartbeat_response__number_ranges,
   (ProtobufCMessageInit) kv__heartbeat_response__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__store_request__field_descriptors[4] =
+static const ProtobufCFieldDescriptor kv__store_request__field_descriptors[3] =
 {
   {
     "runs",
@@ -1319,18 +1403,6 @@ static const ProtobufCFieldDescriptor kv__store_request__field_descriptors[4] =
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "flush",
-    3,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
-    0,   /* quantifier_offset */
-    offsetof(Kv__StoreRequest, flush),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
     "views",
     4,
     PROTOBUF_C_LABEL_REPEATED,
@@ -1344,15 +1416,15 @@ static const ProtobufCFieldDescriptor kv__store_request__field_descriptors[4] =
   },
 };
 static const unsigned kv__store_request__field_indices_by_name[] = {
-  2,   /* field[2] = flush */
   1,   /* field[1] = now_ms */
   0,   /* field[0] = runs */
-  3,   /* field[3] = views */
+  2,   /* field[2] = views */
 };
-static const ProtobufCIntRange kv__store_request__number_ranges[1 + 1] =
+static const ProtobufCIntRange kv__store_request__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 4, 2 },
+  { 0, 3 }
 };
 const ProtobufCMessageDescriptor kv__store_request__descriptor =
 {
@@ -1362,10 +1434,10 @@ const ProtobufCMessageDescriptor kv__store_request__descriptor =
   "Kv__StoreRequest",
   "kv",
   sizeof(Kv__StoreRequest),
-  4,
+  3,
   kv__store_request__field_descriptors,
   kv__store_request__field_indices_by_name,
-  1,  kv__store_request__number_ranges,
+  2,  kv__store_request__number_ranges,
   (ProtobufCMessageInit) kv__store_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -1405,6 +1477,126 @@ const ProtobufCMessageDescriptor kv__store_response__descriptor =
   kv__store_response__field_indices_by_name,
   1,  kv__store_response__number_ranges,
   (ProtobufCMessageInit) kv__store_response__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__report_flushes_request__flush__field_descriptors[2] =
+{
+  {
+    "shard",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_INT32,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ReportFlushesRequest__Flush, shard),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "version",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ReportFlushesRequest__Flush, version),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__report_flushes_request__flush__field_indices_by_name[] = {
+  0,   /* field[0] = shard */
+  1,   /* field[1] = version */
+};
+static const ProtobufCIntRange kv__report_flushes_request__flush__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor kv__report_flushes_request__flush__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.ReportFlushesRequest.Flush",
+  "Flush",
+  "Kv__ReportFlushesRequest__Flush",
+  "kv",
+  sizeof(Kv__ReportFlushesRequest__Flush),
+  2,
+  kv__report_flushes_request__flush__field_descriptors,
+  kv__report_flushes_request__flush__field_indices_by_name,
+  1,  kv__report_flushes_request__flush__number_ranges,
+  (ProtobufCMessageInit) kv__report_flushes_request__flush__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__report_flushes_request__field_descriptors[2] =
+{
+  {
+    "node",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ReportFlushesRequest, node),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "flushes",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Kv__ReportFlushesRequest, n_flushes),
+    offsetof(Kv__ReportFlushesRequest, flushes),
+    &kv__report_flushes_request__flush__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__report_flushes_request__field_indices_by_name[] = {
+  1,   /* field[1] = flushes */
+  0,   /* field[0] = node */
+};
+static const ProtobufCIntRange kv__report_flushes_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor kv__report_flushes_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.ReportFlushesRequest",
+  "ReportFlushesRequest",
+  "Kv__ReportFlushesRequest",
+  "kv",
+  sizeof(Kv__ReportFlushesRequest),
+  2,
+  kv__report_flushes_request__field_descriptors,
+  kv__report_flushes_request__field_indices_by_name,
+  1,  kv__report_flushes_request__number_ranges,
+  (ProtobufCMessageInit) kv__report_flushes_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+#define kv__report_flushes_response__field_descriptors NULL
+#define kv__report_flushes_response__field_indices_by_name NULL
+#define kv__report_flushes_response__number_ranges NULL
+const ProtobufCMessageDescriptor kv__report_flushes_response__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.ReportFlushesResponse",
+  "ReportFlushesResponse",
+  "Kv__ReportFlushesResponse",
+  "kv",
+  sizeof(Kv__ReportFlushesResponse),
+  0,
+  kv__report_flushes_response__field_descriptors,
+  kv__report_flushes_response__field_indices_by_name,
+  0,  kv__report_flushes_response__number_ranges,
+  (ProtobufCMessageInit) kv__report_flushes_response__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor kv__gather_request__field_descriptors[4] =
@@ -1969,7 +2161,7 @@ const ProtobufCMessageDescriptor kv__get_commits_response__descriptor =
   (ProtobufCMessageInit) kv__get_commits_response__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCMethodDescriptor kv__peer_service__method_descriptors[6] =
+static const ProtobufCMethodDescriptor kv__peer_service__method_descriptors[7] =
 {
   { "Introduce", &kv__introduce_request__descriptor, &kv__introduce_response__descriptor },
   { "Heartbeat", &kv__heartbeat_request__descriptor, &kv__heartbeat_response__descriptor },
@@ -1977,6 +2169,7 @@ static const ProtobufCMethodDescriptor kv__peer_service__method_descriptors[6] =
   { "Gather", &kv__gather_request__descriptor, &kv__gather_response__descriptor },
   { "GetPositions", &kv__get_positions_request__descriptor, &kv__get_positions_response__descriptor },
   { "GetCommits", &kv__get_commits_request__descriptor, &kv__get_commits_response__descriptor },
+  { "ReportFlushes", &kv__report_flushes_request__descriptor, &kv__report_flushes_response__descriptor },
 };
 const unsigned kv__peer_service__method_indices_by_name[] = {
   3,        /* Gather */
@@ -1984,6 +2177,7 @@ const unsigned kv__peer_service__method_indices_by_name[] = {
   4,        /* GetPositions */
   1,        /* Heartbeat */
   0,        /* Introduce */
+  6,        /* ReportFlushes */
   2         /* Store */
 };
 const ProtobufCServiceDescriptor kv__peer_service__descriptor =
@@ -1993,7 +2187,7 @@ const ProtobufCServiceDescriptor kv__peer_service__descriptor =
   "PeerService",
   "Kv__PeerService",
   "kv",
-  6,
+  7,
   kv__peer_service__method_descriptors,
   kv__peer_service__method_indices_by_name
 };
@@ -2044,6 +2238,14 @@ void kv__peer_service__get_commits(ProtobufCService *service,
 {
   assert(service->descriptor == &kv__peer_service__descriptor);
   service->invoke(service, 5, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
+void kv__peer_service__report_flushes(ProtobufCService *service,
+                                      const Kv__ReportFlushesRequest *input,
+                                      Kv__ReportFlushesResponse_Closure closure,
+                                      void *closure_data)
+{
+  assert(service->descriptor == &kv__peer_service__descriptor);
+  service->invoke(service, 6, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void kv__peer_service__init (Kv__PeerService_Service *service,
                              Kv__PeerService_ServiceDestroy destroy)

@@ -12,7 +12,7 @@ struct Knowledge: Sendable {
     var grants: Grants
     var registry: RegistryContact
     var wall = WallTime.zero
-    var disk = DiskCondition()
+    var disk = DiskCondition.good
     /// Whether the cluster's durability level is `durable`.
     var isDurable = false
     /// The period from the start of this process's shutdown to its exit deadline, or nil if it is not shutting down.
@@ -55,15 +55,8 @@ struct Knowledge: Sendable {
     /// Whether the shard map assigns the shard to this node, and this process is not shutting down.
     func wants(_ shard: Int) -> Bool { !isLeaving && roster.owners(of: shard).contains(node) }
 
-    /// Whether the named node may leave the shard if its disk fails. Enough in-sync replicas with good disks must
-    /// remain (rule R17 of docs/replication.md).
-    func mayLeaveForDisk(_ name: String, _ view: ShardView) -> Bool {
-        guard roster.hasDisk(name), keeps(.failedDisk) else { return false }
-        if view.joiner(name) != nil { return true }
-        let good = view.members.count { member in
-            let isBehind = member.node == node ? disk.isBehind : links.condition(of: member.node).isDiskBehind
-            return member.node != name && member.hasDisk && !isBehind
-        }
-        return good >= max(1, view.minMembers)
+    /// Whether the named node's disk has failed (rule R17 of docs/replication.md).
+    func diskFails(at name: String) -> Bool {
+        name == node ? disk == .failed : links.condition(of: name).diskFails
     }
 }

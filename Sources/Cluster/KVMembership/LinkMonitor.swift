@@ -13,8 +13,8 @@ struct LinkMonitor: Sendable {
         var hasRoom = true
         /// Whether the node is shutting down.
         var isLeaving = false
-        /// Whether the node's disk lags too far behind its memory to make new writes durable.
-        var isDiskBehind = false
+        /// Whether the node's disk has failed.
+        var diskFails = false
     }
 
     /// The resource usage that a node reports. Unlike a `Condition`, it does not affect any shard's membership.
@@ -24,7 +24,6 @@ struct LinkMonitor: Sendable {
         var isCopying = false
         var memoryPercent = 0
         var hasCrowdedCalls = false
-        var flushMilliseconds = 0
     }
 
     /// One node's measurements of its links to the other nodes.
@@ -277,8 +276,7 @@ struct LinkMonitor: Sendable {
             diskFails: answer.diskFails,
             isCopying: answer.isCopying,
             memoryPercent: answer.memoryPercent,
-            hasCrowdedCalls: answer.callsCrowded,
-            flushMilliseconds: answer.flushMilliseconds
+            hasCrowdedCalls: answer.callsCrowded
         )
 
         let hasLearned = news.isNewProcess || !answer.views.isEmpty
@@ -288,7 +286,7 @@ struct LinkMonitor: Sendable {
         let condition = Condition(
             hasRoom: answer.hasRoom,
             isLeaving: answer.isLeaving,
-            isDiskBehind: answer.unflushedMilliseconds > times.diskLag
+            diskFails: answer.diskFails
         )
         news.hasNewCondition = exchange(&link.condition, with: condition) != condition
 

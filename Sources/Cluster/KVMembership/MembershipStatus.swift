@@ -81,7 +81,6 @@ package struct MembershipStatus: Sendable {
     }
 
     /// How long another node's disk has lately taken to flush durable writes.
-    package func flushMilliseconds(of node: String) -> Int { links.capacity(of: node).flushMilliseconds }
 
     /// How far the peer's wall clock is ahead of this node's, in milliseconds, or nil if it has never answered.
     package func clockAhead(of node: String) -> Int64? { links.clockAhead(of: node) }

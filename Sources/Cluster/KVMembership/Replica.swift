@@ -119,8 +119,6 @@ struct Replica: Sendable {
     private(set) var role: Role
     /// The view in which this node's replica joined, or 0 if the node has no replica.
     private(set) var joined: UInt64 = 0
-    /// Whether the disk has failed a durable write. The replica then leaves once the shard can do without it (R17).
-    private(set) var hasFailedDisk = false
     /// The last backoff before rejoining the shard, in milliseconds. It doubles if the replica is soon dropped again.
     private var rejoinPause: UInt64 = 0
 
@@ -237,7 +235,7 @@ struct Replica: Sendable {
             rejoinPause = wasSteady ? 0 : min(longest, max(rejoin.lowerBound, 2 * rejoinPause))
             next.joinAt = known.now + rejoinPause
         }
-        (role, joined, hasFailedDisk) = (.outside(next), 0, false)
+        (role, joined) = (.outside(next), 0)
     }
 
     /// Makes this node the active primary, once it has the uncommitted entries of all other replicas (S7).
@@ -252,6 +250,4 @@ struct Replica: Sendable {
         if case .handingOver(let since)? = member?.duty, view > since { member?.duty = .follower }
     }
 
-    /// Records a disk failure. Returns true if the node has a replica that was not yet marked as failed.
-    mutating func noteFailedDisk() -> Bool { joined > 0 && !exchange(&hasFailedDisk, with: true) }
 }

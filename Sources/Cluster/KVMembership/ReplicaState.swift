@@ -49,12 +49,12 @@ package struct ReplicaState: Sendable, Hashable {
     package var durableWrites = ShardView.DurableWrites.onRequest
     /// The other replicas' nodes.
     package var others: [String] = []
-    /// The other replicas that have no disk, and those that stay in the shard although their disk is failing.
+    /// The other replicas that have no disk.
     package var withoutDisk: [String] = []
-    package var withFailingDisk: [String] = []
-    /// Whether this replica may leave the shard if its disk fails, and which other replicas may (R17).
-    package var mayLeave = false
-    package var othersThatMayLeave: [String] = []
+    /// How many members must flush an entry for its commit, or 0 if the view is not durable (S3).
+    package var flushes = 0
+    /// Why too few of the members' disks work for a commit, or nil if enough of them do (R17).
+    package var lackOfDisks: String?
     /// The replicas and addresses to which clients are redirected.
     package var redirect: View
 
@@ -70,7 +70,6 @@ package struct ReplicaState: Sendable, Hashable {
             return
         }
         let others = replica.others(than: known.node).map(\.node)
-        let leaving = others.filter { known.mayLeaveForDisk($0, shardView) }
         role = ReplicaRole(
             isMember: replica.member != nil,
             isPrimary: replica.primary != nil && !isBeingDropped,
@@ -84,8 +83,13 @@ package struct ReplicaState: Sendable, Hashable {
         durableWrites = replica.primary.map { $0.raise != .none } == true ? .all : shardView.durableWrites
         self.others = others
         withoutDisk = others.filter { !known.roster.hasDisk($0) }
-        withFailingDisk = others.filter { known.links.condition(of: $0).isDiskBehind && !leaving.contains($0) }
-        (mayLeave, othersThatMayLeave) = (known.mayLeaveForDisk(known.node, shardView), leaving)
+        let count = shardView.members.count
+        flushes = durableWrites == .all ? max(count - 1, shardView.minMembers, min(count, 2)) : 0
+        let failed = shardView.members.filter { !$0.hasDisk || known.diskFails(at: $0.node) }.map(\.node)
+        if !failed.isEmpty, shardView.members.count - failed.count < flushes {
+            lackOfDisks =
+                "shard \(replica.shard) takes no durable writes, because the disk is full, failing or missing on \(failed.listed): see shardkv status"
+        }
     }
 }
 

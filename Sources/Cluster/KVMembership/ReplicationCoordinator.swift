@@ -200,7 +200,6 @@ package struct ReplicationCoordinator: Sendable {
         case .disk(let condition):
             known.disk = condition
             markAll()
-        case .diskFailed(let shards): for shard in shards where self[shard].noteFailedDisk() { queue.mark(shard) }
         case .flushed(let shard, let view, let isDone):
             guard self[shard].view?.number == view, self[shard].primary?.raise == .flushing else { return }
             let retryAt = now + known.times.heartbeat
@@ -226,7 +225,7 @@ package struct ReplicationCoordinator: Sendable {
         let (roster, names) = (known.roster, nodesInViews.names)
         output.actions += known.links.tick(roster, isInView: names.contains).map { .report($0) }
         known.capacity = LinkMonitor.Capacity(
-            diskFails: !known.disk.works,
+            diskFails: known.disk == .failed,
             isCopying: copying.contains { self[$0].joiner?.faults ?? 0 < Self.maxCopyFaults },
             memoryPercent: memoryPercent
         )

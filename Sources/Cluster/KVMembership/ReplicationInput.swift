@@ -42,8 +42,6 @@ package enum ReplicationInput: Sendable {
     case answered(node: String)
     /// The condition of this node's disk has changed.
     case disk(DiskCondition)
-    /// The durable writes of these shards have failed or stalled on this node's disk.
-    case diskFailed([Int])
     /// The outcome of the action `flush`. `isDone` tells whether all replicas of this view flushed the shard's writes.
     case flushed(shard: Int, view: UInt64, isDone: Bool)
     /// The shard's kept copy has been saved as a backup.
@@ -104,18 +102,5 @@ package struct CopyState: Sendable, Hashable {
     package init(position: CopyPosition = CopyPosition(), newest: Version = .none) {
         self.position = position
         self.newest = max(newest, position.version)
-    }
-}
-
-/// The health of a node's own disk. A node without a disk counts as healthy.
-package struct DiskCondition: Sendable, Hashable {
-    /// Whether the disk accepts new records.
-    package var works: Bool
-    /// Whether the disk has lagged behind memory for several seconds.
-    package var isBehind: Bool
-
-    package init(works: Bool = true, isBehind: Bool = false) {
-        self.works = works
-        self.isBehind = isBehind
     }
 }

@@ -18,12 +18,11 @@ package struct ReplicationTimes: Sendable {
     package var slowness: UInt64 { 10 * lease }
     /// How long a shard's replica list must be unchanged before its primary hands over to one that the map prefers.
     package var settling: UInt64 { 3 * lease }
-    /// How long a replica may take to flush a durable write.
-    package var flush: UInt64 { 3 * lease }
-    /// How long durable writes may wait before the disk counts as hung.
-    package var diskHang: UInt64 { 2 * lease }
-    /// A disk counts as behind once it has lagged behind memory for this long.
-    package var diskLag: UInt64 { 5 * lease }
+    /// A disk has failed once its log has been unhealthy for `diskFailure`, or one flush has taken `diskStall`.
+    package var diskFailure: UInt64 { 2 * lease }
+    package var diskStall: UInt64 { 30 * lease }
+    /// How long all flushes must be quick before a disk that has failed counts as good.
+    package var diskProbation: UInt64 { 60 * lease }
     /// After a power cut, how long the recovery of a shard with durable writes waits for absent nodes before it
     /// continues without them.
     package var absence: UInt64 { 30 * lease }
@@ -47,6 +46,5 @@ package struct ReplicationTimes: Sendable {
         precondition(lease >= 100, "a lease is longer than what a busy machine takes to run a thread")
         precondition(silence >= 2 * heartbeat, "one lost heartbeat is no silence")
         precondition(held < lease, "the holder stops before the grant is over")
-        precondition(diskHang < flush, "a replica whose disk hangs leaves before it is dropped")
     }
 }

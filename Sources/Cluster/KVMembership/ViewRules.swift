@@ -119,8 +119,9 @@ struct ViewRules {
 
     private func join(_ view: ShardView, as outsider: Replica.Outsider) -> Decision {
         guard known.wants(replica.shard), let mine = roster.replica(at: node, joined: view.number) else { return .stay }
-        // R17: a node stays out until its disk works.
-        guard known.disk.works || !known.keeps(.failedDisk) else { return .stay }
+        // R17: a node stays out until its disk has proved itself, unless the shard needs it.
+        let isNeeded = known.disk == .onProbation && !hasEnoughWorkingDisks(view)
+        guard known.disk == .good || isNeeded || !known.keeps(.failedDisk) else { return .stay }
         // Shorten the backoff if the shard already refuses writes, because another failed join cannot make that worse.
         let earliest = view.hasTooFewMembers ? replica.learnedAt + known.times.rejoin.lowerBound : .max
         guard !outsider.isSettingAside, known.now >= min(earliest, outsider.joinAt), !keepsSpareCopy(in: view) else {
@@ -276,7 +277,15 @@ struct ViewRules {
         return candidates.contains { known.isStaying($0) && view.member($0) == nil }
     }
 
-    private func leavesForDisk(_ view: ShardView) -> Bool { replica.hasFailedDisk && known.mayLeaveForDisk(node, view) }
+    /// Whether this node's disk has failed, and the shard can do without it (R17).
+    private func leavesForDisk(_ view: ShardView) -> Bool {
+        guard known.disk == .failed, known.isDurable, known.keeps(.failedDisk) else { return false }
+        return view.joiner(node) != nil || hasEnoughWorkingDisks(view)
+    }
+
+    private func hasEnoughWorkingDisks(_ view: ShardView) -> Bool {
+        view.members.count { $0.hasDisk && !known.diskFails(at: $0.node) } >= max(1, view.minMembers)
+    }
 
     /// The members in the shard map's order, with slow nodes last. It is nil unless this node is the primary and should
     /// now hand over to the first member in that order (S7).
@@ -291,7 +300,7 @@ struct ViewRules {
         let areWell = replica.others(than: node).allSatisfy { other in
             let condition = links.condition(of: other.node)
             return links.isInContact(other.node) && !roster.hasExitedOrRestarted(other) && !condition.isLeaving
-                && !condition.isDiskBehind
+                && !condition.diskFails
         }
         return areWell ? members : nil
     }

@@ -250,6 +250,16 @@ extension Problem {
         )
     }
 
+    package static func diskOnProbation(at node: String) -> Problem {
+        Problem(
+            .diskBehind,
+            .warning,
+            nodes: [node],
+            "the disk of \(node) works again after a failure",
+            remedy: "wait: the node rejoins its shards after a minute of quick flushes"
+        )
+    }
+
     package static func diskStalls(at node: String, seconds: UInt64) -> Problem {
         Problem(
             .diskBehind,

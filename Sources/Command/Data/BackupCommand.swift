@@ -29,6 +29,15 @@ struct BackupCommand: AsyncParsableCommand {
     @Argument(help: "The directory.", completion: .directory)
     var directory: String
 
+    @Flag(
+        help: ArgumentHelp(
+            "Also copy shards that cannot commit, such as those of a lone survivor.",
+            discussion:
+                "The backup may then have writes that were never acknowledged, or lack those that a cut-off node missed."
+        )
+    )
+    var stale = false
+
     @OptionGroup var json: JSONOption
 
     @OptionGroup var options: ClientOptions
@@ -46,7 +55,8 @@ struct BackupCommand: AsyncParsableCommand {
                 var count = 0
                 for shard in map.shards where !map.members(of: shard).isEmpty {
                     do throws(CommandFailure) { count += try await copy(shard, client, backup, transfer) } catch {
-                        throw CommandFailure("\(error.message); the backup is unfinished: run it again")
+                        let advice = stale ? "" : ", with --stale if the shard has too few members or disks"
+                        throw CommandFailure("\(error.message); the backup is unfinished: run it again\(advice)")
                     }
                     transfer.reach(Double(shard) / Double(map.numShards))
                 }
@@ -72,7 +82,7 @@ struct BackupCommand: AsyncParsableCommand {
             var (count, hasBegun) = (0, false)
             do throws(CommandFailure) {
                 let reader = try await ShardReader(client, options)
-                try await reader.read(shard, asSnapshot: true) { records throws(CommandFailure) in
+                try await reader.read(shard, asSnapshot: true, staleAllowed: stale) { records throws(CommandFailure) in
                     hasBegun = true
                     try backup.append(records)
                     count += records.count

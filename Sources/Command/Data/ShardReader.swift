@@ -19,8 +19,15 @@ struct ShardReader {
     }
 
     /// Passes the live records of a shard to `take`, page by page. All pages come from the same node.
-    /// - Parameter asSnapshot: whether all pages show the shard as it was when the first page was read.
-    func read(_ shard: Int, asSnapshot: Bool = false, _ take: ([ShardValue]) throws(CommandFailure) -> Void)
+    /// - Parameters:
+    ///   - asSnapshot: whether all pages show the shard as it was when the first page was read.
+    ///   - staleAllowed: whether a member may answer with records that are not committed.
+    func read(
+        _ shard: Int,
+        asSnapshot: Bool = false,
+        staleAllowed: Bool = false,
+        _ take: ([ShardValue]) throws(CommandFailure) -> Void
+    )
         async throws(CommandFailure)
     {
         guard map.shards.contains(shard) else {
@@ -28,7 +35,7 @@ struct ShardReader {
         }
         var window = TransferWindow(mostBytes: Self.maxPageBytes)
         var request = GetShardContentsRequest(shard: shard, maxPageBytes: window.bytes)
-        request.snapshot = asSnapshot
+        (request.snapshot, request.staleAllowed) = (asSnapshot, staleAllowed)
         var source = options.node
         repeat {
             let began = ContinuousClock.now

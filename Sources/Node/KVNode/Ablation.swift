@@ -86,6 +86,8 @@ package enum Ablation: String, Sendable, CaseIterable {
     case holdRead = "hold-read"
     case holdRetry = "hold-retry"
     case holdPage = "hold-page"
+    /// S4: the winner of a recovery answers reads before its first commit.
+    case firstCommit = "first-commit"
     /// S4: a shard accepts and acknowledges writes while it has fewer than its minimum of members.
     case minMembers = "min-members"
     /// S5: a retried call is executed again.

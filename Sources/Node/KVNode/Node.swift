@@ -94,7 +94,7 @@ package final class Node: Sendable {
             pool: pool,
             times: times,
             ablations: ablations,
-            log: log.map { NodeLog($0, process: process, routing: cluster.routing, now: now) },
+            log: log.map { NodeLog($0, process: process, routing: cluster.routing) },
             environment: environment,
             report: report
         )
@@ -159,6 +159,13 @@ package final class Node: Sendable {
         planner.planIfDue()
         disk.checkHealth()
         log?.noteClocks(now: environment.now, wall: environment.wall)
+    }
+
+    /// Traps if the state of a shard's stream is inconsistent. It is too slow for a server.
+    package func checkStreamInvariants() {
+        for shard in 1...shardCount where table.store(shard) != nil {
+            replicas.withStream(shard) { $0.checkInvariants() }
+        }
     }
 
     func tickStreams() { replicas.tick(notifying: membership.step) }

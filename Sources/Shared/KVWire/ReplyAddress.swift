@@ -22,15 +22,27 @@ package struct ReplyAddress: Sendable {
 
     /// Sends the response. Call it at most once for a request.
     package func send(_ message: some Message) {
-        send(code: 0, auxiliary: 0, maxBytes: message.maxEncodedBytes, message.encode)
+        answers.send(LateAnswer(connection: connection, frames: frame(message)))
+    }
+
+    /// Like `send`, but only for the thread of the connection's own event loop, which it need not wake.
+    package func sendFromLoop(_ message: some Message) {
+        frame(message).withUnsafeBytes { answers.sendFromLoop($0, to: connection) }
     }
 
     package func send(_ error: RPCError) {
         let auxiliary = UInt32(error.retryAfterMilliseconds) << 16
-        send(code: error.headerCode, auxiliary: auxiliary, maxBytes: error.maxEncodedBytes, error.encode)
+        let frame = frame(code: error.headerCode, auxiliary: auxiliary, maxBytes: error.maxEncodedBytes, error.encode)
+        answers.send(LateAnswer(connection: connection, frames: frame))
     }
 
-    private func send(code: UInt16, auxiliary: UInt32, maxBytes: Int, _ encode: (UnsafeMutableRawPointer) -> Int) {
+    private func frame(_ message: some Message) -> [UInt8] {
+        frame(code: 0, auxiliary: 0, maxBytes: message.maxEncodedBytes, message.encode)
+    }
+
+    private func frame(code: UInt16, auxiliary: UInt32, maxBytes: Int, _ encode: (UnsafeMutableRawPointer) -> Int)
+        -> [UInt8]
+    {
         let frame = [UInt8](unsafeUninitializedCapacity: FrameHeader.byteCount + maxBytes) { buffer, count in
             let start = UnsafeMutableRawPointer(buffer.baseAddress!)
             let packed = encode(start + FrameHeader.byteCount)
@@ -47,6 +59,6 @@ package struct ReplyAddress: Sendable {
             let status = StatusCode(rawValue: UInt8(truncatingIfNeeded: code)) ?? .unknown
             observer.observer.replied(to: observer.method, code: status, since: observer.start)
         }
-        answers.send(LateAnswer(connection: connection, frames: frame))
+        return frame
     }
 }

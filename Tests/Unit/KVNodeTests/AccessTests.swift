@@ -74,7 +74,9 @@ struct AccessTests {
     ]
     private static let forKnownCallers: Set<Method> = [.getStatus, .getShardMap, .getView]
     private static let forEverybody: Set<Method> = [.authenticate, .introduce]
-    private static let forServers: Set<Method> = [.heartbeat, .store, .gather, .getPositions, .getCommits]
+    private static let forServers: Set<Method> = [
+        .heartbeat, .store, .gather, .getPositions, .getCommits, .reportFlushes,
+    ]
 
     private static func isRefused(_ code: StatusCode?) -> Bool {
         code == .permissionDenied || code == .unauthenticated

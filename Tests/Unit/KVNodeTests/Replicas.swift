@@ -58,6 +58,7 @@ final class Replicas {
         }
         publish(Array(servers.prefix(members)))
         settle()
+        if hasDisks { flush(servers) }
     }
 
     /// Puts a new view in force at its replicas. All members get a lease.
@@ -87,6 +88,7 @@ final class Replicas {
                 replicaState.streamStart = 2
                 replicaState.isFirstMember = isFirst
                 replicaState.others = (members + joining).filter { $0 !== server }.map(\.node.name)
+                if !disks.isEmpty { replicaState.flushes = max(members.count - 1, min(members.count, 2)) }
                 change(&replicaState)
                 if server.node.table.store(shard) == nil { server.node.replicas.host(shard) }
                 server.node.replicas.publish(shard, replicaState)
@@ -131,6 +133,12 @@ final class Replicas {
         settle()
     }
 
+    /// Lets these nodes flush their logs, and all nodes talk about it.
+    func flush(_ servers: [Server]) {
+        for server in servers { server.node.flushLog() }
+        settle()
+    }
+
     /// Moves all clocks, and runs all timers.
     func pass(milliseconds: UInt64) {
         for server in all {
@@ -155,7 +163,7 @@ final class Replicas {
         let write = n1.submit(set(key, value, ttl: ttl))
         settle()
         n1.node.replicas.withStream(key.withUnsafeBytes(n1.node.cluster.routing.shard(of:))) {
-            $0.announceCommit(of: $0.last)
+            _ = $0.wantMarks(through: $0.last)
         }
         while all.map({ deliver(from: $0, to: all) }).contains(true) {}
         precondition(write.response != nil, "a write to a shard that is well succeeds")
@@ -166,7 +174,7 @@ extension Server {
     /// Of shard 1.
     var last: Version { node.replicas.withStream(1) { $0.last } }
     var commit: Version { node.replicas.withStream(1) { $0.commit } }
-    var tailBytes: Int { node.replicas.withStream(1) { $0.tail.count } }
+    var tailBytes: Int { node.replicas.withStream(1) { $0.tail.byteCount } }
 
     func setLease(_ isHeld: Bool, of shard: Int = 1) {
         node.table.gate(shard).pointee.readsUntil.store(isHeld ? .max : .zero, ordering: .relaxed)

@@ -61,7 +61,11 @@ final class Server {
         precondition(hello.count == 1, "a server says HELLO")
         if name != nil { return }
         let map = Self.map(shardCount, owned: owned ?? Set(1...shardCount))
-        let registration = NodeRegistration(address: NodeAddress(host: "127.0.0.1", port: 9001), process: 42)
+        let registration = NodeRegistration(
+            address: NodeAddress(host: "127.0.0.1", port: 9001),
+            process: 42,
+            disk: node.log?.label.id
+        )
         world.publish(map)
         world.write([RegistryChange(key: "node/n1", expected: 0, value: registration.json)])
         node.registryChanged(world.entries)

@@ -16,7 +16,7 @@ enum StreamBytes {
     }
 
     static func run(shard: Int = 1, view: UInt64, commit: Version = .none, _ entries: [UInt8]) -> [UInt8] {
-        halves(shard, entries.count) + words(view, commit.rawValue, 0, 0) + entries
+        halves(shard, entries.count) + words(view, commit.rawValue, commit.rawValue, 0, 0) + entries
     }
 
     static func words(_ numbers: UInt64...) -> [UInt8] {
@@ -34,7 +34,7 @@ enum StreamBytes {
         let n2 = Replicas().n2
         let runs = StreamBytes.run(view: 2, Self.entry) + StreamBytes.run(view: 3, [])
         let positions = try n2.call(StoreRequest(runs: runs, now: 0)).positions
-        #expect(positions == StreamBytes.words(2, 2 << 32 | 2, 0, 0, 0, 0, 0, 0))
+        #expect(positions == StreamBytes.words(2, 2 << 32 | 2, 0, 0, 0, 0))
         #expect(n2.record([1])?.value == [2, 3])
     }
 
@@ -79,7 +79,7 @@ enum StreamBytes {
                 run.replaceSubrange(start..<start + count, with: repeatElement(byte, count: count))
             }
             let now = [0, n3.now.milliseconds, .max].randomElement(using: &random)!
-            #expect(!n3.submit(StoreRequest(runs: run, now: now, flushes: random.chance(0.1))).isWaiting)
+            #expect(!n3.submit(StoreRequest(runs: run, now: now)).isWaiting)
             if n3.last > last { appliedCount += 1 }
             _ = n3.submit(GetRequest(key: [UInt8(random.number(1...9))], withMetadata: true))
         }

@@ -77,8 +77,10 @@ struct TopTests {
         flush(replicas.all)
         replicas.pass(milliseconds: 1000)
         let second = replicas.n1.submit(replicas.set([2], [1]))
-        flush([replicas.n2, replicas.n3])
-        replicas.pass(milliseconds: 60)
+        flush([replicas.n2])
+        // This takes 8 ms, in which n3 answers without its flush.
+        replicas.settle()
+        replicas.pass(milliseconds: 52)
         flush(replicas.all)
         #expect(first.response != nil && second.response != nil)
         replicas.pass(milliseconds: 1000)

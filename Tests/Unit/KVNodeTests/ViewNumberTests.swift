@@ -24,7 +24,7 @@ import Testing
         }
         let first = view(of: server)
         let half = UInt32.max / 2
-        server.node.replicas.withStream(1) { $0.last = Version(view: first, count: half - 1) }
+        server.node.replicas.withStream(1) { $0.tail.skip(to: Version(view: first, count: half - 1)) }
         let atHalf = try write()
         keepHouse()
         #expect(atHalf == Version(view: first, count: half) && view(of: server) == first)

@@ -110,11 +110,12 @@ struct MethodTests {
             (.gather, "kv.PeerService.Gather"),
             (.getPositions, "kv.PeerService.GetPositions"),
             (.getCommits, "kv.PeerService.GetCommits"),
+            (.reportFlushes, "kv.PeerService.ReportFlushes"),
         ]
         #expect(Method.all.map(\.method) == expected.map(\.0))
         #expect(Method.all.map(\.name) == expected.map(\.1))
         let retired: [UInt16] = [9, 0x104]
-        let numbers = (Array(0...23) + Array(0x100...0x106) as [UInt16]).filter { !retired.contains($0) }
+        let numbers = (Array(0...23) + Array(0x100...0x106) + [0x110] as [UInt16]).filter { !retired.contains($0) }
         #expect(Method.all.map(\.method.rawValue) == numbers)
     }
 }

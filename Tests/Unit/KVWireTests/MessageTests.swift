@@ -211,7 +211,7 @@ struct MessageTests {
     @Test(arguments: byteStrings) func streams(bytes: [UInt8]) throws {
         let views = [HeartbeatResponse.ViewEntry(key: "shard/1", value: bytes, revision: .max)]
         try roundTrip(StoreRequest(runs: bytes, now: 1))
-        try roundTrip(StoreRequest(runs: bytes, now: .max, flushes: true, views: views))
+        try roundTrip(StoreRequest(runs: bytes, now: .max, views: views))
         try roundTrip(StoreResponse(positions: bytes))
         try roundTrip(GatherRequest(shard: 300_000, view: .max, after: Version(rawValue: 2), views: views))
         try roundTrip(GatherResponse(entries: bytes, now: .max))

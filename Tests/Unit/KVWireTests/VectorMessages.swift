@@ -172,6 +172,7 @@ enum VectorMessages {
         "GatherRequest": GatherRequest.self, "GatherResponse": GatherResponse.self,
         "GetPositionsRequest": GetPositionsRequest.self, "GetPositionsResponse": GetPositionsResponse.self,
         "GetCommitsRequest": GetCommitsRequest.self, "GetCommitsResponse": GetCommitsResponse.self,
+        "ReportFlushesRequest": ReportFlushesRequest.self, "ReportFlushesResponse": ReportFlushesResponse.self,
     ]
 
     /// Further messages of which the vectors set all fields.

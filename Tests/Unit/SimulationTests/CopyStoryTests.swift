@@ -393,24 +393,40 @@ import Testing
         // A full disk has some room left in its files.
         let value = String(repeating: "v", count: 20_000)
         for number in 0..<3 { #expect(cluster.set("k\(number)", value, on: "n3") == "done", story.log) }
+        cluster.run(milliseconds: fault == "hangs" ? 32_000 : 4000)
         let views = cluster.viewCount
         cluster.run(milliseconds: 5000)
         #expect(story.members == ["n1", "n2", "n3"].filter { $0 != sick } && cluster.viewCount == views, story.log)
         cluster.hungDisks = []
         cluster.mendDisks()
+        cluster.run(milliseconds: 55_000)
+        #expect(cluster.viewCount == views, story.log)
         settle(story)
-        // Its disk has the writes that it missed.
-        cluster.cutPower(["n1", "n2", "n3"])
-        for name in ["n1", "n2", "n3"] where name != sick { cluster.replaceDisk(name) }
-        story.restart(["n1", "n2", "n3"])
-        for number in 0..<3 { #expect(cluster.get("k\(number)", on: "n3") == value) }
+        for number in 0..<3 { #expect(cluster.get("k\(number)", on: sick) == value) }
     }
 
     /// R17
-    @Test func aFailedDiskThatStaysStopsDurableWrites() throws {
-        let story = try Story(["n1", "n2", "n3"], without: .failedDisk) { $0.hasDisks = true }
+    @Test(arguments: [nil, Ablation.failedDisk]) func aFailedDiskThatLeavesLetsAnotherOneBeOutvoted(
+        without rule: Ablation?
+    ) throws {
+        let story = try Story(["n1", "n2", "n3", "n4"], without: rule) { $0.hasDisks = true }
         story.cluster.setDiskFaults("n2", failures: 1, isFull: false)
-        for _ in 1...3 { #expect(story.cluster.set("key", "value", on: "n3") != "done") }
+        #expect(story.cluster.set("key", "value", on: "n1") == "done")
+        story.cluster.run(milliseconds: 4000)
+        story.cluster.hungDisks = ["n3"]
+        #expect((story.cluster.set("key", "value", on: "n1") == "done") == (rule == nil), story.log)
+    }
+
+    /// R17
+    @Test func aRepairedDiskReturnsAtOnceIfTheShardNeedsIt() throws {
+        let story = try Story(["n1", "n2", "n3"]) { $0.hasDisks = true }
+        story.cluster.setDiskFaults("n2", failures: 1, isFull: false)
+        #expect(story.cluster.set("key", "value", on: "n1") == "done")
+        story.waitForMembers(["n1", "n3"])
+        story.cluster.mendDisks()
+        story.cluster.crash("n3")
+        story.waitForMembers(["n1", "n2"])
+        #expect(story.cluster.set("key", "value", on: "n1") == "done")
     }
 
     /// R17
@@ -418,7 +434,7 @@ import Testing
         let story = try Story(["n1", "n2", "n3"]) { $0.hasDisks = true }
         for name in story.members { story.cluster.setDiskFaults(name, failures: 1, isFull: false) }
         for _ in 1...3 { #expect(story.cluster.set("key", "value", on: "n1") != "done") }
-        #expect(story.members.count == 2, story.log)
+        #expect(story.members.count >= 2, story.log)
     }
 
     /// R8: n1 loses n3 for a moment, and then n2 for longer. n2 and n3 hear each other, and are slow to act.

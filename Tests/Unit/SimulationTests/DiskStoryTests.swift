@@ -256,7 +256,8 @@ import Testing
         cluster.run(milliseconds: 3000)
         #expect(cluster.processes["n2"]?.node.state(of: 1) != .serving)
         cluster.mendDisks()
-        #expect(cluster.run(atMost: 10_000) { cluster.isSettled(next) }, story(cluster))
+        // R17: the disk is on probation for a minute.
+        #expect(cluster.run(atMost: 70_000) { cluster.isSettled(next) }, story(cluster))
         cluster.cutPower(["n2"])
         cluster.start("n2")
         #expect(cluster.run(atMost: 10_000) { cluster.get("key", on: "n2") == "value" }, story(cluster))

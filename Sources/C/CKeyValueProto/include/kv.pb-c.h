@@ -823,10 +823,15 @@ struct  Kv__GetShardContentsRequest
    * token is good once, and for a minute. A page has at most 1 MiB, or one record, also if max_page_bytes is 0.
    */
   protobuf_c_boolean snapshot;
+  /*
+   * Any member may answer from its own records, even while the shard cannot commit. The pages may then have writes that
+   * were never acknowledged, or lack the latest ones if the member is cut off.
+   */
+  protobuf_c_boolean stale_allowed;
 };
 #define KV__GET_SHARD_CONTENTS_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__get_shard_contents_request__descriptor) \
-    , 0, {0,NULL}, 0, NULL, 0 }
+    , 0, {0,NULL}, 0, NULL, 0, 0 }
 
 
 /*

@@ -23,6 +23,9 @@ typedef struct Kv__HeartbeatRequest Kv__HeartbeatRequest;
 typedef struct Kv__HeartbeatResponse Kv__HeartbeatResponse;
 typedef struct Kv__StoreRequest Kv__StoreRequest;
 typedef struct Kv__StoreResponse Kv__StoreResponse;
+typedef struct Kv__ReportFlushesRequest Kv__ReportFlushesRequest;
+typedef struct Kv__ReportFlushesRequest__Flush Kv__ReportFlushesRequest__Flush;
+typedef struct Kv__ReportFlushesResponse Kv__ReportFlushesResponse;
 typedef struct Kv__GatherRequest Kv__GatherRequest;
 typedef struct Kv__GatherResponse Kv__GatherResponse;
 typedef struct Kv__GetPositionsRequest Kv__GetPositionsRequest;
@@ -152,10 +155,6 @@ struct  Kv__HeartbeatResponse
    */
   protobuf_c_boolean has_room;
   /*
-   * How long the node's disk has been lagging behind its memory.
-   */
-  uint64_t unflushed_ms;
-  /*
    * The process is shutting down, and takes over no shards.
    */
   protobuf_c_boolean leaving;
@@ -195,7 +194,7 @@ struct  Kv__HeartbeatResponse
 };
 #define KV__HEARTBEAT_RESPONSE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__heartbeat_response__descriptor) \
-    , 0, 0, 0, 0,NULL, 0, 0, 0, 0, 0, 0,NULL, 0,NULL, 0,NULL, {0,NULL}, 0, 0, 0, 0, 0 }
+    , 0, 0, 0, 0,NULL, 0, 0, 0, 0, 0,NULL, 0,NULL, 0,NULL, {0,NULL}, 0, 0, 0, 0, 0 }
 
 
 /*
@@ -205,17 +204,13 @@ struct  Kv__StoreRequest
 {
   ProtobufCMessage base;
   /*
-   * For each shard: its view, its commit, and its next entries.
+   * For each shard: its view, how far it is delivered and committed, and its next entries.
    */
   ProtobufCBinaryData runs;
   /*
    * The sender's monotonic clock, which the entries' deadlines refer to.
    */
   uint64_t now_ms;
-  /*
-   * Answer only when all entries of these shards are on the disk.
-   */
-  protobuf_c_boolean flush;
   /*
    * The views that the recipient may not know yet.
    */
@@ -224,7 +219,7 @@ struct  Kv__StoreRequest
 };
 #define KV__STORE_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__store_request__descriptor) \
-    , {0,NULL}, 0, 0, 0,NULL }
+    , {0,NULL}, 0, 0,NULL }
 
 
 struct  Kv__StoreResponse
@@ -238,6 +233,44 @@ struct  Kv__StoreResponse
 #define KV__STORE_RESPONSE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__store_response__descriptor) \
     , {0,NULL} }
+
+
+struct  Kv__ReportFlushesRequest__Flush
+{
+  ProtobufCMessage base;
+  int32_t shard;
+  /*
+   * The sender's disk has the entries up to this one.
+   */
+  uint64_t version;
+};
+#define KV__REPORT_FLUSHES_REQUEST__FLUSH__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__report_flushes_request__flush__descriptor) \
+    , 0, 0 }
+
+
+/*
+ * A replica tells a primary of flushes that its answers to Stores have not reported.
+ */
+struct  Kv__ReportFlushesRequest
+{
+  ProtobufCMessage base;
+  char *node;
+  size_t n_flushes;
+  Kv__ReportFlushesRequest__Flush **flushes;
+};
+#define KV__REPORT_FLUSHES_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__report_flushes_request__descriptor) \
+    , (char *)protobuf_c_empty_string, 0,NULL }
+
+
+struct  Kv__ReportFlushesResponse
+{
+  ProtobufCMessage base;
+};
+#define KV__REPORT_FLUSHES_RESPONSE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__report_flushes_response__descriptor) \
+     }
 
 
 /*
@@ -563,6 +596,47 @@ Kv__StoreResponse *
 void   kv__store_response__free_unpacked
                      (Kv__StoreResponse *message,
                       ProtobufCAllocator *allocator);
+/* Kv__ReportFlushesRequest__Flush methods */
+void   kv__report_flushes_request__flush__init
+                     (Kv__ReportFlushesRequest__Flush         *message);
+/* Kv__ReportFlushesRequest methods */
+void   kv__report_flushes_request__init
+                     (Kv__ReportFlushesRequest         *message);
+size_t kv__report_flushes_request__get_packed_size
+                     (const Kv__ReportFlushesRequest   *message);
+size_t kv__report_flushes_request__pack
+                     (const Kv__ReportFlushesRequest   *message,
+                      uint8_t             *out);
+size_t kv__report_flushes_request__pack_to_buffer
+                     (const Kv__ReportFlushesRequest   *message,
+                      ProtobufCBuffer     *buffer);
+Kv__ReportFlushesRequest *
+       kv__report_flushes_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   kv__report_flushes_request__free_unpacked
+                     (Kv__ReportFlushesRequest *message,
+                      ProtobufCAllocator *allocator);
+/* Kv__ReportFlushesResponse methods */
+void   kv__report_flushes_response__init
+                     (Kv__ReportFlushesResponse         *message);
+size_t kv__report_flushes_response__get_packed_size
+                     (const Kv__ReportFlushesResponse   *message);
+size_t kv__report_flushes_response__pack
+                     (const Kv__ReportFlushesResponse   *message,
+                      uint8_t             *out);
+size_t kv__report_flushes_response__pack_to_buffer
+                     (const Kv__ReportFlushesResponse   *message,
+                      ProtobufCBuffer     *buffer);
+Kv__ReportFlushesResponse *
+       kv__report_flushes_response__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   kv__report_flushes_response__free_unpacked
+                     (Kv__ReportFlushesResponse *message,
+                      ProtobufCAllocator *allocator);
 /* Kv__GatherRequest methods */
 void   kv__gather_request__init
                      (Kv__GatherRequest         *message);
@@ -715,6 +789,15 @@ typedef void (*Kv__StoreRequest_Closure)
 typedef void (*Kv__StoreResponse_Closure)
                  (const Kv__StoreResponse *message,
                   void *closure_data);
+typedef void (*Kv__ReportFlushesRequest__Flush_Closure)
+                 (const Kv__ReportFlushesRequest__Flush *message,
+                  void *closure_data);
+typedef void (*Kv__ReportFlushesRequest_Closure)
+                 (const Kv__ReportFlushesRequest *message,
+                  void *closure_data);
+typedef void (*Kv__ReportFlushesResponse_Closure)
+                 (const Kv__ReportFlushesResponse *message,
+                  void *closure_data);
 typedef void (*Kv__GatherRequest_Closure)
                  (const Kv__GatherRequest *message,
                   void *closure_data);
@@ -776,6 +859,10 @@ struct Kv__PeerService_Service
                       const Kv__GetCommitsRequest *input,
                       Kv__GetCommitsResponse_Closure closure,
                       void *closure_data);
+  void (*report_flushes)(Kv__PeerService_Service *service,
+                         const Kv__ReportFlushesRequest *input,
+                         Kv__ReportFlushesResponse_Closure closure,
+                         void *closure_data);
 };
 typedef void (*Kv__PeerService_ServiceDestroy)(Kv__PeerService_Service *);
 void kv__peer_service__init (Kv__PeerService_Service *service,
@@ -789,7 +876,8 @@ void kv__peer_service__init (Kv__PeerService_Service *service,
       function_prefix__ ## store,\
       function_prefix__ ## gather,\
       function_prefix__ ## get_positions,\
-      function_prefix__ ## get_commits  }
+      function_prefix__ ## get_commits,\
+      function_prefix__ ## report_flushes  }
 void kv__peer_service__introduce(ProtobufCService *service,
                                  const Kv__IntroduceRequest *input,
                                  Kv__IntroduceResponse_Closure closure,
@@ -814,6 +902,10 @@ void kv__peer_service__get_commits(ProtobufCService *service,
                                    const Kv__GetCommitsRequest *input,
                                    Kv__GetCommitsResponse_Closure closure,
                                    void *closure_data);
+void kv__peer_service__report_flushes(ProtobufCService *service,
+                                      const Kv__ReportFlushesRequest *input,
+                                      Kv__ReportFlushesResponse_Closure closure,
+                                      void *closure_data);
 
 /* --- descriptors --- */
 
@@ -825,6 +917,9 @@ extern const ProtobufCMessageDescriptor kv__heartbeat_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__heartbeat_response__descriptor;
 extern const ProtobufCMessageDescriptor kv__store_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__store_response__descriptor;
+extern const ProtobufCMessageDescriptor kv__report_flushes_request__descriptor;
+extern const ProtobufCMessageDescriptor kv__report_flushes_request__flush__descriptor;
+extern const ProtobufCMessageDescriptor kv__report_flushes_response__descriptor;
 extern const ProtobufCMessageDescriptor kv__gather_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__gather_response__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_positions_request__descriptor;

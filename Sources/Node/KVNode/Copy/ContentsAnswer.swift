@@ -5,7 +5,7 @@ import Synchronization
 
 /// Builds a GetShardContents response in small steps, for clients and for servers that copy the shard.
 ///
-/// Like any read, the page is sent only once all replicas have its newest record (rule S4 of docs/replication.md).
+/// Like any read, the page is sent only once its newest record is committed (rule S4 of docs/replication.md).
 final class ContentsAnswer: LongAnswer {
     static let maxPageBytes = 4 << 20
     /// An upper bound on a record's encoding overhead, in addition to its key and value.
@@ -125,7 +125,9 @@ final class ContentsAnswer: LongAnswer {
         }
         end.append(to: output)
         loop.frames.endFrame(frame.requestID, from: start!, in: output)
-        loop.holdPage(frame, from: start!, in: output, of: request.shard, generation, until: newest, now: now)
+        if request.staleAllowed { return }
+        let need: Hold.Need = request.copy == nil ? .read : .delivery
+        loop.holdPage(frame, from: start!, in: output, of: request.shard, generation, until: newest, need, now: now)
     }
 }
 

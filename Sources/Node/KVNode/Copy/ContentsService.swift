@@ -64,7 +64,8 @@ struct ContentsService {
 
     /// Whether this replica may serve a client's page request itself, instead of forwarding or refusing it (S6).
     private func mayShow(_ request: GetShardContentsRequest, isRouted: Bool, now: MonotonicTime) -> Bool {
-        guard loop.table.hasLease(request.shard, now: now) else { return false }
+        let isStale = request.staleAllowed && loop.withStream(request.shard) { $0.role.isMember }
+        guard isStale || loop.table.hasLease(request.shard, now: now) else { return false }
         // A page token is valid only at the replica that issued it. So requests that nodes may forward (routed ones)
         // are always answered by the primary.
         return !isRouted || loop.withStream(request.shard) { $0.role.isPrimary }
@@ -108,6 +109,7 @@ struct ContentsService {
         }.get()
         let start = output.count
         loop.frames.response(frame.requestID, response, to: output)
+        if request.staleAllowed { return }
         loop.holdPage(frame, from: start, in: output, of: request.shard, generation, until: version, now: now)
     }
 
@@ -150,7 +152,7 @@ struct ContentsService {
         }
         let start = output.count
         loop.frames.response(frame.requestID, response, to: output)
-        loop.holdPage(frame, from: start, in: output, of: request.shard, generation, until: last, now: now)
+        loop.holdPage(frame, from: start, in: output, of: request.shard, generation, until: last, .delivery, now: now)
     }
 
     /// The position at which the requested page starts.

@@ -11,10 +11,10 @@ import Synchronization
 struct CopyMark: Sendable {
     /// The version above which a catch-up fetches all records. Older ones may be missing too, unless `isExact` is set.
     var version: Version
-    /// Whether the replica was in sync, and `version` was its committed version. If so, the copy has all records up to
+    /// Whether the replica was in sync, and `version` was its delivered version. If so, the copy has all records up to
     /// `version`, and only `suspects` may be wrong.
     var isExact = false
-    /// The keys and versions of the writes that were uncommitted when the replica was dropped. The shard may never have
+    /// The keys and versions of the writes that were undelivered when the replica was dropped. The shard may never have
     /// committed them.
     var suspects: [[UInt8]: Version] = [:]
     /// Whether the expiry times came from disk, and have not been checked against another replica's clock.
@@ -67,9 +67,9 @@ extension ShardStream {
 
     /// The `CopyMark` to keep with this replica's records if it is dropped now.
     var markAtEnd: CopyMark {
-        var next = role.isMember ? CopyMark(version: commit, isExact: true) : mark ?? CopyMark(version: .none)
+        var next = role.isMember ? CopyMark(version: delivered, isExact: true) : mark ?? CopyMark(version: .none)
         next.callCeiling = callCeiling
-        guard let (entries, _) = entries(from: tail.start, maxBytes: .max) else { return next }
+        guard let entries = tail.entries(maxBytes: .max)?.bytes else { return next }
         StreamEntry.forEach(in: entries) { entry in
             entry.forEachRecord { record, _ in next.suspects[Array(record.key)] = entry.header.version }
         }

@@ -8,22 +8,23 @@ import Synchronization
 final class NodeLog: Sendable {
     /// A callback that waits until all earlier records of the log are on the disk.
     private struct Barrier: Sendable {
-        /// Whether the callback is for a durable write, rather than for a shard that has been copied to this node.
-        let isForWrite: Bool
         /// The number of flushes that had begun when the callback was added. Only a later flush covers its records.
-        let flushCount: Int
+        let flushCount: UInt64
         let completion: @Sendable (_ isDurable: Bool) -> Void
     }
 
     private struct State {
         var barriers: [Barrier] = []
-        var flushCount = 0
+        /// The number of the newest flush that has ended, successfully or not.
+        var endedFlush: UInt64 = 0
+        /// The event loops to wake after the next successful flush, as a bit set.
+        var waitingLoops: UInt64 = 0
+        /// The newest flush that an event loop has requested.
+        var requestedFlush: UInt64 = 0
         /// The flushes that have failed in a row.
         var failureCount = 0
         /// Whether the next flush has already been requested.
         var isFlushWanted = false
-        /// How long durable writes have waited since a flush last finished, in milliseconds.
-        var waited: UInt64 = 0
         /// A moving average of the duration of flushes for durable writes, and when the last one ended.
         var flushTime = (milliseconds: 0.0, at: MonotonicTime.zero)
         /// The number of checkpoints begun so far.
@@ -37,8 +38,9 @@ final class NodeLog: Sendable {
     let label: DiskLabel
     private let appenders: [LogAppender]
     private let state = Mutex(State())
-    /// The start time of the last flush that left the log healthy. All records logged before that time are on the disk.
-    private let completeAt: Atomic<MonotonicTime>
+    /// Flushes are numbered from 1.
+    private let begun = Atomic<UInt64>(0)
+    private let succeeded = Atomic<UInt64>(0)
 
     /// How far the wall clock is ahead of the monotonic clock, in milliseconds. Deadlines on disk use the wall clock,
     /// because monotonic times mean nothing to the next process.
@@ -56,15 +58,13 @@ final class NodeLog: Sendable {
     init(
         _ records: RecordLog,
         process: UInt64,
-        routing: KeyRouting,
-        now: MonotonicTime
+        routing: KeyRouting
     ) {
         self.records = records
         appenders = (0..<min(routing.shardCount, Self.maxAppenders)).map { _ in records.makeAppender() }
         records.note(routing)
         label = DiskLabel(records.note(NodeNote.label)) ?? DiskLabel(id: process)
         records.setNote(NodeNote.label, to: label.bytes)
-        completeAt = Atomic(now)
     }
 
     /// A shard always has the same appender, so its entries stay in order.
@@ -73,11 +73,32 @@ final class NodeLog: Sendable {
     /// Sets the function that wakes the flushing thread when a flush is requested.
     func onWaiting(_ wakeUp: (@Sendable () -> Void)?) { state.withLock { $0.wakeUp = wakeUp } }
 
+    /// The number of the first flush that has not begun. It will cover all records that are in the log now.
+    var nextFlush: UInt64 { begun.load(ordering: .sequentiallyConsistent) + 1 }
+
+    /// The number of the newest flush after which all earlier records were on the disk.
+    var succeededFlush: UInt64 { succeeded.load(ordering: .sequentiallyConsistent) }
+
+    /// The number of the oldest flush that is requested or running, if any.
+    var unfinishedFlush: UInt64? {
+        state.withLock { $0.isFlushWanted || $0.endedFlush + 1 < nextFlush ? $0.endedFlush + 1 : nil }
+    }
+
+    /// Starts a flush unless it has begun, and has an event loop woken after the next successful one.
+    func request(flush number: UInt64, waking loopBit: UInt64) {
+        let wakeUp = state.withLock { state in
+            state.waitingLoops |= loopBit
+            state.requestedFlush = max(state.requestedFlush, number)
+            return number < nextFlush || exchange(&state.isFlushWanted, with: true) ? nil : state.wakeUp
+        }
+        wakeUp?()
+    }
+
     /// Calls `completion` after the next flush that covers all records now in the log.
     /// - Parameter completion: receives false if the disk fails, or lacks records until a checkpoint is complete.
-    func whenFlushed(isForWrite: Bool, _ completion: @escaping @Sendable (_ isDurable: Bool) -> Void) {
+    func whenFlushed(_ completion: @escaping @Sendable (_ isDurable: Bool) -> Void) {
         state.withLock { state in
-            state.barriers.append(Barrier(isForWrite: isForWrite, flushCount: state.flushCount, completion: completion))
+            state.barriers.append(Barrier(flushCount: nextFlush - 1, completion: completion))
         }
         flushSoon()
     }
@@ -89,48 +110,39 @@ final class NodeLog: Sendable {
     }
 
     /// Flushes, and runs the callbacks that waited for it.
-    func flush(clock: () -> MonotonicTime) {
+    /// - Returns: the event loops that the caller must wake, as a bit set.
+    func flush(clock: () -> MonotonicTime) -> UInt64 {
         let now = clock()
         let number = state.withLock { state in
-            state.flushCount += 1
             state.isFlushWanted = false
-            return state.flushCount
+            return begun.add(1, ordering: .sequentiallyConsistent).newValue
         }
         let isFlushed = records.flush(now: now.milliseconds)
         let isDurable = isFlushed && !records.hasGap
-        if records.state == .healthy { completeAt.store(now, ordering: .relaxed) }
+        if isDurable { succeeded.store(number, ordering: .sequentiallyConsistent) }
         let end = clock()
-        let barriers = state.withLock { state in
+        let (barriers, loops) = state.withLock { state -> ([Barrier], UInt64) in
+            state.endedFlush = number
             state.failureCount = isFlushed ? 0 : state.failureCount + 1
-            guard isFlushed || state.failureCount >= Self.maxFailures else { return [Barrier]() }
-            state.waited = 0
+            guard isFlushed || state.failureCount >= Self.maxFailures else { return ([], 0) }
             let isOver = { (barrier: Barrier) in barrier.flushCount < number }
             let barriers = state.barriers.filter(isOver)
             state.barriers.removeAll(where: isOver)
-            if barriers.contains(where: \.isForWrite) {
+            if state.requestedFlush >= number {
                 state.flushTime = ((3 * state.flushTime.milliseconds + Double(end.milliseconds(since: now))) / 4, end)
             }
-            return barriers
+            return (barriers, isDurable ? exchange(&state.waitingLoops, with: 0) : 0)
         }
         for barrier in barriers { barrier.completion(isDurable) }
+        return loops
     }
+
+    /// The average duration of the latest flushes for durable writes, however long ago.
+    var averageFlushMilliseconds: UInt64 { state.withLock { UInt64($0.flushTime.milliseconds) } }
 
     /// The average duration of flushes for durable writes, or 0 if there was none in the last two seconds.
     func flushMilliseconds(now: MonotonicTime) -> UInt64 {
         state.withLock { now > $0.flushTime.at + 2000 ? 0 : UInt64($0.flushTime.milliseconds) }
-    }
-
-    /// The time since the start of the last flush that left the log healthy, in milliseconds.
-    func unflushed(now: MonotonicTime) -> UInt64 { now.milliseconds(since: completeAt.load(ordering: .relaxed)) }
-
-    /// Adds one timer tick to the time that durable writes have waited. It counts ticks instead of reading the clock,
-    /// so that a paused process is not mistaken for a hung disk.
-    /// - Returns: how long durable writes have waited since a flush last finished, in milliseconds.
-    func countWaiting(milliseconds: UInt64) -> UInt64 {
-        state.withLock { state in
-            state.waited = state.barriers.contains(where: \.isForWrite) ? state.waited + milliseconds : 0
-            return state.waited
-        }
     }
 
     // MARK: Deadlines

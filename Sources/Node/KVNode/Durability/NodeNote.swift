@@ -3,6 +3,8 @@ package import KVSharding
 
 /// The names and the encoding of the metadata that a node keeps in its write-ahead log, beside the records.
 enum NodeNote {
+    /// A value that keeps changing, to test a disk that has failed.
+    static let probe = "probe"
     /// See `DiskLabel`.
     static let label = "label"
     /// See `CleanStop`.

@@ -150,7 +150,6 @@ final class MembershipDriver: Sendable {
             replicas.table.gate(shard).pointee.readsUntil.store(until, ordering: .relaxed)
         case .answerHeartbeat(var response):
             (response.hasRoom, response.callsCrowded) = (node.hasRoom, node.budget.hasCrowdedCalls)
-            response.unflushedMilliseconds = node.log?.unflushed(now: node.environment.now) ?? 0
             response.flushMilliseconds = Int(clamping: node.log?.flushMilliseconds(now: node.environment.now) ?? 0)
             outcome.heartbeat = response
         case .answerPositions(let response): outcome.positions = response
@@ -216,13 +215,11 @@ final class MembershipDriver: Sendable {
         let (replica, context) = (replica(shard), node.streamContext)
         let end = replicas.withStream(shard) { stream -> Version? in
             guard stream.view == view, stream.role.isPrimary else { return nil }
-            // A failed flush is never retried for the same version, so each attempt appends an entry.
-            stream.append(flags: .durable, context)
-            stream.wantFlush(through: stream.last)
+            stream.append(context)
             return stream.last
         }
         guard let end else { return step(.flushed(shard: shard, view: view, isDone: false)) }
-        replica.wait(until: { $0.progress.disks.map { $0.flushed >= end && $0.lost < end } ?? false }) { result in
+        replica.wait(until: { $0.commit >= end }) { result in
             self.step(.flushed(shard: shard, view: view, isDone: (try? result.get()) != nil))
         }
     }

@@ -175,7 +175,7 @@ final class RunExecutor {
     private func checkLayout(in store: ShardStore) throws(Refusal) {
         let hash = location.layoutPlace.hash
         guard let record = store.stripe(hash).find(location.layoutKey, hash: hash), record.kind == .live else { return }
-        let isCommitted = record.version.rawValue <= table.gate(shard).pointee.commit.load(ordering: .acquiring)
+        let isCommitted = record.version.rawValue <= table.gate(shard).pointee.readable.load(ordering: .acquiring)
         throw isCommitted && record.value.elementsEqual(DatabaseLayout.sharded.rawValue.utf8)
             ? .shardedDatabase : .notReady(shard: shard)
     }

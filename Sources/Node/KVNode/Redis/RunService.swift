@@ -43,21 +43,18 @@ final class RunService {
 
     private func readRun(of shard: Int, _ options: Mutation.Options, _ exchange: Exchange) -> Refusal? {
         let (request, now, start) = (exchange.request.pointee, exchange.now, exchange.output.count)
-        var wait: (version: Version, generation: UInt64)?
+        var hold: Hold?
         let refusal = loop.withStream(shard) { stream -> Refusal? in
             do throws(Refusal) {
                 let reading = try stream.read(
                     hasLease: loop.table.hasLease(shard, now: now),
-                    heldBytes: responder.heldBytes(of: shard, .commit) + request.payload.count,
+                    heldBytes: responder.heldBytes(of: shard, .read) + request.payload.count,
                     StreamContext(now: now),
                     reply: Reply(frames: frames, output: exchange.output, requestID: exchange.id),
                     runs.run
                 )
                 guard case .answered(let version) = reading else { return .wrongView(shard: shard) }
-                if version > stream.commit, stream.keeps(.holdRead) {
-                    stream.loops.waiting |= loop.loopBit
-                    wait = (version, stream.generation)
-                }
+                if stream.keeps(.holdRead) { hold = stream.hold(until: version, .read, for: loop.loopBit) }
                 return nil
             } catch { return error }
         }
@@ -67,20 +64,17 @@ final class RunService {
         case let refusal?: return refusal
         case nil: break
         }
-        guard let wait else { return nil }
+        guard let hold else { return nil }
         loop.look(at: shard)
         // If the Run has no id, assign one, so that this node can retry it at the primary if the local replica is
         // dropped while the response is held.
-        let call = options.hasID ? CallID.none : responder.nameCall(of: shard, .commit, began: 0)
+        let call = options.hasID ? CallID.none : responder.nameCall(of: shard, .read, began: 0)
         responder.hold(
             request,
             key: runs.tag,
             from: start,
             in: exchange.output,
-            of: shard,
-            wait.generation,
-            until: wait.version,
-            .commit,
+            until: hold,
             named: call,
             now: now
         )

@@ -8,7 +8,7 @@ import KVWire
 /// replicas. Rules such as R1 are those of docs/replication.md.
 ///
 /// A view is a numbered list of a shard's replicas. An entry is one write in the shard's replication log, and the
-/// commit is the newest version that all replicas have.
+/// commit is the newest version that may be shown to clients.
 struct ClusterService {
     private let loop: LoopContext
     private var node: Node { loop.node }
@@ -65,8 +65,8 @@ struct ClusterService {
         node.membership.take(views: request.views)
         let entries = loop.withStream(request.shard) { stream -> [UInt8]? in
             guard stream.view == request.view else { return nil }
-            let found = stream.entries(
-                from: stream.position(after: request.after),
+            let found = stream.tail.entries(
+                from: stream.tail.position(after: request.after),
                 maxBytes: stream.settings.messageBytes
             )
             return found.map { Array($0.bytes) } ?? []
@@ -83,11 +83,19 @@ struct ClusterService {
         for wanted in request.shards where node.isShard(wanted.shard) {
             loop.withStream(wanted.shard) { stream in
                 guard stream.role.isPrimary else { return }
-                if wanted.version > stream.commit { stream.announceCommit(of: min(wanted.version, stream.last)) }
-                response.commits.append(.init(shard: wanted.shard, view: stream.view, version: stream.commit))
+                if wanted.version > stream.readable { stream.wantMarks(through: min(wanted.version, stream.last)) }
+                response.commits.append(.init(shard: wanted.shard, view: stream.view, version: stream.readable))
             }
         }
         return response
+    }
+
+    /// Counts another replica's flushes towards the commits of this node's shards (R14).
+    func take(_ report: ReportFlushesRequest) -> ReportFlushesResponse {
+        for flush in report.flushes where node.isShard(flush.shard) {
+            loop.withStream(flush.shard) { $0.noteFlush(through: flush.version, at: report.node) }
+        }
+        return ReportFlushesResponse()
     }
 
     // MARK: Requests of clients and operators

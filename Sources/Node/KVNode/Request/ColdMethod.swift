@@ -142,6 +142,9 @@ struct ColdMethod: Sendable {
         "kv.PeerService.GetCommits": unary(.medium) { (handler, request: GetCommitsRequest, now) in
             ClusterService(handler.loop).commits(request)
         },
+        "kv.PeerService.ReportFlushes": unary(.large) { (handler, request: ReportFlushesRequest, now) in
+            ClusterService(handler.loop).take(request)
+        },
         "kv.PeerService.Gather": unary(.medium) { (handler, request: GatherRequest, now) throws(RPCError) in
             try ClusterService(handler.loop).gather(request, now: now)
         },

@@ -9,7 +9,7 @@ import KVWire
 /// loop's thread may use it.
 ///
 /// It also lists the shards that the loop must visit before its pass (iteration) ends, to replicate new writes or to
-/// send the answers that were held until all replicas had a write.
+/// send the answers that were held until a commit.
 final class LoopContext {
     /// The limit on the estimated time of one step of a `LongAnswer`, in nanoseconds. Other requests wait during a
     /// step.
@@ -120,8 +120,8 @@ final class LoopContext {
         dueShards.removeAll(keepingCapacity: true)
     }
 
-    /// Removes the page that begins at `start` from `output` and holds it, unless the replica has already committed
-    /// `version` (rule S4 of docs/replication.md).
+    /// Removes the page or error that begins at `start` from `output` and holds it, unless `version` already meets
+    /// `need` (rule S4 of docs/replication.md).
     func holdPage(
         _ frame: NodeRequest,
         from start: Int,
@@ -129,18 +129,22 @@ final class LoopContext {
         of shard: Int,
         _ generation: UInt64,
         until version: Version,
+        _ need: Hold.Need = .read,
         now: MonotonicTime
     ) {
-        let mayLeave = withStream(shard) {
-            $0.generation == generation && (version <= $0.commit || !$0.keeps(.holdPage))
+        let hold = withStream(shard) { stream -> Hold? in
+            guard stream.generation == generation else {
+                return Hold(shard: shard, generation: generation, version: version, need: need)
+            }
+            return stream.keeps(.holdPage) ? stream.hold(until: version, need, for: loopBit) : nil
         }
-        if mayLeave { return }
-        guard node.budget.admits(shardBytes: responder.heldBytes(of: shard, .commit) + output.count - start) else {
+        guard let hold else { return }
+        guard node.budget.admits(shardBytes: responder.heldBytes(of: shard, need) + output.count - start) else {
             node.budget.noteRefusal()
             output.truncate(to: start)
             return frames.error(frame.requestID, Overload.error, to: output)
         }
-        responder.hold(frame, from: start, in: output, of: shard, generation, until: version, .commit, now: now)
+        responder.hold(frame, from: start, in: output, until: hold, now: now)
         look(at: shard)
     }
 }

@@ -11,7 +11,7 @@ package import KVWire
 /// Gets, writes and Stores (replication requests) are the hot path: `BatchDecoder` decodes them in batches, and they
 /// allocate nothing. All other methods are listed in `ColdMethod`. At the end of each pass (iteration) of the loop, the
 /// handler sends new entries (writes) to the other replicas. It also sends the held answers whose writes are now
-/// committed, which means that all replicas have them.
+/// committed.
 package final class NodeHandler: RequestHandler {
     let node: Node
     let loop: LoopContext
@@ -25,6 +25,8 @@ package final class NodeHandler: RequestHandler {
     private let locks: LockService
     private let runs: RunService
     private let runExecutor: RunExecutor
+    /// Nil on a node without a disk.
+    private let flushes: FlushWatch?
     private let receiver: StreamReceiver
     private let coldMethods = ColdMethod.table()
     /// Replicates the node's writes. It is nil on all event loops but the first.
@@ -53,7 +55,8 @@ package final class NodeHandler: RequestHandler {
         locks = LockService(loop, writes: writes, router: router, waiting: waiting)
         runExecutor = RunExecutor(node.redis, node.table)
         runs = RunService(loop, executor: runExecutor, writes: writes, router: router)
-        receiver = StreamReceiver(loop)
+        flushes = FlushWatch(loop)
+        receiver = StreamReceiver(loop, flushes: flushes)
         sender = loop.index == 0 ? StreamSender(loop) : nil
         commitQuestions = CommitQuestions(loop)
         maintenance = LoopMaintenance(loop)
@@ -186,12 +189,13 @@ package final class NodeHandler: RequestHandler {
     package func loopWasBusy(milliseconds: UInt64) { observer.loopWaitMilliseconds = milliseconds }
 
     package func endPass(now: MonotonicTime) -> Int {
+        flushes?.advance(now: now)
         waiting.existing?.run(now: now)
         loop.visitDueShards(now: now) { visit($0, now: now) }
         observer.loopWaitMilliseconds = 0
         commitQuestions.send()
         if let log = node.context.log, log.records.isBusy, log.records.state == .healthy { log.flushSoon() }
-        var dueAt = min(sender?.send(now: now) ?? .max, responder.dueAt)
+        var dueAt = min(flushes?.request(now: now) ?? .max, sender?.send(now: now) ?? .max, responder.dueAt)
         if let room = waiting.existing { dueAt = min(dueAt, room.dueAt) }
         if loop.hasDueShards { return 0 }
         return dueAt == .max ? .max : Int(dueAt.milliseconds(since: now))
@@ -204,7 +208,8 @@ package final class NodeHandler: RequestHandler {
         let progress = loop.withStream(shard) { stream in
             stream.loops.noteLook(by: loop.loopBit)
             if isHolding || isWatched { stream.loops.waiting |= loop.loopBit }
-            if isWatched || responder.heldBytes(of: shard, .commit) > 0 { commitQuestions.ask(for: &stream) }
+            if isWatched || isHolding, !stream.role.isPrimary { commitQuestions.ask(for: &stream) }
+            if stream.role.isPrimary, stream.needsFlush { flushes?.follow(&stream) }
             sender?.collect(from: &stream, now: now)
             return stream.progress
         }

@@ -6,7 +6,7 @@ import KVWire
 import Synchronization
 
 /// Answers Get on any in-sync replica that has a read lease (rule S6 of docs/replication.md). A record is revealed only
-/// once it is committed, which means that all replicas have it.
+/// once it is committed.
 final class ReadService {
     private let loop: LoopContext
     private let router: RequestRouter
@@ -30,10 +30,9 @@ final class ReadService {
             gate.pointee.store.load(ordering: .sequentiallyConsistent) == target.store
             && loop.table.hasLease(target.shard, now: exchange.now)
         let record = target.stripe.find(get.pointee.key.view, hash: target.place.hash)
+        let readable = gate.pointee.readable.load(ordering: .acquiring)
         let isSettled =
-            record.map {
-                $0.version.rawValue <= gate.pointee.commit.load(ordering: .acquiring) && !$0.isExpired(at: exchange.now)
-            } ?? true
+            record.map { $0.version.rawValue <= readable && !$0.isExpired(at: exchange.now) } ?? (readable > 0)
         guard isClear && isSettled || get.pointee.stale_allowed != 0 else {
             target.stripe.unlock()
             return readUnsettled(get, at: target, exchange)
@@ -44,8 +43,8 @@ final class ReadService {
     }
 
     private enum Reading {
-        /// The answer is in the output, and must be held until the version, if any, is committed.
-        case answered(Version?, generation: UInt64)
+        /// The answer is in the output, and may have to be held.
+        case answered(Hold?)
         /// Only the primary can answer. `valueBytes`, the size of the local value, estimates the response's size.
         case forPrimary(valueBytes: Int)
         case refused(Refusal)
@@ -59,18 +58,15 @@ final class ReadService {
         let start = exchange.output.count
         switch loop.withStream(target.shard, { read(get, target.place, in: &$0, exchange) }) {
         case .refused(let refusal): return refusal
-        case .answered(nil, _): return nil
-        case .answered(let version?, let generation):
+        case .answered(nil): return nil
+        case .answered(let hold?):
             loop.look(at: target.shard)
             responder.hold(
                 exchange.request.pointee,
                 key: get.pointee.key.view,
                 from: start,
                 in: exchange.output,
-                of: target.shard,
-                generation,
-                until: version,
-                .commit,
+                until: hold,
                 now: exchange.now
             )
             return nil
@@ -98,7 +94,7 @@ final class ReadService {
         let isExpired = stream.value(of: key, place, now: now).isExpired && stream.keeps(.primaryExpires)
         var needed = Version.none
         if stream.role.isPrimary, isExpired || !hasLease && stream.keeps(.emptyEntry) {
-            guard stream.hasRoom else { return .refused(.overloaded) }
+            guard stream.mayAppend else { return .refused(stream.refusalToAppend) }
             // Append an entry: a tombstone if the value has expired, and otherwise an empty one. Its commit proves that
             // this replica is still the primary.
             if isExpired {
@@ -115,13 +111,11 @@ final class ReadService {
             return .forPrimary(valueBytes: record?.value.count ?? 0)
         }
         needed = max(needed, record?.version ?? .none)
-        let mustWait = needed > stream.commit && stream.keeps(.holdRead)
-        let heldBytes = responder.heldBytes(of: stream.shard, .commit) + (record?.value.count ?? 0)
-        guard !mustWait || loop.node.budget.admits(shardBytes: heldBytes) else { return .refused(.overloaded) }
+        let hold = stream.keeps(.holdRead) ? stream.hold(until: needed, .read, for: loop.loopBit) : nil
+        let heldBytes = responder.heldBytes(of: stream.shard, .read) + (record?.value.count ?? 0)
+        guard hold == nil || loop.node.budget.admits(shardBytes: heldBytes) else { return .refused(.overloaded) }
         respond(to: get, with: record, exchange)
-        guard mustWait else { return .answered(nil, generation: 0) }
-        stream.loops.waiting |= loop.loopBit
-        return .answered(needed, generation: stream.generation)
+        return .answered(hold)
     }
 
     @inline(__always)

@@ -60,14 +60,22 @@ enum Refusal: Error {
     case memoryFull
     /// Another replica of the shard has no memory left.
     case replicaFull(shard: Int)
-    /// The write must be logged to disk, but some replica has no disk or a failing one.
+    /// The write must be logged to disk, but some replica has no disk.
     case noDisk(shard: Int)
-    /// The write must be durable, but this node's disk is not accepting writes.
-    case diskFails
+    /// The write must be durable, but too many of the members' disks have failed.
+    case diskFails(shard: Int)
     /// Too much memory is taken by writes and answers that wait for other replicas, or by forwarded requests.
     case overloaded
     /// Watchers and lock waiters have reached their memory limit.
     case tooManyWaiters
+
+    /// Whether the refusal says something about stored values, and so must wait for their commit like a read (S4).
+    var dependsOnRecords: Bool {
+        switch self {
+        case .notACounter, .overflow, .longResult, .longEntry, .redisLimit: true
+        default: false
+        }
+    }
 
     func error(method: Method, node: Node) -> RPCError {
         switch self {
@@ -132,10 +140,10 @@ enum Refusal: Error {
             )
         case .noDisk(let shard):
             RPCError(.failedPrecondition, Self.noDisk(shard, node))
-        case .diskFails:
+        case .diskFails(let shard):
             RPCError(
                 .resourceExhausted,
-                node.disk.problem?.text ?? "the disk takes no durable writes now",
+                node.directory.replicaState(of: shard)?.lackOfDisks ?? "the disks take no durable writes now",
                 reason: .overloaded,
                 retryAfterMilliseconds: 1000
             )
@@ -214,10 +222,7 @@ enum Refusal: Error {
     private static func noDisk(_ shard: Int, _ node: Node) -> String {
         let others = node.directory.replicaState(of: shard)
         let missing = (node.log == nil ? [node.name] : []) + (others?.withoutDisk ?? [])
-        let need = "this write needs the disks of all replicas of shard \(shard)"
-        guard missing.isEmpty else {
-            return "\(need), and there is none on \(missing.listed): start all servers with --data-dir"
-        }
-        return "\(need), and one fails on \((others?.withFailingDisk ?? []).listed): see shardkv status"
+        return
+            "durable writes to shard \(shard) need disks, and there is none on \(missing.listed): start all servers with --data-dir"
     }
 }

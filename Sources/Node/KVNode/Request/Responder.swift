@@ -4,7 +4,7 @@ import KVWire
 
 /// Keeps track of one event loop's late answers: the responses that are not ready by the end of their batch.
 ///
-/// A response is either encoded at once and held until its version is committed, meaning on all replicas (rule S4 of
+/// A response is either encoded at once and held until its version is committed (rule S4 of
 /// docs/replication.md), or produced later and sent to a `ReplyAddress`.
 final class Responder {
     /// The timeout of a request that specifies none, in milliseconds.
@@ -70,35 +70,34 @@ final class Responder {
     func isHolding(for shard: Int) -> Bool { held.pointee.isHolding(for: shard) }
 
     @inline(__always)
-    func heldBytes(of shard: Int, _ need: HeldAnswers.Need) -> Int { held.pointee.bytes(of: shard, need) }
+    func heldBytes(of shard: Int, _ need: Hold.Need) -> Int { held.pointee.bytes(of: shard, need) }
+
+    /// The size of the entries whose answers are held.
+    var loggedBytes: Int { held.pointee.loggedBytes }
 
     /// Makes an id for a call that came without one, so that this node can retry it safely (S5).
     @inline(__always)
-    func nameCall(of shard: Int, _ need: HeldAnswers.Need, began: UInt64) -> CallID {
+    func nameCall(of shard: Int, _ need: Hold.Need, began: UInt64) -> CallID {
         var call = held.pointee.nameCall(of: shard, need, began: began)
         call.owner = .nodes
         return call
     }
 
-    /// Removes the response that begins at `start` from `output`, and holds it until `version` is committed and meets
-    /// any further condition of `need`. For the loop to notice that, the caller must have set this loop's bit in the
-    /// stream's `LoopSignals.waiting`, or must schedule a visit to the shard.
+    /// Removes the response that begins at `start` from `output`, and keeps it until `hold` is over.
     @inline(__always)
     func hold(
         _ request: NodeRequest,
         key: UnsafeRawBufferPointer = .init(start: nil, count: 0),
         from start: Int,
         in output: OutputBuffer,
-        of shard: Int,
-        _ generation: UInt64,
-        until version: Version,
-        _ need: HeldAnswers.Need,
+        until hold: Hold,
         named: CallID = .none,
+        loggedBytes: Int = 0,
         now: MonotonicTime
     ) {
         let answer = HeldAnswers.Held(
-            version: version,
-            generation: generation,
+            version: hold.version,
+            generation: hold.generation,
             connection: request.connection,
             caller: request.caller,
             heldAt: now,
@@ -106,10 +105,11 @@ final class Responder {
             start: batchStart,
             namedCall: named,
             requestID: request.requestID,
-            method: request.method.rawValue
+            method: request.method.rawValue,
+            loggedBytes: loggedBytes
         )
         let frame = UnsafeRawBufferPointer(start: output.base + start, count: output.count - start)
-        held.pointee.hold(answer, frame: frame, request: request.payload, key: key, of: shard, need)
+        held.pointee.hold(answer, frame: frame, request: request.payload, key: key, of: hold.shard, hold.need)
         lateCount += 1
         lateBytes += frame.count
         output.truncate(to: start)
@@ -124,7 +124,7 @@ final class Responder {
         held.pointee.release(shard, by: progress, now: now) { released, outcome in
             observe(released)
             let answer = released.held
-            guard case .ready = outcome else { return fail(answer, outcome, of: shard, released.request, now: now) }
+            guard case .ready = outcome else { return fail(answer, of: shard, released.request, now: now) }
             if answer.start != .zero { meter.time(Method(rawValue: answer.method), since: answer.start) }
             answers.sendFromLoop(released.frame, to: answer.connection)
         }
@@ -152,7 +152,6 @@ final class Responder {
     @inline(never)
     private func fail(
         _ answer: HeldAnswers.Held,
-        _ outcome: HeldAnswers.Outcome,
         of shard: Int,
         _ request: UnsafeRawBufferPointer,
         now: MonotonicTime
@@ -160,7 +159,6 @@ final class Responder {
         let method = Method(rawValue: answer.method)
         var address = ReplyAddress(answers: answers, connection: answer.connection, requestID: answer.requestID)
         address.observer = (meter, method, answer.start)
-        if outcome == .notDurable { return address.send(.notDurable) }
         let cause = node.directory.notReady(shard)
         if method == .get || method == .getShardContents || method == .scan { return address.send(cause) }
         if answer.namedCall.isNone { return address.send(.inDoubt(cause.message, mayRepeat: true, view: cause.view)) }

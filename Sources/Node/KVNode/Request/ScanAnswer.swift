@@ -37,7 +37,7 @@ extension ScanToken {
 /// Builds one page of a Scan in small steps. It continues into the next shard if the page has room and this node can
 /// serve that shard.
 ///
-/// Like any read, the page is sent only once all replicas have its newest record (rule S4 of docs/replication.md).
+/// Like any read, the page is sent only once its newest record is committed (rule S4 of docs/replication.md).
 final class ScanAnswer: LongAnswer {
     struct Place {
         let shard: Int
@@ -108,7 +108,7 @@ final class ScanAnswer: LongAnswer {
     /// current shard must already be committed.
     private func beginNextShard(now: MonotonicTime) -> Bool {
         guard place.shard < lastShard,
-            loop.withStream(place.shard, { $0.generation == place.generation && newest <= $0.commit }),
+            loop.withStream(place.shard, { $0.generation == place.generation && $0.isReadable(newest) }),
             let next = service.scanPlace(ScanToken(shard: place.shard + 1), now: now)
         else { return false }
         (place, newest) = (next, .none)

@@ -54,7 +54,7 @@ final class LoopMaintenance {
     private func sweep(_ shard: Int, lag: UInt64, budget: Int, now: MonotonicTime) -> SweepResult? {
         loop.withStream(shard) { stream in
             let isCrowded = node.budget.hasCrowdedTombstones
-            let mayExpire = stream.role.isPrimary && stream.hasRoom
+            let mayExpire = stream.maySweep
             var (keys, bytes) = ([[UInt8]](), 0)
             let result = stream.store?.sweep(
                 now: now.milliseconds,
@@ -68,7 +68,7 @@ final class LoopMaintenance {
                 bytes += key.count
                 return true
             }
-            if !keys.isEmpty { stream.expire(keys, StreamContext(now: now)) }
+            if !keys.isEmpty { stream.expire(swept: keys, StreamContext(now: now)) }
             return result
         }
     }

@@ -47,7 +47,7 @@ struct ReplicaHandle: Sendable {
     func flush(_ completion: @escaping Completion) {
         guard exists else { return completion(.failure(.replicaEnded)) }
         guard let log = node.log, !node.ablations.contains(.kept) else { return completion(.success(())) }
-        log.whenFlushed(isForWrite: false) { isDurable in
+        log.whenFlushed { isDurable in
             if isDurable { return completion(.success(())) }
             node.environment.after(milliseconds: node.times.heartbeat) { flush(completion) }
         }

@@ -27,7 +27,7 @@ final class ShardDirectory: Sendable {
         let replicaState = replicaState(of: shard)
         return RPCError(
             .unavailable,
-            replicaState?.tooFewMembers ?? "node \(node) cannot serve shard \(shard) now",
+            replicaState?.tooFewMembers ?? replicaState?.lackOfDisks ?? "node \(node) cannot serve shard \(shard) now",
             reason: .notReady,
             retryAfterMilliseconds: 10,
             view: replicaState?.redirect

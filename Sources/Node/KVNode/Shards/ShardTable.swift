@@ -10,7 +10,8 @@ struct ReadGate: ~Copyable {
     /// The end of the replica's lease. Until then it may serve reads without asking the other replicas (rule R7 of
     /// docs/replication.md).
     let readsUntil = Atomic(MonotonicTime.zero)
-    let commit = Atomic<UInt64>(0)
+    /// The raw value of `ShardStream.readable`.
+    let readable = Atomic<UInt64>(0)
 }
 
 /// The replication state of all shards, each under its own lock. Owned by a `Node`.

@@ -2,8 +2,8 @@ import KVCore
 import KVMembership
 import KVWire
 
-/// Asks primaries whether the versions that one event loop's reads and watchers wait for are committed, which means
-/// that all replicas have them (rule S3 of docs/replication.md).
+/// Asks primaries whether the versions that one event loop's reads and watchers wait for are committed (rule S3 of
+/// docs/replication.md).
 ///
 /// At most one request is in flight to each node, so a busy replica batches many shards into the next one. The
 /// completions run on the event loop.
@@ -20,12 +20,8 @@ final class CommitQuestions: @unchecked Sendable {
     /// Queues a request for the primary to report once this replica's newest entry (write) is committed. The caller
     /// holds the shard's lock.
     func ask(for stream: inout ShardStream) {
-        guard stream.last > max(stream.commit, stream.awaited) else { return }
-        if stream.role.isPrimary { return stream.awaitCommit(of: stream.last) }
-        guard stream.replicaState?.isFirstMember == false,
-            let primary = stream.replicaState?.redirect.members.first?.node
+        guard stream.last > stream.readable, let primary = stream.remotePrimary, stream.wantMarks(through: stream.last)
         else { return }
-        stream.awaited = stream.last
         if !waiting.contains(where: { $0.node == primary }) { waiting.append((primary, GetCommitsRequest())) }
         guard let index = waiting.firstIndex(where: { $0.node == primary }),
             waiting[index].request.shards.count < Self.maxShards
@@ -47,10 +43,7 @@ final class CommitQuestions: @unchecked Sendable {
             node.environment.send(request, to: primary, timeoutMilliseconds: timeout) { result in
                 self.asked.remove(primary)
                 for commit in (try? result.get())?.commits ?? [] where node.isShard(commit.shard) {
-                    self.loop.withStream(commit.shard) { stream in
-                        guard stream.view == commit.view, !stream.role.isPrimary else { return }
-                        stream.raiseCommit(to: min(commit.version, stream.last))
-                    }
+                    self.loop.withStream(commit.shard) { $0.learn(readable: commit.version, in: commit.view) }
                 }
             }
         }

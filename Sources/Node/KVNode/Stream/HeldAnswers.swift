@@ -2,18 +2,9 @@ import KVCore
 import KVWire
 import Synchronization
 
-/// One event loop's encoded responses that are held back until the writes they depend on are committed, which means
-/// that all replicas have them (rule S4 of docs/replication.md).
+/// One event loop's encoded responses that are held back until the writes they depend on are committed
+/// (rule S4 of docs/replication.md).
 struct HeldAnswers: ~Copyable {
-    /// The condition that a response waits for. Each shard has one queue for each condition.
-    enum Need: Int, CaseIterable {
-        /// Reads and pages wait for the commit.
-        case commit
-        /// Writes wait for a commit made while the shard has its minimum number of in-sync replicas.
-        case members
-        /// Durable writes additionally wait until all replicas have flushed.
-        case disks
-    }
 
     /// The header of a queued response. The RESPONSE frame, the request and the start of the key follow it.
     struct Held: BitwiseCopyable {
@@ -36,6 +27,8 @@ struct HeldAnswers: ~Copyable {
         var keyBytes: UInt16 = 0
         var frameBytes = 0
         var requestBytes = 0
+        /// The size of the entry that a write has added to the log.
+        var loggedBytes = 0
 
         var bytes: Int { MemoryLayout<Held>.size &+ frameBytes &+ requestBytes &+ Int(keyBytes) }
     }
@@ -43,7 +36,7 @@ struct HeldAnswers: ~Copyable {
     /// A response that is being released. It points into its queue's memory, so it is valid only during the callback.
     struct Released {
         fileprivate let start: UnsafeRawPointer
-        /// How long the response waited for disks after its commit, or nil if the write is not durable.
+        /// How long the response waited for disks after its delivery, or nil if its shard is not durable.
         let diskWaitMilliseconds: UInt64?
 
         @inline(__always) var held: Held { start.loadUnaligned(as: Held.self) }
@@ -59,10 +52,8 @@ struct HeldAnswers: ~Copyable {
 
     enum Outcome {
         case ready
-        /// A durable write is in the memory of all replicas, but one of them has failed to flush it.
-        case notDurable
-        /// The deadline has passed, or this replica can no longer confirm the version because it was dropped or is no
-        /// longer the primary.
+        /// The deadline has passed, the replica was dropped, or a read has waited in vain for a shard that cannot
+        /// commit.
         case abandoned
     }
 
@@ -73,18 +64,21 @@ struct HeldAnswers: ~Copyable {
         var namedCount: UInt64 = 0
         var heldNamedCount = 0
         var firstOpen: UInt64 = 0
-        /// Since when the first response has been committed and waiting only for disks, or `.max` if it is not
-        /// committed.
-        var committedAt = MonotonicTime.max
+        /// Since when the first response has been delivered and waiting only for disks, or `.max` before that.
+        var deliveredAt = MonotonicTime.max
     }
 
     private(set) var count = 0
+    /// The sum of `Held.loggedBytes`.
+    private(set) var loggedBytes = 0
     private let queues: UnsafeMutablePointer<Queue>
     private let shardCount: Int
     private let client: UInt64
     private let budget: MemoryBudget
 
     private static var needCount: Int { 3 }
+    /// How long a read waits for a shard that cannot commit. It is short, so that its caller learns the cause.
+    private static var blockedMilliseconds: UInt64 { 500 }
 
     /// - Parameter client: a random number from which the loop derives three client ids, for writes that arrive without
     ///   an id.
@@ -99,19 +93,19 @@ struct HeldAnswers: ~Copyable {
     deinit { queues.deinitialize(count: shardCount * Self.needCount).deallocate() }
 
     @inline(__always)
-    private func queue(_ shard: Int, _ need: Need) -> UnsafeMutablePointer<Queue> {
+    private func queue(_ shard: Int, _ need: Hold.Need) -> UnsafeMutablePointer<Queue> {
         queues + ((shard - 1) * Self.needCount + need.rawValue)
     }
 
-    func bytes(of shard: Int, _ need: Need) -> Int { queue(shard, need).pointee.bytes.count }
+    func bytes(of shard: Int, _ need: Hold.Need) -> Int { queue(shard, need).pointee.bytes.count }
 
     func isHolding(for shard: Int) -> Bool {
-        bytes(of: shard, .commit) + bytes(of: shard, .members) + bytes(of: shard, .disks) > 0
+        bytes(of: shard, .delivery) + bytes(of: shard, .read) + bytes(of: shard, .write) > 0
     }
 
     /// Returns an id for a write that came without one, so that the node can retry it safely (S5). An id names a client
     /// and that client's oldest unfinished write. Each queue acts as one client, because its writes finish in order.
-    func nameCall(of shard: Int, _ need: Need, began: UInt64) -> CallID {
+    func nameCall(of shard: Int, _ need: Hold.Need, began: UInt64) -> CallID {
         let queue = queue(shard, need)
         queue.pointee.namedCount += 1
         if queue.pointee.heldNamedCount == 0 { queue.pointee.firstOpen = queue.pointee.namedCount }
@@ -130,7 +124,7 @@ struct HeldAnswers: ~Copyable {
         request: UnsafeRawBufferPointer,
         key: UnsafeRawBufferPointer,
         of shard: Int,
-        _ need: Need
+        _ need: Hold.Need
     ) {
         var held = held
         (held.frameBytes, held.requestBytes) = (frame.count, held.namedCall.isNone ? 0 : request.count)
@@ -152,6 +146,7 @@ struct HeldAnswers: ~Copyable {
             queue.pointee.heldNamedCount += 1
         }
         count += 1
+        loggedBytes += held.loggedBytes
     }
 
     /// Removes the responses that need not wait any longer from the front of a shard's queues, and passes each to
@@ -164,23 +159,22 @@ struct HeldAnswers: ~Copyable {
         _ body: (Released, Outcome) -> Void
     ) {
         for index in 0..<Self.needCount {
-            let need = Need(rawValue: index).unsafelyUnwrapped
+            let need = Hold.Need(rawValue: index).unsafelyUnwrapped
             let queue = queue(shard, need)
             let capacity = queue.pointee.bytes.capacity
             defer { book(queue, since: capacity) }
-            let committedAt = queue.pointee.committedAt
+            let deliveredAt = queue.pointee.deliveredAt
             while !queue.pointee.bytes.isEmpty {
                 let start = UnsafeRawPointer(queue.pointee.bytes.address(of: queue.pointee.bytes.start))
                 let held = start.loadUnaligned(as: Held.self)
-                guard let outcome = Self.outcome(of: held, need, progress) ?? (now >= held.deadline ? .abandoned : nil)
-                else {
-                    if held.version <= progress.acknowledged {
-                        queue.pointee.committedAt = min(queue.pointee.committedAt, now)
+                guard let outcome = Self.outcome(of: held, need, progress, now: now) else {
+                    if held.version <= progress.marks.delivered {
+                        queue.pointee.deliveredAt = min(queue.pointee.deliveredAt, now)
                     }
                     break
                 }
-                queue.pointee.committedAt = .max
-                let diskWait = need == .disks ? now.milliseconds(since: committedAt) : nil
+                queue.pointee.deliveredAt = .max
+                let diskWait = progress.isDurable ? now.milliseconds(since: deliveredAt) : nil
                 body(Released(start: start, diskWaitMilliseconds: diskWait), outcome)
                 if !held.namedCall.isNone {
                     queue.pointee.heldNamedCount -= 1
@@ -188,22 +182,20 @@ struct HeldAnswers: ~Copyable {
                 }
                 queue.pointee.bytes.removeFirst(held.bytes)
                 count -= 1
+                loggedBytes -= held.loggedBytes
             }
         }
     }
 
     /// Returns the outcome of a held response, or nil if it must keep waiting.
     @inline(__always)
-    private static func outcome(of held: Held, _ need: Need, _ progress: StreamProgress) -> Outcome? {
+    private static func outcome(of held: Held, _ need: Hold.Need, _ progress: StreamProgress, now: MonotonicTime)
+        -> Outcome?
+    {
         guard held.generation == progress.generation else { return .abandoned }
-        switch need {
-        case .commit: return held.version <= progress.commit ? .ready : nil
-        case .members: return held.version <= progress.acknowledged ? .ready : nil
-        case .disks:
-            guard let disks = progress.disks else { return .abandoned }
-            guard held.version <= min(progress.acknowledged, disks.flushed) else { return nil }
-            return held.version <= disks.lost ? .notDurable : .ready
-        }
+        if held.version <= progress.reached(need) { return .ready }
+        let isFutile = need == .read && progress.isBlocked && now >= held.heldAt + blockedMilliseconds
+        return isFutile || now >= held.deadline ? .abandoned : nil
     }
 
     /// Frees the buffers of empty queues.

@@ -62,6 +62,14 @@ final class LoopInboxes: Sendable {
         }
     }
 
+    /// Wakes the loops in the bit set `loops`.
+    func wake(_ loops: UInt64) {
+        for (index, inbox) in state.withLock({ $0.inboxes }).enumerated()
+        where loops & LoopSignals.bit(ofLoop: index) != 0 {
+            inbox.state.withLock { $0.loop }?.wake()
+        }
+    }
+
     /// Adds the shard to the inboxes of the loops in the bit set `loops`, and wakes them.
     ///
     /// - Parameter caller: the index of a loop that needs no notification.

@@ -130,7 +130,7 @@ final class ShardSnapshot {
 }
 
 extension ShardStream {
-    /// Begins a snapshot at the newest entry. At the limit, it evicts that caller's least recently read snapshot.
+    /// Begins a snapshot of the newest records. At the limit, it evicts that caller's least recently read snapshot.
     mutating func beginSnapshot(for owner: CallerID, now: MonotonicTime) -> ShardSnapshot? {
         guard let store else { return nil }
         let own = snapshots.filter { $0.owner == owner }
@@ -140,7 +140,7 @@ extension ShardStream {
         // Set the top bit to distinguish the id from a replica's generation, which other page tokens store in the same
         // field.
         let id = settings.snapshotCount.add(1, ordering: .relaxed).newValue | 1 << 63
-        snapshots.append(ShardSnapshot(id: id, owner: owner, of: store, at: last, settings: settings, now: now))
+        snapshots.append(ShardSnapshot(id: id, owner: owner, of: store, at: lastChange, settings: settings, now: now))
         return snapshots.last
     }
 

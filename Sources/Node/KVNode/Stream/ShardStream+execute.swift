@@ -10,7 +10,6 @@ struct Write {
     var digest = RequestDigest.unknown
     /// Whether the id is a `request_id`. Such a caller cannot adjust the id's time to the shard's clock.
     var hasRequestID = false
-    var isDurable = false
     /// Whether this node assigned the id, because the caller sent none.
     var isNamedHere = false
     /// The reason why the disks cannot accept a durable write, if any.
@@ -48,7 +47,7 @@ enum CallTimes {
 }
 
 /// The primary executes each write, and appends its effects to the shard's stream (its replication log) as an entry
-/// (S1). An entry is committed once all replicas have it; until then it is in the tail.
+/// (S1).
 ///
 /// A call is a request together with its retries. The call table keeps results to answer those retries, and rejects
 /// unknown calls that began at or before a cutoff time, its floor. A `Draft` collects a call's reads and writes.
@@ -74,7 +73,7 @@ extension ShardStream {
     {
         guard role.isPrimary, let store else { return .refused(.wrongView(shard: shard)) }
         if let early = admit(write, context, reply) { return early }
-        let (header, steps) = (nextHeader(call: write.call, flags: write.isDurable ? .durable : []), mutation.steps)
+        let (header, steps) = (nextHeader(call: write.call, flags: []), mutation.steps)
         return withUnsafeTemporaryAllocation(byteCount: Draft.scratchBytes(steps: steps + 1), alignment: 8) { scratch in
             var draft = Draft(
                 version: header.version,
@@ -115,7 +114,8 @@ extension ShardStream {
             throw refusal
         }
         let bytes =
-            tail.count + totals.entryBytes + write.heldBytes + (draft.hasReferences ? draft.maxBytes(of: response) : 0)
+            tail.byteCount + totals.entryBytes + write.heldBytes
+            + (draft.hasReferences ? draft.maxBytes(of: response) : 0)
         guard settings.budget.admits(shardBytes: bytes) else { throw .overloaded }
         let hasEntry = response.pointee.condition_failed == 0 || keeps(.entryForEveryWrite)
         // Encode the response now, because applying the entry may overwrite the stored values that it points to.
@@ -125,10 +125,10 @@ extension ShardStream {
         var header = header
         header.digest = write.digest
         if !isSingle { header.flags.insert(.severalKeys) }
-        let start = tail.append(count: totals.entryBytes)
+        let start = tail.reserve(totals.entryBytes)
         draft.write(header, response, renews: renews, to: start)
         let entry = StreamEntry(start: start)
-        tail.removeLast(totals.entryBytes - entry.bytes)
+        tail.giveBack(totals.entryBytes - entry.bytes)
         let place = isSingle ? draft.items.pointee.place : nil
         guard applyLast(entry, at: place, ignoresLimit: !isSingle, context) else {
             precondition(isSingle, "the system has no memory for the rest of a transaction")
@@ -145,8 +145,9 @@ extension ShardStream {
         case .known(let version, let kept):
             guard let response = kept.whole(in: store) else { return .refused(tooOld(write)) }
             // Check the budget, because each retry holds its own copy of a response that has to wait.
-            let isHeld = write.isDurable || version > acknowledged
-            if isHeld, response.count > 1024, !settings.budget.admits(shardBytes: write.heldBytes + response.count) {
+            if version > commit, response.count > 1024,
+                !settings.budget.admits(shardBytes: write.heldBytes + response.count)
+            {
                 return .refused(.overloaded)
             }
             response.withUnsafeBytes { reply?.send(encoded: $0) }
@@ -198,8 +199,15 @@ extension ShardStream {
     /// Whether there is memory for another uncommitted entry, and a version number for it in the current view.
     @inline(__always)
     var hasRoom: Bool {
-        settings.budget.admits(shardBytes: tail.count) && (last.count < .max - 1 << 24 || last.view < view)
+        settings.budget.admits(shardBytes: tail.byteCount) && (last.count < .max - 1 << 24 || last.view < view)
     }
+
+    /// Whether this replica may append an entry that no write has asked for. Such entries would only pile up while
+    /// nothing can commit (S4).
+    var mayAppend: Bool { role.isPrimary && !isBlocked && hasRoom }
+
+    /// The refusal of a read that needs an entry although `mayAppend` is false.
+    var refusalToAppend: Refusal { isBlocked ? .notReady(shard: shard) : .overloaded }
 
     /// Returns the version of the key's value, which is `.none` if the value is absent or has expired, and whether it
     /// has expired.
@@ -241,7 +249,7 @@ extension ShardStream {
         let scratchBytes = Draft.scratchBytes(steps: 1)
         return try withUnsafeTemporaryAllocation(byteCount: scratchBytes, alignment: 8) { scratch in
             var draft = Draft(
-                version: commit,
+                version: readable,
                 store: store,
                 firstPlace: KeyPlace(hash: 0, fingerprint: 0),
                 steps: 0,
@@ -256,7 +264,7 @@ extension ShardStream {
                     return .needsPrimary
                 }
                 let bytes = draft.maxBytes(of: response)
-                guard version <= commit || settings.budget.admits(shardBytes: heldBytes + bytes) else {
+                guard isReadable(version) || settings.budget.admits(shardBytes: heldBytes + bytes) else {
                     throw .overloaded
                 }
                 reply.send(response, maxBytes: bytes)
@@ -276,9 +284,9 @@ extension ShardStream {
         }
         if hasLease || !keeps(.emptyEntry), expired.isEmpty { return newest }
         guard role.isPrimary else { return nil }
-        // `expire` stops early only for lack of room. If there is still room afterwards, it has handled every key.
+        // `expire` stops early only once it may append no more. If it still may afterwards, it has handled every key.
         expire(expired, context)
-        guard hasRoom else { throw .overloaded }
+        guard mayAppend else { throw refusalToAppend }
         append(context)
         return last
     }
@@ -287,8 +295,8 @@ extension ShardStream {
 
     /// Starts a view (a new replica list) as its primary, by appending the view's empty opening entry (S1).
     mutating func open(_ replicaState: ReplicaState, _ context: StreamContext) {
-        let counted = keeps(.joiningCounts) ? replicaState.others : replicaState.redirect.members.map(\.node)
-        followers = replicaState.others.map { Follower(node: $0, counts: counted.contains($0)) }
+        let members = replicaState.redirect.members.map(\.node)
+        followers = Followers(replicaState.others.map { Follower(node: $0, isMember: members.contains($0)) })
         housekeeping.calls = nil
         // A recovered shard has lost its call table, and cannot tell which calls have taken effect. In that case, raise
         // the floor to reject every call that may still be in flight.
@@ -299,14 +307,13 @@ extension ShardStream {
         // one has taken effect, so the floor need not be higher.
         if let ceiling = inheritedCallCeiling, !replicaState.isAfterGap { floor = min(floor, ceiling) }
         append(flags: .opening, floor: floor, context)
-        announceCommit(of: last)
+        wantMarks(through: last)
     }
 
     /// Appends tombstones for those of the keys whose values have expired.
     mutating func expire(_ keys: [[UInt8]], _ context: StreamContext) {
-        guard role.isPrimary else { return }
         var records: [UInt8] = []
-        for key in keys where hasRoom {
+        for key in keys where mayAppend {
             key.withUnsafeBytes { key in
                 guard value(of: key, KeyPlace(key, settings.pool), now: context.now).isExpired else { return }
                 let tombstone = StreamEntry.Record(key: key)

@@ -27,6 +27,11 @@ struct Housekeeping {
     /// all tombstones. The value spans the times at which the pass was first and last seen.
     private(set) var passes: [Version: ClosedRange<MonotonicTime>] = [:]
 
+    /// The sweep's newest entry, and how many it has appended since all of its entries were last committed.
+    var sweep = (last: Version.none, count: 0)
+
+    /// The sweep may be this many entries ahead of the commit, so that it needs no flush for each slice.
+    static let maxSweptEntries = 256
     private static let maxPasses = 64
     private static let longestPass: UInt64 = 3_600_000
 
@@ -53,7 +58,18 @@ extension ShardStream {
     var removableTombstones: Version {
         guard role.isMember || !keeps(.joinerTombstones) else { return .none }
         guard keeps(.committedTombstones) else { return last }
-        return settings.budget.hasCrowdedTombstones ? commit : housekeeping.unneededTombstones
+        return settings.budget.hasCrowdedTombstones ? readable : housekeeping.unneededTombstones
+    }
+
+    /// Whether the background sweep may expire values now.
+    var maySweep: Bool {
+        mayAppend && (housekeeping.sweep.last <= readable || housekeeping.sweep.count < Housekeeping.maxSweptEntries)
+    }
+
+    mutating func expire(swept keys: [[UInt8]], _ context: StreamContext) {
+        let count = housekeeping.sweep.last <= readable ? 0 : housekeeping.sweep.count
+        expire(keys, context)
+        housekeeping.sweep = (last, count + 1)
     }
 
     /// Whether the primary has used half of the version numbers of its view, and should ask for a new view number.
@@ -61,7 +77,7 @@ extension ShardStream {
 
     /// Frees old call results, snapshots and buffers. It is called once every `Housekeeping.period`.
     mutating func runHousekeeping(_ context: StreamContext) {
-        housekeeping.commits = (commit, housekeeping.commits.newer)
+        housekeeping.commits = (readable, housekeeping.commits.newer)
         tail.trim()
         calls.moveCount = 0
         calls.forgetLargeResponses { [settings] lane, began, _ in settings.lanes.isOver(lane: lane, began: began) }
@@ -71,7 +87,7 @@ extension ShardStream {
         guard role.isPrimary else { return }
         // Raise the floor, the start time up to which calls are forgotten. That is always safe: a late retry then gets
         // an unknown outcome, but never runs twice.
-        if settings.budget.forgetsCallsEarly, earlier <= acknowledged, hasRoom {
+        if settings.budget.forgetsCallsEarly, earlier <= commit, mayAppend {
             let hasWaiters = context.now < housekeeping.lockWaitsUntil + Housekeeping.period
             let age = Housekeeping.period + (hasWaiters ? LockWaiter.longestWait : 0)
             let floor = min(calls.newestBegan, settings.wall(at: context.now).earlier(by: age).milliseconds)
@@ -80,7 +96,7 @@ extension ShardStream {
         if let sample = housekeeping.calls {
             let retention = CallTimes.retention
             // Keep the calls while their writes are unacknowledged, because their clients may still retry them.
-            guard context.now >= sample.at + retention, sample.last <= acknowledged, hasRoom else { return }
+            guard context.now >= sample.at + retention, sample.last <= commit, mayAppend else { return }
             // Cap the floor by this node's clock, so that a client with a fast clock cannot expire other clients' calls
             // (S5).
             let wall = settings.wall(at: context.now)

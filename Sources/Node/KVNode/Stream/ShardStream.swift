@@ -73,12 +73,11 @@ final class StreamSettings: Sendable {
 /// One node's replica of one shard, as a state machine without I/O. It implements the S rules of docs/replication.md.
 ///
 /// The primary of the shard's view (its replica list) orders writes into a stream of entries, and starts each view with
-/// an empty opening entry. An entry is committed once all replicas have it; the uncommitted entries form the tail.
-/// Members are in sync, while a joining replica still copies older records in pages. A call is a client's write
-/// together with its retries; `calls` keeps its result, so that it takes effect only once.
+/// an empty opening entry. An entry is *delivered* once all replicas have it in memory, and *committed* once enough
+/// members have also flushed it. Members are in sync, while a joining replica still copies older records in pages. A
+/// call is a client's write together with its retries; `calls` keeps its result, so that it takes effect only once.
 ///
-/// `ShardTable` holds the stream under the shard's lock. The primary's part is in the files `+execute` and
-/// `+followers`.
+/// `ShardTable` holds the stream under the shard's lock. The file `+execute` turns calls into entries.
 struct ShardStream: ~Copyable {
     /// Whether the store's records match a version of the stream. Changes are recorded in the write-ahead log.
     private enum Phase {
@@ -108,21 +107,21 @@ struct ShardStream: ~Copyable {
     private(set) var replicaState: ReplicaState?
     private(set) var role = ReplicaRole()
     private(set) var hasEnoughMembers = true
+    /// How many members must flush an entry for its commit. It is 0 unless the view is durable.
+    private var flushQuorum = 0
+    /// Whether the view is durable, and lacks the members or the working disks for a commit.
+    private(set) var isBlocked = false
     /// Whether a replica is still copying the shard, and so may lack stored values.
     private(set) var hasJoiningReplica = false
-    private(set) var durableWrites = ShardView.DurableWrites.onRequest
 
-    /// The newest entry's version, or `.none` if this replica has no position in the stream yet.
-    var last = Version.none
-    /// All replicas have the entries up to this one.
+    var tail = Tail()
+    /// The newest committed version that this replica knows (S3). After a recovery it is `.none` until the first commit,
+    /// because a disk cannot tell what was committed.
     private(set) var commit = Version.none
-    /// The value of `commit` when the shard last had its minimum of members. Writes up to it may be acknowledged to
-    /// their clients.
-    private(set) var acknowledged = Version.none
+    /// An upper bound on the versions of the store's records.
+    private var newestRecord = Version.none
     /// The version of the first opening entry of a view that includes this replica, or `.none` until it is applied.
     private(set) var opening = Version.none
-    /// The entries after `commit`.
-    var tail = ByteFIFO()
     var calls: CallTable
     /// The bytes that are currently charged to the node's memory budget for this replica.
     private var counted = (calls: 0, stream: 0)
@@ -138,20 +137,13 @@ struct ShardStream: ~Copyable {
     private let startPosition: CopyPosition
     private var phase = Phase.unchanged
 
-    var disk = DiskPosition()
-    /// The newest version for which this replica has begun a flush.
-    var flushAsked = Version.none
-    /// On the primary, the version up to which all replicas must flush, because a durable write is waiting.
-    var flushWanted = Version.none
-    /// On the primary, the newest version for which a response awaits the commit but no flush. On other replicas, the
-    /// newest version whose commit they have asked the primary to report.
-    var awaited = Version.none
-    /// The version up to which the primary announces commits to the other replicas at once, instead of with a later
-    /// entry.
-    var commitWanted = Version.none
+    private var flushes = Flushes()
+    /// A replica waits for the delivery or the commit of this version, so the primary announces them at once, instead of
+    /// with a later entry.
+    private var marksWanted = Version.none
 
     /// The other replicas, while this one is the primary.
-    var followers: [Follower] = []
+    var followers = Followers()
     var housekeeping = Housekeeping()
     var loops = LoopSignals()
 
@@ -171,7 +163,7 @@ struct ShardStream: ~Copyable {
         startPosition = position
         log = settings.log.map { ShardLog($0, shard: shard) }
         calls = CallTable(seed: settings.seed)
-        gate.pointee.commit.store(0, ordering: .releasing)
+        gate.pointee.readable.store(0, ordering: .releasing)
     }
 
     /// Updates the node's memory budget with the replica's usage.
@@ -190,6 +182,31 @@ struct ShardStream: ~Copyable {
     func keeps(_ rule: Ablation) -> Bool { !settings.ablations.contains(rule) }
 
     // MARK: Positions
+
+    @inline(__always) var last: Version { tail.last }
+    @inline(__always) var delivered: Version { tail.delivered }
+    /// The newest entry that is known to be on this node's disk. Only the members of durable views keep track of it.
+    @inline(__always) var flushed: Version { flushes.flushed }
+    @inline(__always) var isDurable: Bool { flushQuorum > 0 }
+
+    /// The version up to which clients may see records (S4).
+    @inline(__always) var readable: Version { progress.reached(.read) }
+
+    /// A version after which no entry has changed a record. Scans wait for it rather than for `last`, which may be the
+    /// opening entry of a view that cannot commit.
+    var lastChange: Version { max(newestRecord, readable) }
+
+    @inline(__always)
+    var progress: StreamProgress {
+        StreamProgress(generation: generation, marks: marks, isDurable: isDurable, isBlocked: isBlocked)
+    }
+
+    @inline(__always) private var marks: StreamMarks { StreamMarks(delivered: delivered, commit: commit) }
+
+    /// The primary's node, unless it is this one.
+    var remotePrimary: String? {
+        replicaState?.isFirstMember == false ? replicaState?.redirect.members.first?.node : nil
+    }
 
     /// How up to date this replica is. A joining replica is mixed (inconsistent) until its copy is complete and
     /// flushed.
@@ -222,7 +239,7 @@ struct ShardStream: ~Copyable {
     /// `completionIsFlushed`.
     mutating func complete() {
         guard !isExact else { return }
-        phase = .flushing
+        (phase, newestRecord) = (.flushing, last)
         log?.append(.isAt(last))
     }
 
@@ -235,9 +252,11 @@ struct ShardStream: ~Copyable {
         precondition(next.view >= view, "views follow each other")
         let opensView = next.role.isPrimary && (next.view != view || !role.isPrimary)
         (view, role, replicaState) = (next.view, next.role, next)
-        durableWrites = next.durableWrites
+        flushQuorum = next.flushes
         hasJoiningReplica = !next.redirect.joining.isEmpty
         hasEnoughMembers = next.tooFewMembers == nil || !keeps(.minMembers)
+        let wasBlocked = isBlocked
+        isBlocked = isDurable && (!hasEnoughMembers || next.lackOfDisks != nil)
         if next.role.isMember || next.isFirstMember {
             if last.view < next.streamStart { begin(in: next.streamStart) }
             mark = nil
@@ -246,10 +265,10 @@ struct ShardStream: ~Copyable {
         } else {
             _ = beginMixing()
         }
-        if hasEnoughMembers { acknowledged = commit }
-        if !role.isPrimary { (followers, awaited) = ([], .none) }
+        publishMarks()
+        if role.isPrimary, wasBlocked { loops.notifySender() }
+        if !role.isPrimary { (followers, marksWanted) = (Followers(), .none) }
         if opensView { open(next, context) }
-        loops.notifyWaiting()
     }
 
     /// Starts a new stream on this member, when the shard is created or recovered.
@@ -258,34 +277,36 @@ struct ShardStream: ~Copyable {
         inheritedCallCeiling = phase == .unchanged && !startPosition.isMixed ? mark?.callCeiling : nil
         snapshots = []
         opening = .none
-        last = Version(view: view, count: 0)
-        phase = .exact
+        tail.skip(to: Version(view: view, count: 0))
+        (phase, newestRecord) = (.exact, last)
         log?.append(.isAt(last))
-        raiseCommit(to: last)
+        commit = replicaState?.hasEarlierStream == true && keeps(.firstCommit) ? .none : last
     }
 
-    /// Whether a joining replica has committed its opening entry, which it needs to become a member (S9).
-    var isCaughtUp: Bool { !opening.isNone && commit >= opening || !keeps(.caughtUp) }
+    /// Whether a joining replica's opening entry is delivered, which it needs to become a member (S9).
+    var isCaughtUp: Bool { !opening.isNone && delivered >= opening || !keeps(.caughtUp) }
 
     // MARK: Entries
 
-    /// Applies a run (a batch of entries) in order, if it comes from the primary of this replica's view (S2).
+    /// Applies a run (a batch of entries) in order, if it comes from the primary of this replica's view (S2). Returns
+    /// whether it does.
     mutating func receive(
         _ run: EntryRun,
         _ entries: UnsafeRawBufferPointer,
         shift: ClockShift,
         _ context: StreamContext
-    ) -> StreamPosition {
-        guard store != nil, view > 0, !role.isPrimary, run.view == view || !keeps(.oneView), run.commit.view <= view
-        else {
-            return StreamPosition()
+    ) -> Bool {
+        guard store != nil, view > 0, !role.isPrimary, run.view == view || !keeps(.oneView),
+            run.marks.delivered.view <= view
+        else { return false }
+        // A joining replica skips ahead to the delivered version, because the pages that it copies cover the earlier
+        // entries (S8). A complete replica never needs to skip: nothing is delivered without it.
+        if !isExact, last.isNone || run.marks.delivered > last && keeps(.skipAhead) {
+            tail.skip(to: run.marks.delivered)
         }
-        // A joining replica skips ahead to the primary's commit, because the pages that it copies cover the earlier
-        // entries (S8). A complete replica never needs to skip: nothing is committed without it.
-        if !isExact, last.isNone || run.commit > last && keeps(.skipAhead) { last = run.commit }
         extend(entries, shift: shift, context)
-        raiseCommit(to: min(run.commit, last))
-        return StreamPosition(view: run.view, last: last, disk: disk)
+        raise(to: run.marks)
+        return true
     }
 
     /// Applies those of the entries that follow `last` without a gap.
@@ -300,7 +321,7 @@ struct ShardStream: ~Copyable {
 
     /// Copies an entry into the tail, with its deadlines by this node's clock, and applies it.
     mutating func apply(_ entry: StreamEntry, shift: ClockShift, _ context: StreamContext) {
-        let copy = tail.append(count: entry.bytes)
+        let copy = tail.reserve(entry.bytes)
         copy.copyMemory(from: entry.start, byteCount: entry.bytes)
         entry.forEachRecord { record, offset in
             guard record.deadline != 0 else { return }
@@ -356,10 +377,11 @@ struct ShardStream: ~Copyable {
         }
         guard isStored else {
             if !header.call.isNone { calls.remove(header.call) }
-            tail.removeLast(entry.bytes)
+            tail.giveBack(entry.bytes)
             return false
         }
-        last = header.version
+        tail.accept(header.version)
+        if hasRecords { newestRecord = last }
         if !hasRecords { logWithoutRecords(header) } else if isLoggedTogether { log?.appendRecords(of: entry) }
         if settings.isObserved, role.isPrimary { show(entry, now: context.now) }
         guard header.call.isNone else { return true }
@@ -378,64 +400,137 @@ struct ShardStream: ~Copyable {
         if header.flags.contains(.opening) { log?.flushSoon() }
     }
 
-    mutating func raiseCommit(to version: Version) {
-        guard version > commit else { return }
-        precondition(version <= last, "a replica has all that is committed")
-        commit = version
-        if hasEnoughMembers { acknowledged = version }
-        gate.pointee.commit.store(version.rawValue, ordering: .releasing)
-        if !tail.isEmpty { tail.removeFirst(version == last ? tail.count : position(after: version) - tail.start) }
+    // MARK: The commit
+
+    /// Adopts the marks that are greater than the known ones.
+    private mutating func raise(to next: StreamMarks) {
+        let before = marks
+        if case let version = min(next.delivered, last), version > delivered { tail.deliver(through: version) }
+        commit = max(commit, min(next.commit, delivered))
+        guard marks != before else { return }
+        publishMarks()
+        if !followers.isEmpty { loops.notifySender() }
+    }
+
+    private mutating func publishMarks() {
+        precondition(commit <= delivered && flushed <= last, "S3: the marks keep their order")
+        gate.pointee.readable.store(readable.rawValue, ordering: .releasing)
         loops.notifyWaiting()
     }
 
-    /// Where the tail's first entry above `version` begins.
-    func position(after version: Version) -> Int {
-        var position = tail.start
-        while position < tail.end {
-            let entry = StreamEntry(start: tail.address(of: position))
-            if entry.header.version > version { break }
-            position += entry.bytes
-        }
-        return position
+    /// The commit rule (S3), which the primary applies after each report.
+    private mutating func advanceMarks() {
+        let delivered = followers.inAllMemories(own: last, countsJoining: keeps(.joiningCounts))
+        let onDisks = !isDurable ? last : keeps(.flushed) ? followers.onDisks(flushQuorum, own: flushed) : flushed
+        let reached = min(delivered, onDisks)
+        // The entries of earlier views commit with this view's opening entry.
+        let commits = hasEnoughMembers && reached > Version(view: view, count: 0)
+        raise(to: StreamMarks(delivered: delivered, commit: commits ? reached : .none))
     }
 
-    /// Returns as many entries from `position` on as fit into `maxBytes` (at least one), and the version of the last of
-    /// them. Returns nil at the end of the tail. The bytes are valid until the tail changes.
-    func entries(from position: Int, maxBytes: Int) -> (bytes: UnsafeRawBufferPointer, last: Version)? {
-        guard position < tail.end else { return nil }
-        var (count, newest) = (tail.end - position, last)
-        if count > maxBytes {
-            count = 0
-            while position + count < tail.end {
-                let entry = StreamEntry(start: tail.address(of: position + count))
-                if count > 0 && count + entry.bytes > maxBytes { break }
-                (count, newest) = (count + entry.bytes, entry.header.version)
-            }
-        }
-        return (UnsafeRawBufferPointer(start: tail.address(of: position), count: count), newest)
+    /// Schedules a new entry to be sent and flushed.
+    @inline(__always)
+    mutating func replicate() {
+        if followers.isEmpty { advanceMarks() }
+        if !followers.isEmpty || isDurable { loops.notifySender() }
+    }
+
+    /// Adopts the primary's answer to a GetCommits.
+    mutating func learn(readable: Version, in view: UInt64) {
+        guard view == self.view, !role.isPrimary else { return }
+        raise(to: StreamMarks(delivered: readable, commit: isDurable ? readable : .none))
+    }
+
+    /// Notes that a replica waits for this version's delivery or commit (S3). Returns false if that is no news.
+    @discardableResult
+    mutating func wantMarks(through version: Version) -> Bool {
+        guard version > marksWanted else { return false }
+        marksWanted = version
+        if role.isPrimary { loops.notifySender() }
+        return true
+    }
+
+    // MARK: Answers
+
+    /// Whether a client may see a record of this version, or the absence of a key if it is `.none` (S4).
+    func isReadable(_ version: Version) -> Bool { version <= readable && !readable.isNone }
+
+    /// Returns what an answer that depends on `version` must wait for, or nil if it may be sent now (S4). The event loop
+    /// with this bit is notified of the shard's progress.
+    @inline(__always)
+    mutating func hold(until version: Version, _ need: Hold.Need, for loopBit: UInt64) -> Hold? {
+        let version = version.isNone ? start : version
+        guard version > progress.reached(need) else { return nil }
+        loops.waiting |= loopBit
+        return Hold(shard: shard, generation: generation, version: version, need: need)
     }
 
     // MARK: The disk
 
-    /// Records the start of a flush of all entries so far. Pass the result to `end` when the flush has finished.
-    mutating func beginFlush() -> ShardFlush {
-        flushAsked = last
-        return ShardFlush(shard: shard, generation: generation, last: last)
+    /// Whether the commit counts this replica's disk, and that may lack entries.
+    @inline(__always) var needsFlush: Bool { isDurable && role.isMember && flushed < last }
+
+    /// Learns how far the log is flushed, and returns the number of the flush that this replica waits for, if any.
+    mutating func follow(_ log: NodeLog) -> UInt64? {
+        guard needsFlush else { return nil }
+        let before = flushed
+        let awaited = flushes.update(last: last, next: log.nextFlush, succeeded: log.succeededFlush)
+        if flushed > before {
+            if role.isPrimary { advanceMarks() } else { loops.notifyWaiting() }
+        }
+        return awaited
     }
 
-    mutating func end(_ flush: ShardFlush, isDurable: Bool) {
-        guard flush.generation == generation else { return }
-        disk.flushed = max(disk.flushed, flush.last)
-        if !isDurable { disk.lost = max(disk.lost, flush.last) }
-        loops.notifyWaiting()
-    }
-}
+    // MARK: Followers
 
-/// A flush of one replica's entries that is under way.
-struct ShardFlush: Sendable {
-    let shard: Int
-    let generation: UInt64
-    let last: Version
+    /// Whether a follower lacks entries, or marks for which a replica waits.
+    @inline(__always)
+    func hasUrgentRun(for index: Int) -> Bool {
+        let told = followers[index].told
+        return followers[index].sent < last || told.delivered < min(delivered, marksWanted)
+            || told.commit < min(commit, marksWanted)
+    }
+
+    /// Whether a follower should soon get a run even without entries: to tell it the marks, or to ask for a flush whose
+    /// report may have been lost.
+    @inline(__always)
+    func needsEmptyRun(for index: Int) -> Bool {
+        guard followers[index].state == .streaming else { return false }
+        return followers[index].told != marks
+            || isDurable && !isBlocked && max(commit, followers[index].flushed) < delivered
+    }
+
+    /// Appends a run for a follower: the next entries that fit into `maxBytes`, and the marks.
+    mutating func appendRun(for index: Int, maxBytes: Int, to runs: inout [UInt8]) -> EntryRun {
+        let marks = marks
+        return followers[index].appendRun(shard: shard, view: view, marks, from: tail, maxBytes: maxBytes, to: &runs)
+    }
+
+    /// Processes a follower's answer to a run. `answer.view` is 0 if the Store has failed.
+    /// - Returns: whether the run was for a follower of the view in force.
+    mutating func take(_ answer: StreamPosition, for run: EntryRun, from link: Int) -> Bool {
+        guard run.view == view, let index = followers.index(ofLink: link) else { return false }
+        let hasNewState = followers[index].take(answer, for: run, tail: tail)
+        advanceMarks()
+        if hasNewState || !followers[index].isQueued && needsEmptyRun(for: index) { loops.notifySender() }
+        return true
+    }
+
+    /// Processes a follower's ReportFlushes. Only the process that this view names can have one of its entries.
+    mutating func noteFlush(through version: Version, at node: String) {
+        guard version.view == view, version <= last, let index = followers.index(ofNode: node) else { return }
+        followers[index].noteFlush(through: version)
+        advanceMarks()
+    }
+
+    /// Traps if the replica's parts contradict each other. The simulation calls it after each step.
+    func checkInvariants() {
+        precondition(commit <= delivered && delivered <= last && flushed <= last, "S3: the marks keep their order")
+        precondition(gate.pointee.readable.load(ordering: .acquiring) == readable.rawValue, "S4: reads know the commit")
+        precondition(role.isPrimary || followers.isEmpty, "only a primary has followers")
+        // A mutation test may break the stream on purpose.
+        precondition(settings.ablations != [] || tail.isContiguous, "S2: the tail has exactly the undelivered entries")
+    }
 }
 
 extension ShardStream {

@@ -27,8 +27,6 @@ struct StreamEntry {
         static var opening: Flags { Flags(rawValue: 1) }
         /// The entry's call has read or written several keys.
         static var severalKeys: Flags { Flags(rawValue: 2) }
-        /// The write is acknowledged only once all replicas have flushed the entry.
-        static var durable: Flags { Flags(rawValue: 4) }
     }
 
     /// The header of a record. The key and the value follow it.
@@ -188,7 +186,7 @@ struct EntryRun: BitwiseCopyable {
     var shard: UInt32
     var entryBytes: UInt32
     var view: UInt64
-    var commit: Version
+    var marks: StreamMarks
     /// The newest version that the primary has sent to this replica.
     var sent: Version
     /// The primary's count of failures for this replica (`Follower.round`), which identifies stale responses.
@@ -215,15 +213,7 @@ struct StreamPosition: BitwiseCopyable {
     /// The number of the view in which the replica accepted the run, or 0 if the node did not accept it.
     var view: UInt64 = 0
     var last = Version.none
-    var disk = DiskPosition()
-}
-
-/// The progress of a replica's disk in flushing entries.
-struct DiskPosition: BitwiseCopyable {
-    /// The flushes of all entries up to this version have finished, successfully or not.
     var flushed = Version.none
-    /// Durable entries up to this one may be missing, because a flush failed.
-    var lost = Version.none
 }
 
 /// Converts deadlines from another node's monotonic clock to this node's. A converted deadline is late by the message's

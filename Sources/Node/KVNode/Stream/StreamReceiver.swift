@@ -14,21 +14,20 @@ final class StreamReceiver {
 
     private let loop: LoopContext
     private let node: Node
+    private let flushes: FlushWatch?
     /// The buffer of the last response, which the next one reuses to avoid an allocation.
     @exclusivity(unchecked) private var spareBytes: [UInt8] = []
 
     // Copied from `loop`, because reaching them through it costs each request a retain and a release.
     private let frames: ResponseFrames
-    private let responder: Responder
     private let pool: MemoryPool
 
-    init(_ loop: LoopContext) {
-        (self.loop, node) = (loop, loop.node)
-        (frames, responder, pool) = (loop.frames, loop.responder, loop.pool)
+    init(_ loop: LoopContext, flushes: FlushWatch?) {
+        (self.loop, node, self.flushes) = (loop, loop.node, flushes)
+        (frames, pool) = (loop.frames, loop.pool)
     }
 
-    /// Applies a Store, and answers with each shard's newest applied and flushed versions. If the Store asks for a
-    /// flush, the answer waits for it.
+    /// Applies a Store, and answers with each shard's newest applied and flushed versions.
     func receive(_ store: UnsafePointer<Kv__StoreRequest>, _ exchange: Exchange) -> Refusal? {
         let runs = store.pointee.runs.view
         guard checkAndPrefetch(runs) else { return .malformed }
@@ -38,42 +37,21 @@ final class StreamReceiver {
         let (shift, context) = (
             ClockShift(theirs: store.pointee.now_ms, ours: exchange.now), StreamContext(now: exchange.now)
         )
-        let wantsFlush = store.pointee.flush != 0
         var response = StoreResponse(positions: Swift.exchange(&spareBytes, with: []))
-        var flushes: [ShardFlush] = []
+        var flush: UInt64 = 0
         EntryRun.forEach(in: runs) { run, entries in
             let position = loop.withStream(Int(run.shard)) { stream in
-                let position = stream.receive(run, entries, shift: shift, context)
-                if wantsFlush { flushes.append(stream.beginFlush()) }
-                return position
+                guard stream.receive(run, entries, shift: shift, context) else { return StreamPosition() }
+                if stream.needsFlush { flush = max(flush, flushes?.follow(&stream) ?? 0) }
+                return StreamPosition(view: run.view, last: stream.last, flushed: stream.flushed)
             }
             response.positions.append(bytesOf: position)
         }
-        guard !wantsFlush else {
-            answerAfterFlush(flushes, response.positions, responder.address(of: exchange.request.pointee))
-            return nil
-        }
+        if flush > 0, flushes?.delay(response, until: flush, exchange) == true { return nil }
         frames.response(exchange.id, response, to: exchange.output)
         response.positions.removeAll(keepingCapacity: true)
         spareBytes = response.positions
         return nil
-    }
-
-    @inline(never)
-    private func answerAfterFlush(_ flushes: [ShardFlush], _ positions: [UInt8], _ address: ReplyAddress) {
-        node.disk.flush(flushes) { [node] in
-            var response = StoreResponse(positions: [])
-            for (index, flush) in flushes.enumerated() {
-                var position = positions.withUnsafeBytes {
-                    $0.loadUnaligned(fromByteOffset: index * MemoryLayout<StreamPosition>.size, as: StreamPosition.self)
-                }
-                node.replicas.withStream(flush.shard) { stream in
-                    if stream.generation == flush.generation { position.disk = stream.disk } else { position.view = 0 }
-                }
-                response.positions.append(bytesOf: position)
-            }
-            address.send(response)
-        }
     }
 
     /// Returns whether the Store's runs of entries are well formed. Also prefetches the records and the slots of the

@@ -4,18 +4,16 @@ import KVWire
 import Synchronization
 
 /// Replicates all shards of which this node is the primary. In each pass of the event loop, it batches their new
-/// entries into Store requests to the other nodes. A Store has a run (a batch of entries and the commit) for each
-/// shard. An entry is one write, and the commit is the newest version that all replicas have.
+/// entries into Store requests to the other nodes. A Store has a run (a batch of entries and the marks) for each
+/// shard. An entry is one write, and the marks say how far the stream is delivered and committed.
 ///
 /// It belongs to the first loop, and the completions of its Stores run there.
 final class StreamSender: @unchecked Sendable {
-    /// One sequence of Stores to a node. Each link has two: one for Stores that ask for a disk flush, and one for the
-    /// rest.
+    /// The Stores to one node.
     private struct Channel {
-        /// The next Store: its bytes, the runs among them, and its number.
+        /// The next Store: its bytes, and the runs among them.
         var bytes: [UInt8] = []
         var runs: [EntryRun] = []
-        var number: UInt64 = 1
         var inFlight = 0
         var bytesInFlight = 0
 
@@ -24,15 +22,22 @@ final class StreamSender: @unchecked Sendable {
         mutating func append(from stream: inout ShardStream, for index: Int, maxBytes: Int = 0) {
             runs.append(stream.appendRun(for: index, maxBytes: maxBytes, to: &bytes))
         }
+
+        /// Removes the next Store, and counts it as in flight.
+        mutating func takeStore() -> (bytes: [UInt8], runs: [EntryRun]) {
+            let store = (bytes: exchange(&bytes, with: []), runs: exchange(&runs, with: []))
+            bytes.reserveCapacity(min(store.bytes.count, 64 << 10) + 256)
+            runs.reserveCapacity(8)
+            inFlight += 1
+            bytesInFlight += store.bytes.count
+            return store
+        }
     }
 
     /// The state of sending to one other node.
     private struct Link {
         let node: String
         var entries = Channel()
-        /// The Stores that ask for a flush. Their responses wait for a disk, so they carry entries only if no response
-        /// needs those entries committed ahead of the flush.
-        var flushes = Channel()
         var views: [HeartbeatResponse.ViewEntry] = []
         var viewBytes = 0
         /// The shards that have more to send to the peer than currently fits.
@@ -51,7 +56,7 @@ final class StreamSender: @unchecked Sendable {
         /// period.
         var failureCount = 0
         var failedAt = MonotonicTime.zero
-        /// Whether a Store without a flush has timed out, and no Store with entries has succeeded since.
+        /// Whether a Store has timed out, and no Store with entries has succeeded since.
         var isOverdue = false
     }
 
@@ -59,8 +64,6 @@ final class StreamSender: @unchecked Sendable {
     private let node: Node
     @exclusivity(unchecked) private var links: [Link] = []
     private var linkIndex: [String: Int] = [:]
-    /// The shards that need a flush of this node's own disk.
-    @exclusivity(unchecked) private var flushes: [ShardFlush] = []
     /// No link has anything to do before this time.
     @exclusivity(unchecked) private var dueAt = MonotonicTime.max
 
@@ -85,10 +88,6 @@ final class StreamSender: @unchecked Sendable {
     /// Adds a shard's pending entries to the next Stores for its followers. The caller holds the shard's lock.
     func collect(from stream: inout ShardStream, now: MonotonicTime) {
         guard stream.role.isPrimary else { return }
-        if stream.flushWanted > stream.flushAsked {
-            flushes.append(stream.beginFlush())
-            dueAt = .zero
-        }
         for index in stream.followers.indices {
             let link = stream.followers[index].link ?? link(to: stream.followers[index].node)
             stream.followers[index].link = link
@@ -105,13 +104,8 @@ final class StreamSender: @unchecked Sendable {
     {
         let follower = stream.followers[index]
         let maxBytes = stream.settings.messageBytes - MemoryLayout<EntryRun>.size
-        let (room, flushRoom) = (
-            maxBytes - link.entries.bytes.count - link.viewBytes, maxBytes - link.flushes.bytes.count
-        )
-        // The flushing Store is sent last. If it has entries of this shard, later ones must not overtake them in the
-        // ordinary Store.
-        let maySend = link.entries.hasWindow && room > 0 && follower.flushingStore != link.flushes.number
-        let mayFlush = link.flushes.hasWindow && flushRoom > 0
+        let room = maxBytes - link.entries.bytes.count - link.viewBytes
+        let maySend = link.entries.hasWindow && room > 0
         switch follower.state {
         case .asked: return true
         case .unknown:
@@ -120,37 +114,23 @@ final class StreamSender: @unchecked Sendable {
                 link.views.append(view)
                 link.viewBytes += view.key.utf8.count + view.value.count + 32
             }
-            stream.followers[index].state = .asked
             link.entries.append(from: &stream, for: index)
             return true
         case .streaming: break
         }
-        let isAwaited = max(follower.last, follower.probed) < stream.awaited
-        if follower.sent < min(stream.last, stream.flushWanted), mayFlush, !isAwaited {
-            link.flushes.append(from: &stream, for: index, maxBytes: flushRoom)
-            stream.followers[index].flushingStore = link.flushes.number
-            stream.followers[index].flushAsked = stream.followers[index].sent
-        } else if follower.sent < stream.last || isAwaited
-            || follower.sentCommit < min(stream.commit, stream.commitWanted)
-        {
+        if stream.hasUrgentRun(for: index) {
             guard maySend else { return false }
             link.entries.append(from: &stream, for: index, maxBytes: room)
-            stream.followers[index].probed = stream.followers[index].sent
         }
         let sent = stream.followers[index].sent
         if sent > follower.sent, sent < stream.last || !link.lastRuns.isEmpty {
             link.runCount += 1
             link.lastRuns[stream.shard] = link.runCount
         }
-        if !follower.isQueued, stream.followers[index].needsRun(commit: stream.commit) {
+        if !follower.isQueued, stream.needsEmptyRun(for: index) {
             stream.followers[index].isQueued = true
             link.queued.append(stream.shard)
             link.queuedAt = min(link.queuedAt, now)
-        }
-        if stream.followers[index].flushAsked < min(sent, stream.flushWanted) {
-            guard mayFlush else { return false }
-            stream.followers[index].flushAsked = sent
-            link.flushes.append(from: &stream, for: index)
         }
         return sent == stream.last
     }
@@ -172,15 +152,13 @@ final class StreamSender: @unchecked Sendable {
 
     private func sendDue(now: MonotonicTime) {
         dueAt = .max
-        if !flushes.isEmpty { node.disk.flush(exchange(&flushes, with: [])) {} }
         for index in links.indices {
             let delay = links[index].entries.runs.isEmpty ? Self.commitDelay.upperBound : Self.commitDelay.lowerBound
             if now.milliseconds(since: links[index].queuedAt) >= delay, links[index].entries.hasWindow {
-                addQueuedRuns(index, now: now)
+                addQueuedRuns(index)
             }
-            let wasFull = !links[index].entries.runs.isEmpty || !links[index].flushes.runs.isEmpty
-            if !links[index].entries.runs.isEmpty { send(on: index, flushes: false, now: now) }
-            if !links[index].flushes.runs.isEmpty { send(on: index, flushes: true, now: now) }
+            let wasFull = !links[index].entries.runs.isEmpty
+            if wasFull { send(on: index, now: now) }
             // Skip a link that has too much in flight. It is examined again when a Store completes.
             guard links[index].entries.hasWindow else { continue }
             if !links[index].queued.isEmpty { dueAt = min(dueAt, links[index].queuedAt + Self.commitDelay.upperBound) }
@@ -197,22 +175,18 @@ final class StreamSender: @unchecked Sendable {
         }
     }
 
-    private func addQueuedRuns(_ link: Int, now: MonotonicTime) {
-        var later: [Int] = []
+    private func addQueuedRuns(_ link: Int) {
         while links[link].entries.bytes.count + links[link].viewBytes < node.table.settings.messageBytes,
             let shard = links[link].queued.popLast()
         {
             loop.withStream(shard) { stream in
-                guard let index = stream.followers.firstIndex(where: { $0.link == link }) else { return }
-                if stream.followers[index].flushingStore == links[link].flushes.number { return later.append(shard) }
+                guard let index = stream.followers.index(ofLink: link) else { return }
                 stream.followers[index].isQueued = false
-                guard stream.followers[index].needsRun(commit: stream.commit) else { return }
+                guard stream.needsEmptyRun(for: index) else { return }
                 links[link].entries.append(from: &stream, for: index)
-                stream.followers[index].probed = stream.followers[index].sent
             }
         }
-        if links[link].queued.isEmpty { links[link].queuedAt = later.isEmpty ? .max : now }
-        links[link].queued += later
+        if links[link].queued.isEmpty { links[link].queuedAt = .max }
     }
 
     /// Reschedules the link's blocked shards. The one that has waited longest goes first, so that busy shards starve no
@@ -225,42 +199,21 @@ final class StreamSender: @unchecked Sendable {
         loop.lookFirst(at: shards)
     }
 
-    private func withChannel<Result>(of link: Int, flushes: Bool, _ body: (inout Channel) -> Result) -> Result {
-        flushes ? body(&links[link].flushes) : body(&links[link].entries)
-    }
-
-    private func send(on link: Int, flushes: Bool, now: MonotonicTime) {
-        var request = StoreRequest(runs: [], now: now.milliseconds, flushes: flushes)
-        let runs = withChannel(of: link, flushes: flushes) { channel in
-            request.runs = exchange(&channel.bytes, with: [])
-            channel.bytes.reserveCapacity(min(request.runs.count, 64 << 10) + 256)
-            channel.number += 1
-            channel.inFlight += 1
-            channel.bytesInFlight += request.runs.count
-            defer { channel.runs.reserveCapacity(8) }
-            return exchange(&channel.runs, with: [])
-        }
-        node.budget.streams.add(request.runs.count, ordering: .relaxed)
-        if !flushes { (request.views, links[link].viewBytes) = (exchange(&links[link].views, with: []), 0) }
-        let (times, bytesInFlight) = (node.times, links[link].entries.bytesInFlight + links[link].flushes.bytesInFlight)
-        let timeout = bytesInFlight > Self.bulkBytes ? times.bulk : flushes ? times.flush : times.silence
+    private func send(on link: Int, now: MonotonicTime) {
+        let (bytes, runs) = links[link].entries.takeStore()
+        let request = StoreRequest(runs: bytes, now: now.milliseconds, views: exchange(&links[link].views, with: []))
+        links[link].viewBytes = 0
+        node.budget.streams.add(bytes.count, ordering: .relaxed)
+        let timeout = links[link].entries.bytesInFlight > Self.bulkBytes ? node.times.bulk : node.times.silence
         node.environment.send(request, to: links[link].node, timeoutMilliseconds: UInt32(timeout)) {
-            [bytes = request.runs.count] result in
-            self.end(runs, bytes: bytes, on: link, flushes: flushes, result)
+            [bytes = bytes.count] result in
+            self.end(runs, bytes: bytes, on: link, result)
         }
     }
 
-    private func end(
-        _ runs: [EntryRun],
-        bytes: Int,
-        on link: Int,
-        flushes: Bool,
-        _ result: Result<StoreResponse, RPCError>
-    ) {
-        withChannel(of: link, flushes: flushes) { channel in
-            channel.inFlight -= 1
-            channel.bytesInFlight -= bytes
-        }
+    private func end(_ runs: [EntryRun], bytes: Int, on link: Int, _ result: Result<StoreResponse, RPCError>) {
+        links[link].entries.inFlight -= 1
+        links[link].entries.bytesInFlight -= bytes
         node.budget.streams.subtract(bytes, ordering: .relaxed)
         let positions = (try? result.get())?.positions ?? []
         var (offset, isCurrent, hasFailed, hasStored) = (0, false, false, false)
@@ -300,7 +253,7 @@ final class StreamSender: @unchecked Sendable {
         var isStuck = links[link].failureCount >= Self.maxFailures
         if case .failure(let error) = result, [.deadlineExceeded, .invalidArgument].contains(error.code) {
             isStuck = true
-            links[link].isOverdue = !flushes && error.code == .deadlineExceeded
+            links[link].isOverdue = error.code == .deadlineExceeded
         }
         if isCurrent, isStuck {
             node.membership.step(.unanswered(node: links[link].node))

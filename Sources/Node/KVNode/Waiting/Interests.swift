@@ -166,7 +166,7 @@ final class Interests: @unchecked Sendable {
     /// drop the returned copy before unlocking.
     func journal(of interest: Interest, in stream: borrowing ShardStream) -> Journal {
         let (index, start) = (stream.shard - interest.shards.lowerBound, stream.start)
-        let empty = Journal(generation: stream.generation, from: stream.last)
+        let empty = Journal(generation: stream.generation, from: stream.lastChange)
         return state.withLock { state in
             if interest.isForgotten { return empty }
             if let known = interest.journals[index], known.generation == empty.generation, known.from >= start {

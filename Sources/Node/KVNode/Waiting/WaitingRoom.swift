@@ -218,7 +218,9 @@ final class WaitingRoom {
 
     func release(_ shard: Int, by progress: StreamProgress) {
         holders[shard]?.removeAll { holder in
-            guard holder.version <= progress.commit || holder.generation != progress.generation else { return false }
+            guard holder.version <= progress.reached(.read) || holder.generation != progress.generation else {
+                return false
+            }
             if let waiter = waiters[holder.waiter] { schedule(waiter) }
             return true
         }

@@ -8,7 +8,7 @@ import KVWire
 /// Executes writes in their shard's stream, and holds each answer until the write is committed (rules S1 and S4 of
 /// docs/replication.md).
 ///
-/// The stream is the shard's replication log, and a write is committed once all replicas have it.
+/// The stream is the shard's replication log.
 final class WriteService {
     private let loop: LoopContext
     private let router: RequestRouter
@@ -29,37 +29,33 @@ final class WriteService {
         var write = Write(
             call: exchange.request.pointee.owned(options.call),
             hasRequestID: options.hasRequestID,
-            isDurable: settings.durability == .durable,
             isNamedHere: !options.hasID
         )
         if options.hasID { write.digest = RequestDigest(mutation, call: write.call) }
-        var need: HeldAnswers.Need = write.isDurable ? .disks : .members
         let (context, start) = (StreamContext(now: exchange.now), exchange.output.count)
-        // Identifies the local replica whose commit the answer waits for, or is nil if the answer can be sent at once.
-        var holder: UInt64?
+        var (hold, loggedBytes) = (Hold?.none, 0)
         let execution = loop.withStream(shard) { stream -> ShardStream.Execution in
-            let isRaised = !write.isDurable && stream.durableWrites == .all
-            if isRaised { (write.isDurable, need) = (true, .disks) }
             write.heldBytes =
-                responder.heldBytes(of: shard, need)
+                responder.heldBytes(of: shard, .write)
                 + (write.isNamedHere ? exchange.request.pointee.payload.count : 0)
             if write.isNamedHere {
                 let began = max(stream.settings.wall(at: context.now).milliseconds, stream.calls.floor &+ 1)
-                write.call = responder.nameCall(of: shard, need, began: began)
+                write.call = responder.nameCall(of: shard, .write, began: began)
             }
-            if write.isDurable { write.diskRefusal = diskRefusal(in: stream) }
-            // If the disks refuse a write that is durable only because the shard's view (its configuration) demands it,
-            // ask the caller to retry: a new view will soon allow the cluster's lower level (R18).
-            if isRaised, write.diskRefusal != nil { write.diskRefusal = .notReady(shard: shard) }
+            write.diskRefusal = diskRefusal(in: stream)
+            let end = stream.tail.end
             let reply = Reply(frames: frames, output: exchange.output, requestID: exchange.id)
             let execution = stream.execute(mutation, at: place, as: write, context, reply: reply)
-            guard case .done(let version, let isRepeated) = execution else { return execution }
-            guard write.isDurable || version > stream.acknowledged,
-                stream.keeps(isRepeated ? .holdRetry : .holdWrite)
-            else { return execution }
-            holder = stream.generation
-            stream.loops.waiting |= loop.loopBit
-            if write.isDurable { stream.wantFlush(through: version) } else { stream.awaitCommit(of: version) }
+            guard case .done(let version, let isRepeated) = execution else {
+                if case .refused(let refusal) = execution, refusal.dependsOnRecords {
+                    hold = stream.hold(until: stream.lastChange, .read, for: loop.loopBit)
+                }
+                return execution
+            }
+            if stream.keeps(isRepeated ? .holdRetry : .holdWrite) {
+                hold = stream.hold(until: version, .write, for: loop.loopBit)
+            }
+            loggedBytes = stream.tail.end - end
             return execution
         }
         if case .refused = execution { exchange.output.truncate(to: start) }
@@ -68,42 +64,43 @@ final class WriteService {
             return router.forward(exchange.request.pointee, of: shard, now: exchange.now)
         case .refused(.notReady) where exchange.request.pointee.isRouted:
             return router.forward(exchange.request.pointee, of: shard, now: exchange.now)
-        case .refused(let refusal): return refusal
-        case .done(let version, _):
-            guard let holder else { return nil }
+        case .refused(let refusal):
+            guard let hold else { return refusal }
+            router.refuse(refusal, exchange)
+            responder.hold(exchange.request.pointee, from: start, in: exchange.output, until: hold, now: exchange.now)
+            return nil
+        case .done:
+            guard let hold else { return nil }
             responder.hold(
                 exchange.request.pointee,
                 key: mutation.key,
                 from: start,
                 in: exchange.output,
-                of: shard,
-                holder,
-                until: version,
-                need,
+                until: hold,
                 named: write.isNamedHere ? write.call : .none,
+                loggedBytes: loggedBytes,
                 now: exchange.now
             )
             return nil
         }
     }
 
-    /// Why the replicas' disks cannot accept a durable write now, or nil if they can.
+    /// Why the disks cannot take a write now, or nil if they can. One disk that lags refuses nothing.
     @inline(__always)
     private func diskRefusal(in stream: borrowing ShardStream) -> Refusal? {
-        guard let log = loop.node.log, stream.replicaState?.withoutDisk.isEmpty ?? true else {
-            return .noDisk(shard: stream.shard)
+        if stream.isBlocked { return .diskFails(shard: stream.shard) }
+        guard stream.isDurable else { return settings.durability == .durable ? notYetDurable(stream) : nil }
+        // Apply backpressure when the commits fall behind. Otherwise the buffers of all logs would overflow.
+        guard responder.loggedBytes > 1 << 20, responder.loggedBytes > loop.node.budget.maxUnflushedBytes / 2 else {
+            return nil
         }
-        if log.records.state != .healthy || loop.node.disk.isStalled(log) {
-            // Accept the write if this replica may leave the shard: the failed flush makes it leave, and the next
-            // primary answers the retry (R17).
-            if stream.replicaState?.mayLeave != true { return .diskFails }
-        }
-        // Apply backpressure when the disk falls behind. Otherwise the log's buffer would overflow.
-        if case let unflushed = log.records.bufferedBytes, unflushed > 1 << 20,
-            unflushed > loop.node.budget.maxUnflushedBytes
-        {
-            return .overloaded
-        }
-        return stream.replicaState?.withFailingDisk.isEmpty ?? true ? nil : .noDisk(shard: stream.shard)
+        return stream.commit < stream.last || loop.node.log?.records.isBusy == true ? .overloaded : nil
+    }
+
+    /// The refusal while the cluster's level is `durable`, but that of the shard's view is not.
+    @inline(never)
+    private func notYetDurable(_ stream: borrowing ShardStream) -> Refusal {
+        let haveDisks = loop.node.log != nil && stream.replicaState?.withoutDisk.isEmpty ?? true
+        return haveDisks ? .notReady(shard: stream.shard) : .noDisk(shard: stream.shard)
     }
 }

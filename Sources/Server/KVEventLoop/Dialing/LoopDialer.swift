@@ -12,7 +12,7 @@ final class LoopDialer {
 
         init(_ method: Method) {
             switch method {
-            case .store: self = .stores
+            case .store, .reportFlushes: self = .stores
             case .heartbeat: self = .heartbeats
             case .gather, .getShardContents, .scan, .getTop: self = .pages
             case .watch, .lock: self = .waits

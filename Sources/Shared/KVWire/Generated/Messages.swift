@@ -1516,19 +1516,24 @@ package struct GetShardContentsRequest: GeneratedMessage, Hashable {
     /// The pages show the shard as it was at the first one, so they hold whole transactions. Set it for every page. Each
     /// token is good once, and for a minute. A page has at most 1 MiB, or one record, also if max_page_bytes is 0.
     package var snapshot: Bool
+    /// Any member may answer from its own records, even while the shard cannot commit. The pages may then have writes that
+    /// were never acknowledged, or lack the latest ones if the member is cut off.
+    package var staleAllowed: Bool
 
     package init(
         shard: Int = 0,
         pageToken: [UInt8] = [],
         maxPageBytes: Int = 0,
         copy: ShardCopy? = nil,
-        snapshot: Bool = false
+        snapshot: Bool = false,
+        staleAllowed: Bool = false
     ) {
         self.shard = shard
         self.pageToken = pageToken
         self.maxPageBytes = maxPageBytes
         self.copy = copy
         self.snapshot = snapshot
+        self.staleAllowed = staleAllowed
     }
 
     package init(_ message: Kv__GetShardContentsRequest) {
@@ -1537,10 +1542,11 @@ package struct GetShardContentsRequest: GeneratedMessage, Hashable {
         self.maxPageBytes = Int(clamping: message.max_page_bytes)
         self.copy = message.copy == nil ? nil : ShardCopy(message.copy!.pointee)
         self.snapshot = message.snapshot != 0
+        self.staleAllowed = message.stale_allowed != 0
     }
 
     package var maxEncodedBytes: Int {
-        var count = 36
+        var count = 39
         count += self.pageToken.count
         count += self.copy?.maxEncodedBytes ?? 0
         return count
@@ -1563,6 +1569,7 @@ package struct GetShardContentsRequest: GeneratedMessage, Hashable {
         message.max_page_bytes = UInt32(clamping: self.maxPageBytes)
         message.copy = self.copy?.stored(in: &arena)
         message.snapshot = self.snapshot ? 1 : 0
+        message.stale_allowed = self.staleAllowed ? 1 : 0
         return message
     }
 }
@@ -4339,8 +4346,6 @@ package struct HeartbeatResponse: GeneratedMessage, Hashable {
     package var wallMilliseconds: UInt64
     /// The node has enough free memory to accept more records.
     package var hasRoom: Bool
-    /// How long the node's disk has been lagging behind its memory.
-    package var unflushedMilliseconds: UInt64
     /// The process is shutting down, and takes over no shards.
     package var isLeaving: Bool
     /// This node's row of the link matrix: the nodes that do not answer it, and those that have lately answered late.
@@ -4368,7 +4373,6 @@ package struct HeartbeatResponse: GeneratedMessage, Hashable {
         change: UInt64 = 0,
         wallMilliseconds: UInt64 = 0,
         hasRoom: Bool = false,
-        unflushedMilliseconds: UInt64 = 0,
         isLeaving: Bool = false,
         down: [String] = [],
         late: [String] = [],
@@ -4387,7 +4391,6 @@ package struct HeartbeatResponse: GeneratedMessage, Hashable {
         self.change = change
         self.wallMilliseconds = wallMilliseconds
         self.hasRoom = hasRoom
-        self.unflushedMilliseconds = unflushedMilliseconds
         self.isLeaving = isLeaving
         self.down = down
         self.late = late
@@ -4408,7 +4411,6 @@ package struct HeartbeatResponse: GeneratedMessage, Hashable {
         self.change = message.change
         self.wallMilliseconds = message.wall_ms
         self.hasRoom = message.has_room != 0
-        self.unflushedMilliseconds = message.unflushed_ms
         self.isLeaving = message.leaving != 0
         self.down = UnsafeBufferPointer(start: message.down, count: message.n_down).map { String(cString: $0!) }
         self.late = UnsafeBufferPointer(start: message.late, count: message.n_late).map { String(cString: $0!) }
@@ -4422,7 +4424,7 @@ package struct HeartbeatResponse: GeneratedMessage, Hashable {
     }
 
     package var maxEncodedBytes: Int {
-        var count = 117
+        var count = 107
         count += 7 * self.views.count
         for element in self.views { count += element.maxEncodedBytes }
         count += 7 * self.down.count
@@ -4455,7 +4457,6 @@ package struct HeartbeatResponse: GeneratedMessage, Hashable {
         message.change = self.change
         message.wall_ms = self.wallMilliseconds
         message.has_room = self.hasRoom ? 1 : 0
-        message.unflushed_ms = self.unflushedMilliseconds
         message.leaving = self.isLeaving ? 1 : 0
         message.n_down = self.down.count
         message.down = arena.list(self.down) { element, arena in arena.text(element) }
@@ -4475,36 +4476,31 @@ package struct HeartbeatResponse: GeneratedMessage, Hashable {
 
 /// A primary sends the streams of its shards to another replica. docs/replication.md has the format of the bytes.
 package struct StoreRequest: GeneratedMessage, Hashable {
-    /// For each shard: its view, its commit, and its next entries.
+    /// For each shard: its view, how far it is delivered and committed, and its next entries.
     package var runs: [UInt8]
     /// The sender's monotonic clock, which the entries' deadlines refer to.
     package var now: UInt64
-    /// Answer only when all entries of these shards are on the disk.
-    package var flushes: Bool
     /// The views that the recipient may not know yet.
     package var views: [HeartbeatResponse.ViewEntry]
 
     package init(
         runs: [UInt8] = [],
         now: UInt64 = 0,
-        flushes: Bool = false,
         views: [HeartbeatResponse.ViewEntry] = []
     ) {
         self.runs = runs
         self.now = now
-        self.flushes = flushes
         self.views = views
     }
 
     package init(_ message: Kv__StoreRequest) {
         self.runs = [UInt8](message.runs.view)
         self.now = message.now_ms
-        self.flushes = message.flush != 0
         self.views = UnsafeBufferPointer(start: message.views, count: message.n_views).map { HeartbeatResponse.ViewEntry($0!.pointee) }
     }
 
     package var maxEncodedBytes: Int {
-        var count = 27
+        var count = 24
         count += self.runs.count
         count += 7 * self.views.count
         for element in self.views { count += element.maxEncodedBytes }
@@ -4525,7 +4521,6 @@ package struct StoreRequest: GeneratedMessage, Hashable {
         var message = Self.blank
         message.runs = self.runs.viewed
         message.now_ms = self.now
-        message.flush = self.flushes ? 1 : 0
         message.n_views = self.views.count
         message.views = arena.list(self.views) { element, arena in element.stored(in: &arena) }
         return message
@@ -4566,6 +4561,121 @@ package struct StoreResponse: GeneratedMessage, Hashable {
         var message = Self.blank
         message.positions = self.positions.viewed
         return message
+    }
+}
+
+/// A replica tells a primary of flushes that its answers to Stores have not reported.
+package struct ReportFlushesRequest: GeneratedMessage, Hashable {
+    package var node: String
+    package var flushes: [ReportFlushesRequest.Flush]
+
+    package init(
+        node: String = "",
+        flushes: [ReportFlushesRequest.Flush] = []
+    ) {
+        self.node = node
+        self.flushes = flushes
+    }
+
+    package init(_ message: Kv__ReportFlushesRequest) {
+        self.node = String(cString: message.node!)
+        self.flushes = UnsafeBufferPointer(start: message.flushes, count: message.n_flushes).map { ReportFlushesRequest.Flush($0!.pointee) }
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 14
+        count += self.node.utf8.count
+        count += 7 * self.flushes.count
+        for element in self.flushes { count += element.maxEncodedBytes }
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__ReportFlushesRequest {
+        var message = Kv__ReportFlushesRequest()
+        kv__report_flushes_request__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__ReportFlushesRequest {
+        var message = Self.blank
+        message.node = arena.text(self.node)
+        message.n_flushes = self.flushes.count
+        message.flushes = arena.list(self.flushes) { element, arena in element.stored(in: &arena) }
+        return message
+    }
+}
+
+extension ReportFlushesRequest {
+    package struct Flush: GeneratedMessage, Hashable {
+        package var shard: Int
+        /// The sender's disk has the entries up to this one.
+        package var version: Version
+
+        package init(
+            shard: Int = 0,
+            version: Version = .none
+        ) {
+            self.shard = shard
+            self.version = version
+        }
+
+        package init(_ message: Kv__ReportFlushesRequest__Flush) {
+            self.shard = Int(clamping: message.shard)
+            self.version = Version(rawValue: message.version)
+        }
+
+        package var maxEncodedBytes: Int {
+            22
+        }
+
+        @inline(__always)
+        static var blank: Kv__ReportFlushesRequest__Flush {
+            var message = Kv__ReportFlushesRequest__Flush()
+            kv__report_flushes_request__flush__init(&message)
+            return message
+        }
+
+        static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+        @inline(__always)
+        func cMessage(in arena: inout Arena) -> Kv__ReportFlushesRequest__Flush {
+            var message = Self.blank
+            message.shard = Int32(clamping: self.shard)
+            message.version = self.version.rawValue
+            return message
+        }
+    }
+}
+
+package struct ReportFlushesResponse: GeneratedMessage, Hashable {
+
+    package init(
+    ) {
+    }
+
+    package init(_ message: Kv__ReportFlushesResponse) {
+    }
+
+    package var maxEncodedBytes: Int {
+        1
+    }
+
+    @inline(__always)
+    static var blank: Kv__ReportFlushesResponse {
+        var message = Kv__ReportFlushesResponse()
+        kv__report_flushes_response__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__ReportFlushesResponse {
+        Self.blank
     }
 }
 

@@ -60,6 +60,8 @@ extension Method {
     @inlinable public static var getPositions: Method { Method(rawValue: 0x0105) }
     /// `kv.PeerService.GetCommits`.
     @inlinable public static var getCommits: Method { Method(rawValue: 0x0106) }
+    /// `kv.PeerService.ReportFlushes`.
+    @inlinable public static var reportFlushes: Method { Method(rawValue: 0x0110) }
 
     /// Every method with its full name, in the order of their numbers.
     package static let all: [(method: Method, name: String)] = [
@@ -92,6 +94,7 @@ extension Method {
         (.gather, "kv.PeerService.Gather"),
         (.getPositions, "kv.PeerService.GetPositions"),
         (.getCommits, "kv.PeerService.GetCommits"),
+        (.reportFlushes, "kv.PeerService.ReportFlushes"),
     ]
 }
 
@@ -238,4 +241,9 @@ extension GetPositionsRequest: RequestMessage {
 extension GetCommitsRequest: RequestMessage {
     package typealias Response = GetCommitsResponse
     package static var method: Method { .getCommits }
+}
+
+extension ReportFlushesRequest: RequestMessage {
+    package typealias Response = ReportFlushesResponse
+    package static var method: Method { .reportFlushes }
 }

@@ -109,18 +109,20 @@ class GetResponse(_message.Message):
     def __init__(self, value: _Optional[bytes] = ..., was_found: bool = ..., ttl_ms_remaining: _Optional[int] = ..., version: _Optional[int] = ...) -> None: ...
 
 class GetShardContentsRequest(_message.Message):
-    __slots__ = ["copy", "max_page_bytes", "page_token", "shard", "snapshot"]
+    __slots__ = ["copy", "max_page_bytes", "page_token", "shard", "snapshot", "stale_allowed"]
     COPY_FIELD_NUMBER: _ClassVar[int]
     MAX_PAGE_BYTES_FIELD_NUMBER: _ClassVar[int]
     PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
     SHARD_FIELD_NUMBER: _ClassVar[int]
     SNAPSHOT_FIELD_NUMBER: _ClassVar[int]
+    STALE_ALLOWED_FIELD_NUMBER: _ClassVar[int]
     copy: ShardCopy
     max_page_bytes: int
     page_token: bytes
     shard: int
     snapshot: bool
-    def __init__(self, shard: _Optional[int] = ..., page_token: _Optional[bytes] = ..., max_page_bytes: _Optional[int] = ..., copy: _Optional[_Union[ShardCopy, _Mapping]] = ..., snapshot: bool = ...) -> None: ...
+    stale_allowed: bool
+    def __init__(self, shard: _Optional[int] = ..., page_token: _Optional[bytes] = ..., max_page_bytes: _Optional[int] = ..., copy: _Optional[_Union[ShardCopy, _Mapping]] = ..., snapshot: bool = ..., stale_allowed: bool = ...) -> None: ...
 
 class GetShardContentsResponse(_message.Message):
     __slots__ = ["calls", "digests", "horizon", "next_page_token", "values", "wall_ms"]

@@ -118,7 +118,7 @@ class HeartbeatRequest(_message.Message):
     def __init__(self, node: _Optional[str] = ..., process: _Optional[int] = ..., incarnation: _Optional[int] = ..., known_process: _Optional[int] = ..., known_change: _Optional[int] = ..., wall_ms: _Optional[int] = ..., padding: _Optional[bytes] = ...) -> None: ...
 
 class HeartbeatResponse(_message.Message):
-    __slots__ = ["calls_crowded", "change", "copying", "disk_fails", "down", "flush_ms", "granted", "has_room", "incarnation", "late", "leaving", "memory_percent", "padding", "process", "slow", "unflushed_ms", "views", "wall_ms"]
+    __slots__ = ["calls_crowded", "change", "copying", "disk_fails", "down", "flush_ms", "granted", "has_room", "incarnation", "late", "leaving", "memory_percent", "padding", "process", "slow", "views", "wall_ms"]
     CALLS_CROWDED_FIELD_NUMBER: _ClassVar[int]
     CHANGE_FIELD_NUMBER: _ClassVar[int]
     COPYING_FIELD_NUMBER: _ClassVar[int]
@@ -134,7 +134,6 @@ class HeartbeatResponse(_message.Message):
     PADDING_FIELD_NUMBER: _ClassVar[int]
     PROCESS_FIELD_NUMBER: _ClassVar[int]
     SLOW_FIELD_NUMBER: _ClassVar[int]
-    UNFLUSHED_MS_FIELD_NUMBER: _ClassVar[int]
     VIEWS_FIELD_NUMBER: _ClassVar[int]
     WALL_MS_FIELD_NUMBER: _ClassVar[int]
     calls_crowded: bool
@@ -152,10 +151,9 @@ class HeartbeatResponse(_message.Message):
     padding: bytes
     process: int
     slow: _containers.RepeatedScalarFieldContainer[str]
-    unflushed_ms: int
     views: _containers.RepeatedCompositeFieldContainer[RegistryEntry]
     wall_ms: int
-    def __init__(self, process: _Optional[int] = ..., incarnation: _Optional[int] = ..., granted: bool = ..., views: _Optional[_Iterable[_Union[RegistryEntry, _Mapping]]] = ..., change: _Optional[int] = ..., wall_ms: _Optional[int] = ..., has_room: bool = ..., unflushed_ms: _Optional[int] = ..., leaving: bool = ..., down: _Optional[_Iterable[str]] = ..., late: _Optional[_Iterable[str]] = ..., slow: _Optional[_Iterable[str]] = ..., padding: _Optional[bytes] = ..., flush_ms: _Optional[int] = ..., disk_fails: bool = ..., copying: bool = ..., memory_percent: _Optional[int] = ..., calls_crowded: bool = ...) -> None: ...
+    def __init__(self, process: _Optional[int] = ..., incarnation: _Optional[int] = ..., granted: bool = ..., views: _Optional[_Iterable[_Union[RegistryEntry, _Mapping]]] = ..., change: _Optional[int] = ..., wall_ms: _Optional[int] = ..., has_room: bool = ..., leaving: bool = ..., down: _Optional[_Iterable[str]] = ..., late: _Optional[_Iterable[str]] = ..., slow: _Optional[_Iterable[str]] = ..., padding: _Optional[bytes] = ..., flush_ms: _Optional[int] = ..., disk_fails: bool = ..., copying: bool = ..., memory_percent: _Optional[int] = ..., calls_crowded: bool = ...) -> None: ...
 
 class IntroduceRequest(_message.Message):
     __slots__ = ["challenge", "cluster", "node", "process", "proof"]
@@ -187,17 +185,34 @@ class RegistryEntry(_message.Message):
     value: bytes
     def __init__(self, key: _Optional[str] = ..., value: _Optional[bytes] = ..., revision: _Optional[int] = ...) -> None: ...
 
+class ReportFlushesRequest(_message.Message):
+    __slots__ = ["flushes", "node"]
+    class Flush(_message.Message):
+        __slots__ = ["shard", "version"]
+        SHARD_FIELD_NUMBER: _ClassVar[int]
+        VERSION_FIELD_NUMBER: _ClassVar[int]
+        shard: int
+        version: int
+        def __init__(self, shard: _Optional[int] = ..., version: _Optional[int] = ...) -> None: ...
+    FLUSHES_FIELD_NUMBER: _ClassVar[int]
+    NODE_FIELD_NUMBER: _ClassVar[int]
+    flushes: _containers.RepeatedCompositeFieldContainer[ReportFlushesRequest.Flush]
+    node: str
+    def __init__(self, node: _Optional[str] = ..., flushes: _Optional[_Iterable[_Union[ReportFlushesRequest.Flush, _Mapping]]] = ...) -> None: ...
+
+class ReportFlushesResponse(_message.Message):
+    __slots__ = []
+    def __init__(self) -> None: ...
+
 class StoreRequest(_message.Message):
-    __slots__ = ["flush", "now_ms", "runs", "views"]
-    FLUSH_FIELD_NUMBER: _ClassVar[int]
+    __slots__ = ["now_ms", "runs", "views"]
     NOW_MS_FIELD_NUMBER: _ClassVar[int]
     RUNS_FIELD_NUMBER: _ClassVar[int]
     VIEWS_FIELD_NUMBER: _ClassVar[int]
-    flush: bool
     now_ms: int
     runs: bytes
     views: _containers.RepeatedCompositeFieldContainer[RegistryEntry]
-    def __init__(self, runs: _Optional[bytes] = ..., now_ms: _Optional[int] = ..., flush: bool = ..., views: _Optional[_Iterable[_Union[RegistryEntry, _Mapping]]] = ...) -> None: ...
+    def __init__(self, runs: _Optional[bytes] = ..., now_ms: _Optional[int] = ..., views: _Optional[_Iterable[_Union[RegistryEntry, _Mapping]]] = ...) -> None: ...
 
 class StoreResponse(_message.Message):
     __slots__ = ["positions"]

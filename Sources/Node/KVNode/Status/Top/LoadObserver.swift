@@ -84,9 +84,7 @@ struct LoadObserver {
     @inline(never)
     private func noteSlow(_ answer: HeldAnswers.Released, of shard: Int, _ milliseconds: UInt64, now: MonotonicTime) {
         guard slowLog.wants(milliseconds: milliseconds, now: now) else { return }
-        // Another replica acknowledges a durable write only after its flush, so a slow disk looks like a slow replica.
-        // Use the flush times from the replicas' heartbeats to tell the two apart.
-        let diskWait = answer.diskWaitMilliseconds.map { max($0, slowestFlushMilliseconds(of: shard)) } ?? 0
+        let diskWait = answer.diskWaitMilliseconds ?? 0
         slowLog.add(
             Method(rawValue: answer.held.method),
             key: answer.key,
@@ -97,8 +95,4 @@ struct LoadObserver {
         )
     }
 
-    private func slowestFlushMilliseconds(of shard: Int) -> UInt64 {
-        let others = node.directory.replicaState(of: shard)?.others ?? []
-        return UInt64(clamping: node.membership.read { others.map($0.flushMilliseconds(of:)).max() } ?? 0)
-    }
 }

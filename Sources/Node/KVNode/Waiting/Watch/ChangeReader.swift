@@ -3,8 +3,7 @@ import KVMembership
 import KVStorage
 import KVWire
 
-/// The changes of one shard that were read for a watcher. They may be reported once `needed` is committed, which means
-/// that all replicas have it.
+/// The changes of one shard that were read for a watcher. They may be reported once `needed` is committed.
 struct ShardChanges {
     var changes: [WatchResponse.Change] = []
     var next: WatchPosition
@@ -68,11 +67,11 @@ struct ChangeReader {
                 var found = ShardChanges(next: position)
                 found.generation = stream.generation
                 if position.isFromNow {
-                    (found.next, found.needed) = (WatchPosition(since: stream.last), stream.last)
+                    (found.next, found.needed) = (WatchPosition(since: stream.lastChange), stream.lastChange)
                     return .read(found)
                 }
                 guard let journal else { return read(interest.key, &found, in: &stream, store, now: now) }
-                let known = position.since.isNone ? position.pass?.through ?? stream.last : position.since
+                let known = position.since.isNone ? position.pass?.through ?? stream.lastChange : position.since
                 if known < stream.start, stream.keeps(.watchHorizon) { return .lost }
                 // Reject a pass that ends beyond this replica's newest version. A genuine cursor names only committed
                 // versions, which every in-sync replica has, so this one is forged and its version might never arrive.
@@ -84,7 +83,7 @@ struct ChangeReader {
                 {
                     return .read(found)
                 }
-                let through = position.pass?.through ?? stream.last
+                let through = position.pass?.through ?? stream.lastChange
                 found = ShardChanges(next: position)
                 found.generation = stream.generation
                 let isOld = through < stream.housekeeping.commits.older
@@ -93,7 +92,7 @@ struct ChangeReader {
                     store: store,
                     through: through,
                     isBehind: isBehind,
-                    next: isOld ? stream.last : nil,
+                    next: isOld ? stream.lastChange : nil,
                     found: found
                 )
                 return nil
@@ -122,8 +121,8 @@ struct ChangeReader {
         if !since.isNone, mayMissDelete ?? (since < max(stream.start, store.horizon)), stream.keeps(.watchHorizon) {
             return .lost
         }
-        found.needed = record?.version ?? .none
-        found.next = WatchPosition(since: max(since, stream.commit, found.needed))
+        found.needed = max(stream.start, record?.version ?? .none)
+        found.next = WatchPosition(since: max(since, stream.readable, found.needed))
         guard let deadline = record?.deadline, deadline != 0 else { return .read(found) }
         // Handle the expiry here, so that the watcher is notified promptly. The background sweep may take seconds.
         if deadline > now.milliseconds {
@@ -170,7 +169,7 @@ struct ChangeReader {
             if found.bytes > loop.settings.maxResponseBytes { return false }
         }
         found.cost += 200 * lookups
-        found.next.since = found.hasMore ? through : max(through, stream.commit)
+        found.next.since = found.hasMore ? through : max(through, stream.readable)
         return true
     }
 

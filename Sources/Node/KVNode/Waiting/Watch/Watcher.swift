@@ -310,7 +310,7 @@ final class Watcher: Waiter {
         let shard = parts[index].shard
         var batch = Batch(changes: found.changes, positions: [(index, found.next)], bytes: found.bytes)
         batch.hasMore = found.hasMore
-        let commit = room.loop.withStream(shard) { $0.generation == found.generation ? $0.commit : .none }
+        let commit = room.loop.withStream(shard) { $0.generation == found.generation ? $0.readable : .none }
         if found.needed > commit, !node.ablations.contains(.holdWatch) {
             batch.hold = (found.needed, found.generation)
             room.hold(self, until: found.needed, of: shard, generation: found.generation)
@@ -351,7 +351,7 @@ final class Watcher: Waiter {
             }
             let index = batch.positions[0].part
             let shard = parts[index].shard
-            let commit = room.loop.withStream(shard) { $0.generation == hold.generation ? $0.commit : nil }
+            let commit = room.loop.withStream(shard) { $0.generation == hold.generation ? $0.readable : nil }
             room.book(-batch.bytes, for: self)
             if let commit, commit >= hold.version {
                 // The shard was skipped while its batch was held, so it may have more changes.

@@ -1,0 +1,129 @@
+import KVCore
+
+/// How far a shard's stream has come at all of its replicas (rule S3 of docs/replication.md).
+struct StreamMarks: BitwiseCopyable, Equatable {
+    /// All replicas have the entries up to this one in memory.
+    var delivered = Version.none
+    /// The entries up to this one are delivered, and on as many disks as the view demands.
+    var commit = Version.none
+}
+
+/// The primary's record of another replica in one view. The primary replicates with Store requests, which carry a run
+/// (a batch of entries, and the marks) for each shard.
+struct Follower {
+    enum State {
+        /// The follower's position is unknown. This is the state in a new view, and after a Store has failed.
+        case unknown
+        /// An empty run has been sent to ask for the follower's position.
+        case asked
+        /// The follower's position is known, and it is sent each new entry once.
+        case streaming
+    }
+
+    let node: String
+    /// False for a joining replica, whose disk does not count.
+    let isMember: Bool
+    /// For the `StreamSender`: the index of the follower's link, and whether an empty run is queued on it.
+    var link: Int?
+    var isQueued = false
+
+    private(set) var state = State.unknown
+    /// The newest entry and the marks that were sent.
+    private(set) var sent = Version.none
+    private(set) var told = StreamMarks()
+    /// The newest entries that the follower has reported in its memory and on its disk.
+    private(set) var last = Version.none
+    private(set) var flushed = Version.none
+    /// The number of failures so far. Each run carries it, so that runs sent before a failure do not count as new
+    /// failures.
+    private var round: UInt64 = 0
+    /// The tail's position after `sent`.
+    private var position = 0
+
+    init(node: String, isMember: Bool) { (self.node, self.isMember) = (node, isMember) }
+
+    /// Appends a run with the next entries that fit into `maxBytes`. Only the first entry of a message may exceed it.
+    mutating func appendRun(
+        shard: Int,
+        view: UInt64,
+        _ marks: StreamMarks,
+        from tail: borrowing Tail,
+        maxBytes: Int,
+        to runs: inout [UInt8]
+    ) -> EntryRun {
+        var entries = UnsafeRawBufferPointer(start: nil, count: 0)
+        if state == .unknown { state = .asked }
+        if state == .streaming, maxBytes > 0, let next = tail.entries(from: position, maxBytes: maxBytes),
+            next.bytes.count <= maxBytes || runs.isEmpty
+        {
+            (entries, sent, position) = next
+        }
+        told = marks
+        let run = EntryRun(
+            shard: UInt32(shard),
+            entryBytes: UInt32(entries.count),
+            view: view,
+            marks: marks,
+            sent: sent,
+            round: round
+        )
+        runs.append(bytesOf: run)
+        runs.append(contentsOf: entries)
+        return run
+    }
+
+    /// Records the follower's answer to a run, and returns whether its `state` has changed.
+    mutating func take(_ answer: StreamPosition, for run: EntryRun, tail: borrowing Tail) -> Bool {
+        let isAnswered = answer.view == run.view
+        if isAnswered {
+            last = max(last, min(answer.last, tail.last))
+            noteFlush(through: min(answer.flushed, last))
+        }
+        guard run.round == round else { return false }
+        if !isAnswered || answer.last < run.sent {
+            (state, round, sent) = (.unknown, round + 1, .none)
+            return true
+        }
+        guard state == .asked else { return false }
+        (state, sent, position) = (.streaming, last, tail.position(after: last))
+        return true
+    }
+
+    mutating func noteFlush(through version: Version) { flushed = max(flushed, version) }
+}
+
+/// The other replicas of a primary's view, and what their reports prove.
+struct Followers {
+    private var all: [Follower]
+
+    init(_ all: [Follower] = []) { self.all = all }
+
+    var isEmpty: Bool { all.isEmpty }
+    var indices: Range<Int> { all.indices }
+
+    subscript(index: Int) -> Follower {
+        _read { yield all[index] }
+        _modify { yield &all[index] }
+    }
+
+    func index(ofLink link: Int) -> Int? { indices.first { all[$0].link == link } }
+    func index(ofNode node: String) -> Int? { indices.first { all[$0].node == node } }
+
+    /// The newest version in the memory of all replicas, if the primary has `own`.
+    /// - Parameter countsJoining: false only in mutation tests.
+    func inAllMemories(own: Version, countsJoining: Bool = true) -> Version {
+        indices.reduce(own) { all[$1].isMember || countsJoining ? min($0, all[$1].last) : $0 }
+    }
+
+    /// The newest version on the disks of at least `count` members, if the primary's disk has `own`.
+    func onDisks(_ count: Int, own: Version) -> Version {
+        func isEnough(_ version: Version) -> Bool {
+            indices.count { all[$0].isMember && all[$0].flushed >= version } + (own >= version ? 1 : 0) >= count
+        }
+        var newest = isEnough(own) ? own : .none
+        for index in indices where all[index].flushed > newest && isEnough(all[index].flushed) {
+            newest = all[index].flushed
+        }
+        return newest
+    }
+}

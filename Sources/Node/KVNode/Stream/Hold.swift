@@ -1,0 +1,38 @@
+import KVCore
+
+/// What an answer must wait for (rule S4 of docs/replication.md).
+struct Hold {
+    enum Need: Int {
+        /// A page for a joining replica waits until all replicas have its records in memory.
+        case delivery
+        /// A client's read waits for the commit. In a shard that is not durable, the delivery suffices.
+        case read
+        /// A write waits for the commit.
+        case write
+    }
+
+    let shard: Int
+    /// Identifies the local replica that has produced the answer.
+    let generation: UInt64
+    let version: Version
+    let need: Need
+}
+
+/// A replica's state at one moment, by which an event loop releases its held answers.
+struct StreamProgress {
+    let generation: UInt64
+    let marks: StreamMarks
+    let isDurable: Bool
+    /// Whether the shard is durable, and lacks the members or the working disks for a commit.
+    let isBlocked: Bool
+
+    /// The version up to which answers with this need may be sent.
+    @inline(__always)
+    func reached(_ need: Hold.Need) -> Version {
+        switch need {
+        case .delivery: marks.delivered
+        case .read: isDurable ? marks.commit : marks.delivered
+        case .write: marks.commit
+        }
+    }
+}
