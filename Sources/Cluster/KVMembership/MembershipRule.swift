@@ -16,6 +16,11 @@ package enum MembershipRule: String, Sendable, CaseIterable {
     case lastWritable = "last-writable"
     case missingDisks = "missing-disks"
     case absentMembers = "absent-members"
+    case missingHolders = "missing-holders"
+    case holders
+    case spareCopy = "spare-copy"
+    case registryLease = "registry-lease"
+    case winnerPause = "winner-pause"
     case keepCopy = "keep-copy"
     case setAside = "set-aside"
     case failedDisk = "failed-disk"

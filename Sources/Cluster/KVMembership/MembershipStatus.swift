@@ -15,6 +15,9 @@ package struct MembershipStatus: Sendable {
         case dispensableNodes([String])
         /// These members have started without their data directories.
         case disks([String])
+        /// These nodes had writes that no exact copy is known to have, and their copies are damaged or were catching
+        /// up.
+        case incompleteDisks([String])
     }
 
     private let known: Knowledge
@@ -136,6 +139,8 @@ package struct MembershipStatus: Sendable {
                 !plan.awaited.contains(where: known.reaches)
             {
                 waits.append(.disks(plan.missingDisks))
+            } else if let plan, plan.awaited.isEmpty, !plan.incompleteDisks.isEmpty {
+                waits.append(.incompleteDisks(plan.incompleteDisks))
             }
             if !nodes.isEmpty, known.now > replica.learnedAt + known.times.isolation {
                 waits.append(plan?.mayLeaveOutAwaited == true ? .dispensableNodes(nodes) : .nodes(nodes))

@@ -35,11 +35,12 @@ struct RecoverEvaluator {
     }
 
     /// Returns why the shard cannot be recovered without the named node, or nil if it can. An empty name asks to
-    /// recover without the missing data directories.
+    /// recover without the missing and incomplete disks.
     private func objection(without name: String) -> String? {
         let plan = replica.recovery?.plan
         if name.isEmpty {
-            return plan?.missingDisks.isEmpty == false ? nil : "\(shard) waits for no missing disk; nothing to do"
+            let waits = plan.map { !$0.missingDisks.isEmpty || $0.awaited.isEmpty && !$0.incompleteDisks.isEmpty }
+            return waits == true ? nil : "\(shard) waits for no missing disk; nothing to do"
         }
         guard let view = replica.view, view.member(name) != nil || plan?.awaited.contains(name) == true else {
             return "\(shard) does not wait for \(name); nothing to do"
@@ -62,18 +63,27 @@ struct RecoverEvaluator {
     /// shards.
     private func consequence(for replica: Replica) -> (RecoveryOutcome, String) {
         guard let plan = replica.recovery?.plan, let view = replica.view else { return (.noRecovery, "") }
-        guard plan.awaited.isEmpty, let winner = plan.winner else {
-            return (.stillWaits, "then waits for \(plan.awaited.listed); what is not there is lost")
+        guard let winner = plan.winner else { return (.stillWaits, "then waits for \(plan.awaited.listed)") }
+        var (outcome, text) = consequence(of: winner, in: view)
+        let ahead = plan.copies.filter { $0.key != winner.node && $0.value.newest > winner.position }.keys.sorted()
+        if winner.loss != nil, !ahead.isEmpty {
+            text += "; the incomplete copy of \(ahead.listed) has newer records, and is set aside for shardkv restore"
         }
-        if !plan.missingDisks.isEmpty {
-            return (.stillWaits, "then waits for the missing disk of \(plan.missingDisks.listed)")
-        }
+        if plan.awaited.isEmpty, plan.missingDisks.isEmpty { return (outcome, text) }
+        let rest = plan.awaited.isEmpty ? "the missing disk of \(plan.missingDisks.listed)" : plan.awaited.listed
+        return (.stillWaits, "then waits for \(rest); if you give that up too: \(text)")
+    }
+
+    private func consequence(of winner: RecoveryPlan.Winner, in view: ShardView) -> (RecoveryOutcome, String) {
         let older = "no other node has all records, so the shard continues with OLDER ones, from"
         switch winner.loss {
         case nil: return (.nothingLost, "continues with the copy of \(winner.node), which has every acknowledged write")
         case .recentWrites?:
-            let lack = "has all durable writes, and may lack the other ones of the last second"
+            let lack = "may lack the writes of the last second"
             return (.recentWritesLost, "continues with the disk of \(winner.node), which \(lack)")
+        case .olderCopy? where view.member(winner.node).map({ winner.position.view >= $0.joined }) == true:
+            let lack = "which was a member until the end; the last writes are lost if its disk lagged behind"
+            return (.olderCopy, "continues with the disk of \(winner.node), \(lack)")
         case .olderCopy?:
             let left = view.former.first { $0.replica.node == winner.node && $0.leftIn > 0 }
             let age = left.map { "which was complete until \(self.age(of: $0)) ago" } ?? "whose age is unknown"

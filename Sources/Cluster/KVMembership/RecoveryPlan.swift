@@ -21,6 +21,8 @@ struct RecoveryPlan: Sendable {
         var nodes: Set<String> = []
         /// Whether the missing data directories of restarted members are declared lost.
         var missingDisks = false
+        /// The outcome that the operator has seen and confirmed. It does not cover any other loss.
+        var accepted: Winner?
     }
 
     struct Winner: Sendable, Equatable {
@@ -28,15 +30,6 @@ struct RecoveryPlan: Sendable {
         let position: Version
         /// The kind of possible data loss, or nil if the copy has every acknowledged write.
         let loss: ShardView.Loss.Kind?
-    }
-
-    /// A replica that had every acknowledged write. Its reported position shows how far the winner must reach.
-    private struct Voucher {
-        let node: String
-        let copy: CopyState
-        /// Whether the node has lost no data since it hosted this replica. If false, it has only the contents of its
-        /// disk, which include the durable writes.
-        let isIntact: Bool
     }
 
     /// Whether every member has restarted, lost its copy or been declared lost. A member that is merely silent does not
@@ -48,11 +41,17 @@ struct RecoveryPlan: Sendable {
     let mayLeaveOutAwaited: Bool
     /// The nodes that have started without the data directories that the shard needs.
     let missingDisks: [String]
+    /// If a durable shard would lose writes that no operator has given up, the holders that had them. Otherwise empty.
+    let incompleteDisks: [String]
     /// The best copy reported so far, or nil if no node has answered yet.
     let winner: Winner?
-    /// Whether a copy that was not reported may have records beyond the winner's position. Such a copy is backed up
+    /// Whether another copy may have committed records beyond the winner's position. Such a copy is backed up
     /// before it rejoins (R16).
     let leavesGap: Bool
+    /// Whether a member that has not been heard may still answer reads, by a lease from the registry (R7).
+    let leavesOutReader: Bool
+    /// The reported copies, by node.
+    let copies: [String: CopyState]
     /// The newest view number found in any copy. It exceeds the registry's only if the registry has lost writes, as
     /// after a restore from a backup (R12).
     let newestView: UInt64
@@ -60,12 +59,9 @@ struct RecoveryPlan: Sendable {
     init(_ view: ShardView, of shard: Int, reports: [String: CopyReport], writeOffs: WriteOffs, _ known: Knowledge) {
         let roster = known.roster
         let owners = roster.owners(of: shard)
-        // The replicas that had every acknowledged write: the members, and those that left after writes had stopped.
-        let holders =
-            view.members
-            + view.former.filter { $0.leftIn > (known.keeps(.lastWritable) ? view.lastWritable : 0) }.map(\.replica)
-        let vouchers = holders.compactMap { Self.voucher($0, reports[$0.node], in: view, roster) }
-        let winner = Self.choose(reports, vouchers: vouchers, in: view, owners: owners, known)
+        let evidence = CopyEvidence(view, reports: reports, known)
+        let winner = Self.choose(reports, evidence, owners: owners, known)
+        let (isDurable, isLossless) = (view.copies > 0, winner != nil && winner?.loss == nil)
 
         // Wait for a former replica only if it may have newer data. It has no entries from the view in which it left,
         // or later.
@@ -82,45 +78,33 @@ struct RecoveryPlan: Sendable {
         self.awaited = awaited.sorted()
         hasLostAllMembers = notYetRestarted.isEmpty
 
-        // The shard may continue without unreachable nodes if its writes are durable and enough members have
-        // reported their copies, which then have all durable writes. An absent member cannot serve meanwhile: it would
-        // need a read lease from processes that have restarted, or a new view, which would conflict with this
-        // recovery's.
-        let restarted = vouchers.count { view.member($0.node) != nil }
+        // An absent member cannot commit meanwhile: it would need a replica that has reported here, or a new view,
+        // which would conflict with this recovery's. It may be serving reads, so take the shard from it only with
+        // enough nodes to commit again.
+        let present = reports.keys.count { owners.contains($0) || $0 == winner?.node }
         mayLeaveOutAwaited =
             !awaited.isEmpty && !awaited.contains(where: known.reaches)
-            && (view.durableWrites != .onRequest || !known.keeps(.absentMembers))
-            && restarted >= max(1, min(view.minMembers, view.members.count))
+            && (isDurable && isLossless || !known.keeps(.absentMembers))
+            && present >= roster.map?.minMembers(of: shard) ?? 1
 
-        let needsDisks = vouchers.isEmpty && !writeOffs.missingDisks && known.keeps(.missingDisks)
-        let better = holders + former.filter { $0.leftIn > 0 }.map(\.replica)
-        let missing = better.filter { needsDisks && $0.hasDisk && !roster.hasCopy($0) }
+        let needsDisks = (isDurable ? !isLossless : !evidence.hasVoucher) && known.keeps(.missingDisks)
+        let better = evidence.lastMembers + former.filter { $0.leftIn > 0 }.map(\.replica)
+        let missing = better.filter { needsDisks && !writeOffs.missingDisks && $0.hasDisk && !roster.hasCopy($0) }
         missingDisks = Set(missing.map(\.node)).subtracting(writeOffs.nodes).sorted()
 
-        self.winner = winner
-        leavesGap = winner?.loss != nil || unseen.contains { $0.hasDisk || !roster.hasExitedOrRestarted($0) }
-        newestView = reports.values.map(\.copy.newest.view).max() ?? 0
-    }
+        if let winner, isDurable, needsDisks, winner != writeOffs.accepted {
+            let ahead = evidence.missingHolders(beyond: winner.position)
+            incompleteDisks = Set(winner.loss == .mixedCopy || ahead.isEmpty ? ahead + [winner.node] : ahead).sorted()
+        } else {
+            incompleteDisks = []
+        }
 
-    /// Returns the replica as a voucher, or nil if its node has not reported the copy that the replica had.
-    private static func voucher(
-        _ replica: ShardView.Replica,
-        _ report: CopyReport?,
-        in view: ShardView,
-        _ roster: Roster
-    )
-        -> Voucher?
-    {
-        guard let report, roster.hasCopy(replica), !view.hasAbandoned(report.copy.newest) else { return nil }
-        let position = report.copy.position
-        let isDamaged = position.isMixed && position.version.isNone
-        // Reject a copy that is older than this replica is known to have been. A replica flushes before it becomes a
-        // member, so its position must reach the view in which it joined. A member with which the shard was created or
-        // recovered need only reach the position at that time, `view.base`.
-        let beganStream = replica.joined == view.streamStart && view.members.contains(replica)
-        guard !isDamaged, position.version >= (beganStream ? view.base : Version(view: replica.joined, count: 0))
-        else { return nil }
-        return Voucher(node: replica.node, copy: report.copy, isIntact: report.intactSince <= replica.incarnation)
+        self.winner = winner
+        copies = reports.mapValues(\.copy)
+        leavesGap = !isLossless || !isDurable && unseen.contains { $0.hasDisk || !roster.hasExitedOrRestarted($0) }
+        leavesOutReader =
+            view.readsNeedRegistry && view.members.contains { unseen.contains($0) && !roster.hasExited($0.process) }
+        newestView = reports.values.map(\.copy.newest.view).max() ?? 0
     }
 
     /// Picks the best copy by these criteria, in order: it is known to have every acknowledged write; it has the
@@ -128,14 +112,13 @@ struct RecoveryPlan: Sendable {
     /// lists its node first.
     private static func choose(
         _ reports: [String: CopyReport],
-        vouchers: [Voucher],
-        in view: ShardView,
+        _ evidence: CopyEvidence,
         owners: [String],
         _ known: Knowledge
     ) -> Winner? {
         let candidates = reports.sorted { $0.key < $1.key }.map { node, report in
             let (copy, position) = (report.copy, report.copy.position)
-            let loss = loss(with: copy, vouchers: vouchers, in: view)
+            let loss = evidence.loss(with: copy)
             let rank = (
                 loss == nil ? 1 : 0,
                 position.version,
@@ -147,16 +130,5 @@ struct RecoveryPlan: Sendable {
         }
         guard known.keeps(.greatestPosition) else { return candidates.first?.winner }
         return candidates.max { $0.rank < $1.rank }?.winner
-    }
-
-    /// Returns the kind of data loss that continuing with this copy may cause, or nil if nothing is lost.
-    private static func loss(with copy: CopyState, vouchers: [Voucher], in view: ShardView)
-        -> ShardView.Loss.Kind?
-    {
-        let version = copy.position.version
-        if copy.position.isMixed { return copy.newest.isNone ? .everything : .mixedCopy }
-        let covered = vouchers.filter { $0.copy.position.version <= version }
-        if covered.isEmpty || view.hasAbandoned(copy.newest) { return version.isNone ? .everything : .olderCopy }
-        return view.durableWrites == .all || covered.contains(where: \.isIntact) ? nil : .recentWrites
     }
 }

@@ -86,16 +86,6 @@ struct Replica: Sendable {
 
     /// The state of an active primary, mostly the changes that it wants in the next view.
     struct Primary: Sendable {
-        /// The progress in raising the shard's durability. All replicas must flush before a view may promise that all
-        /// writes are durable (R18).
-        enum Raise: Equatable {
-            case none
-            /// New writes are durable. The replicas will be asked to flush the earlier ones at the given time.
-            case due(MonotonicTime)
-            case flushing
-            case flushed
-        }
-
         /// The view in which this node became the first member.
         let since: UInt64
         /// Whether this shard may now hand over to the primary that the shard map prefers. The coordinator allows only
@@ -105,7 +95,6 @@ struct Replica: Sendable {
         var raiseAbove: UInt64 = 0
         /// An operator has acknowledged the losses up to this view.
         var acknowledgedThrough: UInt64 = 0
-        var raise = Raise.none
     }
 
     let shard: Int
@@ -126,6 +115,8 @@ struct Replica: Sendable {
     var recovery: ShardRecovery?
     /// Whether this node has offered its copy for a recovery in this view, and so must not erase it.
     var isCandidate = false
+    /// Whether this replica has seen the opening entry of `view` committed (R18).
+    var hasSeenCommit = false
 
     init(shard: Int, hasCopy: Bool = false) {
         self.shard = shard
@@ -169,6 +160,16 @@ struct Replica: Sendable {
     /// Whether the view names this node as the primary, even if the takeover is not complete.
     var isFirstMember: Bool { primary != nil || takeover != nil }
 
+    /// If this replica has won a recovery and still waits for the leases of absent members to expire, when that wait
+    /// ends (R7).
+    func pauseEnd(_ known: Knowledge) -> MonotonicTime? {
+        guard let member, let view, view.needsPause, joined == view.streamStart, known.keeps(.winnerPause) else {
+            return nil
+        }
+        let end = member.since + known.times.winnerPause
+        return known.now < end ? end : nil
+    }
+
     var owesHandover: Bool { if case .handingOver? = member?.duty { true } else { false } }
 
     /// The node from which a joining replica is currently copying the shard.
@@ -184,7 +185,7 @@ struct Replica: Sendable {
         if joined > 0, mine?.joined != joined { end(known, rejoins: mine == nil) }
         if let mine, joined == 0 { (joined, role) = (mine.joined, .joining(Joiner())) }
         (view, viewEntry, learnedAt, recovery, isCandidate) = (next, entry, known.now, nil, false)
-        self.change = change
+        (self.change, hasSeenCommit) = (change, false)
         guard let mine, next.members.contains(mine) else {
             precondition(member == nil, "a member does not become a joining replica")
             // A source that has left the view may miss later commits, so restart the copy from a member.
@@ -214,7 +215,7 @@ struct Replica: Sendable {
         }
         if let takeover { return .takingOver(takeover) }
         if var primary {
-            (primary.mayHandOver, primary.raise) = (false, .none)
+            primary.mayHandOver = false
             return .primary(primary)
         }
         // A new primary must collect the others' uncommitted entries before it orders writes (S7). A new or just

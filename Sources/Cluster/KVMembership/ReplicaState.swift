@@ -1,4 +1,4 @@
-package import KVSharding
+import KVSharding
 package import KVWire
 
 /// The flags that decide which requests a replica may serve.
@@ -45,8 +45,6 @@ package struct ReplicaState: Sendable, Hashable {
     package var isWaiting = false
     /// Why the shard takes no writes now, or nil if it has enough members.
     package var tooFewMembers: String?
-    /// The writes that the view promises to be durable, which must be flushed before they are acknowledged (R18).
-    package var durableWrites = ShardView.DurableWrites.onRequest
     /// The other replicas' nodes.
     package var others: [String] = []
     /// The other replicas that have no disk.
@@ -72,7 +70,7 @@ package struct ReplicaState: Sendable, Hashable {
         let others = replica.others(than: known.node).map(\.node)
         role = ReplicaRole(
             isMember: replica.member != nil,
-            isPrimary: replica.primary != nil && !isBeingDropped,
+            isPrimary: replica.primary != nil && !isBeingDropped && replica.pauseEnd(known) == nil,
             isFull: others.contains { !known.links.condition(of: $0).hasRoom }
         )
         (view, viewEntry, joined) = (shardView.number, replica.viewEntry, replica.joined)
@@ -80,11 +78,9 @@ package struct ReplicaState: Sendable, Hashable {
         isAfterGap = shardView.gaps.contains { $0.view >= shardView.streamStart }
         isFirstMember = replica.isFirstMember
         tooFewMembers = shardView.tooFewMembersText.map { "shard \(replica.shard): \($0)" }
-        durableWrites = replica.primary.map { $0.raise != .none } == true ? .all : shardView.durableWrites
         self.others = others
         withoutDisk = others.filter { !known.roster.hasDisk($0) }
-        let count = shardView.members.count
-        flushes = durableWrites == .all ? max(count - 1, shardView.minMembers, min(count, 2)) : 0
+        flushes = shardView.flushes
         let failed = shardView.members.filter { !$0.hasDisk || known.diskFails(at: $0.node) }.map(\.node)
         if !failed.isEmpty, shardView.members.count - failed.count < flushes {
             lackOfDisks =

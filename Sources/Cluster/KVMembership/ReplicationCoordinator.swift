@@ -67,6 +67,8 @@ package struct ReplicationCoordinator: Sendable {
     private var published: [(replicaState: ReplicaState?, leaseEnd: MonotonicTime)]
     /// For each partitioned shard, the nodes outside this member's best-connected group. They get no grants (R8).
     private var leftOut: [Int: Set<String>] = [:]
+    /// The shards whose leases last only while this node keeps reading the registry (R7).
+    private var leasedFromRegistry: Set<Int> = []
     private var copying: Set<Int> = []
     private var lastCopyID: UInt64 = 0
     private var findEndedAt = MonotonicTime.zero
@@ -172,7 +174,9 @@ package struct ReplicationCoordinator: Sendable {
         case .registry(let entries): for entry in entries { take(entry) }
         case .level(let isDurable): if exchange(&known.isDurable, with: isDurable) != isDurable { markAll() }
         case .replaced(let result): proposalsEnded(result)
-        case .registryAnswered: known.registry.answered(now: now)
+        case .registryAnswered(let askedAt):
+            known.registry.answered(askedAt: askedAt, now: now)
+            output.staleLeases.formUnion(leasedFromRegistry)
         case .tick(let memoryPercent): tick(memoryPercent: memoryPercent)
         case .heartbeat(let request): emit(.answerHeartbeat(answer(request)))
         case .heartbeatEnded(let name, let sentAt, .success(let answer)): take(answer, from: name, sentAt: sentAt)
@@ -200,10 +204,6 @@ package struct ReplicationCoordinator: Sendable {
         case .disk(let condition):
             known.disk = condition
             markAll()
-        case .flushed(let shard, let view, let isDone):
-            guard self[shard].view?.number == view, self[shard].primary?.raise == .flushing else { return }
-            let retryAt = now + known.times.heartbeat
-            update(shard) { $0.primary?.raise = isDone ? .flushed : .due(retryAt) }
         case .setAside(let shard):
             guard case .beingSetAside(let erases)? = self[shard].outsider?.copy else { return }
             if erases { eraseCopy(shard) } else { update(shard) { $0.outsider?.copy = .wasSetAside } }
@@ -237,13 +237,12 @@ package struct ReplicationCoordinator: Sendable {
     }
 
     /// Hands shards over to the primaries that the map prefers (S7), which balances the load because a primary does
-    /// most of a write's work. Also queues the shards whose writes can be made durable (R18).
+    /// most of a write's work.
     private mutating func visitPrimaries() {
         guard now >= visitPrimariesAt else { return }
         visitPrimariesAt = now + known.times.heartbeat
         var handovers = 0
         for shard in 1...replicas.count where self[shard].primary != nil {
-            if ViewRules(self[shard], known).shouldRaise { queue.mark(shard) }
             guard handovers < Self.maxHandovers, ViewRules(self[shard], known).preferredOrder != nil else { continue }
             update(shard) { $0.primary?.mayHandOver = true }
             handovers += 1
@@ -415,16 +414,19 @@ package struct ReplicationCoordinator: Sendable {
 
     private mutating func renewLeases() {
         for shard in output.hasNewGrants ? Array(1...replicas.count) : output.staleLeases.sorted() { renewLease(shard) }
+        let now = now
+        if !leasedFromRegistry.isEmpty, known.registry.ask(now: now) { emit(.readRegistry) }
     }
 
     /// Recomputes a shard's read lease, which lasts until the first of the other replicas' grants expires.
     private mutating func renewLease(_ shard: Int) {
         var end = MonotonicTime.zero
         if self[shard].member != nil, !proposals.drops(known.node, from: shard), !known.roster.isReplaced,
-            isReadable(shard)
+            isReadable(shard), self[shard].pauseEnd(known) == nil
         {
             let others = self[shard].others(than: known.node)
             end = known.grants.leaseEnd(from: others, acceptsAnyProcess: !known.keeps(.twins))
+            if leasedFromRegistry.contains(shard) { end = min(end, known.registry.leaseEnd) }
             if !known.keeps(.lease), !others.isEmpty { end = MonotonicTime.max.earlier(by: 1) }
         }
         if exchange(&published[shard - 1].leaseEnd, with: end) != end { emit(.lease(shard, until: end)) }
@@ -447,7 +449,7 @@ package struct ReplicationCoordinator: Sendable {
             recoverIfNeeded(shard)
             copyIfNeeded(shard)
             gatherIfNeeded(shard)
-            flushIfNeeded(shard)
+            noteCommit(shard)
             if !proposals.isInFlight(shard) {
                 switch rules(for: shard).decision {
                 case .stay: break
@@ -457,6 +459,12 @@ package struct ReplicationCoordinator: Sendable {
             }
         }
         publish(shard)
+    }
+
+    /// Checks whether the view's opening entry is committed, if the next view depends on that (R18).
+    private mutating func noteCommit(_ shard: Int) {
+        guard let view = self[shard].view, view.awaitsCommit, let commit = lookUpCopy(shard)?.commit else { return }
+        if commit.view == view.number, commit.count > 0 { self[shard].hasSeenCommit = true }
     }
 
     /// Tracks which replicas a partition separates from this member's best-connected group (R8).
@@ -469,6 +477,12 @@ package struct ReplicationCoordinator: Sendable {
 
     private mutating func publish(_ shard: Int) {
         output.staleLeases.insert(shard)
+        if self[shard].member != nil, self[shard].view?.readsNeedRegistry == true, known.keeps(.registryLease) {
+            leasedFromRegistry.insert(shard)
+        } else {
+            leasedFromRegistry.remove(shard)
+        }
+        if let end = self[shard].pauseEnd(known) { queue.wait(shard, until: end) }
         let replicaState = ReplicaState(self[shard], known, isBeingDropped: proposals.drops(known.node, from: shard))
         guard replicaState != published[shard - 1].replicaState else { return }
         // Revoke the lease first, because the new view may need grants from different replicas.
@@ -543,7 +557,7 @@ package struct ReplicationCoordinator: Sendable {
         // A copy that is newer than the registry's view means that the registry has lost views, as after a restore.
         // Back the copy up, and then erase it (R12).
         if newest.view > view.number, known.keeps(.setAside) { return setAside(shard, view: view.number, erases: true) }
-        if replica.isCandidate || view.member(known.node) != nil { return }
+        if replica.isCandidate || view.holder(known.node) != nil { return }
         let isListed = view.former.contains { $0.replica.node == known.node }
         if copy == .inTheWay || !isListed && !known.roster.owners(of: shard).contains(known.node) { eraseCopy(shard) }
     }
@@ -678,7 +692,7 @@ package struct ReplicationCoordinator: Sendable {
         update(shard) { $0.joiner = joiner }
     }
 
-    // MARK: The primary (S7, R18)
+    // MARK: The primary (S7)
 
     private mutating func gatherIfNeeded(_ shard: Int) {
         guard var takeover = self[shard].takeover, let view = self[shard].view else { return }
@@ -689,18 +703,5 @@ package struct ReplicationCoordinator: Sendable {
             emit(.gather(shard: shard, view: view.number, node: name))
         }
         self[shard].takeover = takeover
-    }
-
-    /// Asks all replicas to flush the earlier writes, before a view promises that all writes are durable (R18). No
-    /// write is missed: the state that this step publishes makes new writes durable before the flush starts.
-    private mutating func flushIfNeeded(_ shard: Int) {
-        if ViewRules(self[shard], known).shouldRaise {
-            let raise: Replica.Primary.Raise = known.keeps(.raisedLevel) ? .due(.zero) : .flushed
-            self[shard].primary?.raise = raise
-        }
-        guard case .due(let time)? = self[shard].primary?.raise, let view = self[shard].view else { return }
-        guard now >= time else { return queue.wait(shard) }
-        self[shard].primary?.raise = .flushing
-        emit(.flush(shard: shard, view: view.number))
     }
 }

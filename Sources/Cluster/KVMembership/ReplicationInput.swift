@@ -10,8 +10,8 @@ package import KVWire
 package enum ReplicationInput: Sendable {
     /// Entries of the registry: either all of them, or those that changed.
     case registry([RegistryEntry])
-    /// The registry has answered a read.
-    case registryAnswered
+    /// The registry has answered a read that began at this time. Pass its entries first.
+    case registryAnswered(askedAt: MonotonicTime)
     /// Whether the cluster's durability level is `durable`.
     case level(isDurable: Bool)
     /// The registry's response to the view changes that the action `replace` proposed.
@@ -42,8 +42,6 @@ package enum ReplicationInput: Sendable {
     case answered(node: String)
     /// The condition of this node's disk has changed.
     case disk(DiskCondition)
-    /// The outcome of the action `flush`. `isDone` tells whether all replicas of this view flushed the shard's writes.
-    case flushed(shard: Int, view: UInt64, isDone: Bool)
     /// The shard's kept copy has been saved as a backup.
     case setAside(shard: Int)
     /// The shard needs a view whose number is above this one. Only the primary acts on it.
@@ -86,8 +84,6 @@ package enum ReplicationAction: Sendable {
     case copy(shard: Int, joined: UInt64, source: String, id: UInt64)
     /// As a new primary, fetch the uncommitted writes of the replica on `node`.
     case gather(shard: Int, view: UInt64, node: String)
-    /// As the primary, have all replicas flush the shard's writes to disk.
-    case flush(shard: Int, view: UInt64)
     /// Save a kept copy as a backup in a separate directory, because it has records that the shard lacks in this view.
     case setAside(shard: Int, view: UInt64, incarnation: UInt64)
 }
@@ -98,8 +94,11 @@ package struct CopyState: Sendable, Hashable {
     /// The version of the newest record or log entry. It exceeds `position` only in a copy that was catching up or is
     /// damaged.
     package var newest: Version
+    /// The newest entry that a replica knows to be committed. It is `.none` for a kept copy.
+    package var commit: Version
 
-    package init(position: CopyPosition = CopyPosition(), newest: Version = .none) {
+    package init(position: CopyPosition = CopyPosition(), newest: Version = .none, commit: Version = .none) {
+        self.commit = commit
         self.position = position
         self.newest = max(newest, position.version)
     }

@@ -26,6 +26,10 @@ package struct ReplicationTimes: Sendable {
     /// After a power cut, how long the recovery of a shard with durable writes waits for absent nodes before it
     /// continues without them.
     package var absence: UInt64 { 30 * lease }
+    /// How long a read of the registry lets the members of a durable shard below its minimum answer reads.
+    package var registryLease: UInt64 { 5 * lease }
+    /// How long the winner of a recovery waits for such a lease to expire. The excess allows for clock drift.
+    package var winnerPause: UInt64 { 6 * lease }
     /// About how often the timers run.
     package static let tick: UInt64 = 50
     /// If a process's timers have not run for this long, it assumes that it was paused.
@@ -45,6 +49,7 @@ package struct ReplicationTimes: Sendable {
         self.lease = lease
         precondition(lease >= 100, "a lease is longer than what a busy machine takes to run a thread")
         precondition(silence >= 2 * heartbeat, "one lost heartbeat is no silence")
+        precondition(registryLease < winnerPause, "an absent member stops reading before a winner serves")
         precondition(held < lease, "the holder stops before the grant is over")
     }
 }

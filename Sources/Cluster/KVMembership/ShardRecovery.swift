@@ -64,16 +64,20 @@ struct ShardRecovery: Sendable {
 
     // MARK: The operator
 
-    /// Declares a node's copy permanently lost. With nil, declares the missing data directories lost.
+    /// Declares a node's copy permanently lost. With nil, declares the missing and incomplete disks lost. If
+    /// nothing else is awaited then, this accepts the loss that the plan shows.
     mutating func writeOff(_ node: String?, _ known: Knowledge) {
         if let node { writeOffs.nodes.insert(node) } else { writeOffs.missingDisks = true }
+        plan = RecoveryPlan(view, of: shard, reports: reports, writeOffs: writeOffs, known)
+        guard plan.awaited.isEmpty, plan.missingDisks.isEmpty else { return }
+        writeOffs.accepted = plan.winner
         plan = RecoveryPlan(view, of: shard, reports: reports, writeOffs: writeOffs, known)
     }
 
     /// Withdraws an operator's declaration of loss, because the node has returned.
     mutating func cancelWriteOff(of node: String) {
         writeOffs.nodes.remove(node)
-        writeOffs.missingDisks = false
+        (writeOffs.missingDisks, writeOffs.accepted) = (false, nil)
     }
 
     var writtenOff: Set<String> { writeOffs.nodes }
@@ -90,7 +94,7 @@ struct ShardRecovery: Sendable {
     }
 
     private func waits(_ known: Knowledge) -> Bool {
-        if plan.awaited.isEmpty { return !plan.missingDisks.isEmpty }
+        if plan.awaited.isEmpty { return !plan.missingDisks.isEmpty || !plan.incompleteDisks.isEmpty }
         return !plan.mayLeaveOutAwaited || known.now < (mayGoOnSince ?? known.now) + known.times.absence
     }
 }

@@ -37,7 +37,14 @@ struct ViewRules {
         guard case .change(var next) = decision else { return decision }
         next.minMembers = minMembers(of: next)
         if next.members.count >= next.minMembers { next.lastWritable = next.number }
-        if let view = replica.view { next.former = former(after: view, in: next) }
+        next.copies = next.members.isEmpty ? 0 : next.flushes
+        if var view = replica.view, !view.members.isEmpty {
+            if replica.hasSeenCommit { view.noteCommit() }
+            next.copies = copies(after: view, in: next)
+            next.former = former(after: view, in: next)
+            let isRecovery = next.streamStart != view.streamStart
+            next.needsPause = view.needsPause || isRecovery && replica.recovery?.plan.leavesOutReader == true
+        }
         return .change(next)
     }
 
@@ -84,7 +91,9 @@ struct ViewRules {
         guard replica.outsider?.copy == Replica.Outsider.KeptCopy.none else { return .wait }
         if let view = replica.view {
             guard let mine = roster.replica(at: node, joined: view.number + 1) else { return .stay }
-            return .change(view.restarted(by: mine, at: .none, leavesGap: true))
+            var next = view.restarted(by: mine, at: .none, leavesGap: true)
+            next.isDurable = known.isDurable
+            return .change(next)
         }
         // Nodes that started empty bootstrap the shard together. A node with old data joins later, because it must
         // first back up or erase that data.
@@ -93,7 +102,7 @@ struct ViewRules {
             $0 == node || links.isInContact($0) && roster.registrations[$0]?.node.hasStartedEmpty == true
         }
         var first = ShardView(number: number, members: founders.compactMap { roster.replica(at: $0, joined: number) })
-        if known.isDurable, first.members.allSatisfy(\.hasDisk) { first.durableWrites = .all }
+        first.isDurable = known.isDurable
         return .change(first)
     }
 
@@ -103,7 +112,10 @@ struct ViewRules {
         // keep growing even if the registry has lost views.
         let number = max(view.number, plan.newestView) + 1
         guard let member = roster.replica(at: winner.node, joined: number) else { return .wait }
-        var next = view.restarted(by: member, at: winner.position, leavesGap: plan.leavesGap)
+        // A holder that has kept running reports the position of its memory, which its disk may not have reached.
+        let running = view.holder(winner.node).flatMap { $0.replica.process == member.process ? $0 : nil }
+        let position = plan.leavesGap ? winner.position : running?.floor ?? winner.position
+        var next = view.restarted(by: member, at: position, leavesGap: plan.leavesGap)
         guard let kind = winner.loss else { return .change(next) }
         let nodes = view.members.map(\.node).sorted()
         var loss = ShardView.Loss(kind: kind, view: number, nodes: nodes, source: winner.node, wallMilliseconds: 0)
@@ -122,11 +134,13 @@ struct ViewRules {
         // R17: a node stays out until its disk has proved itself, unless the shard needs it.
         let isNeeded = known.disk == .onProbation && !hasEnoughWorkingDisks(view)
         guard known.disk == .good || isNeeded || !known.keeps(.failedDisk) else { return .stay }
+        // A winner sends no entries during its pause, so joining now would only mix this node's copy.
+        let isPaused = view.needsPause && replica.view?.number == view.streamStart && known.keeps(.winnerPause)
+        let start = replica.learnedAt + (isPaused ? known.times.winnerPause : 0)
+        guard known.now >= start, !keepsSpareCopy(in: view, since: start) else { return .wait }
         // Shorten the backoff if the shard already refuses writes, because another failed join cannot make that worse.
         let earliest = view.hasTooFewMembers ? replica.learnedAt + known.times.rejoin.lowerBound : .max
-        guard !outsider.isSettingAside, known.now >= min(earliest, outsider.joinAt), !keepsSpareCopy(in: view) else {
-            return .wait
-        }
+        guard !outsider.isSettingAside, known.now >= min(earliest, outsider.joinAt) else { return .wait }
         var next = view
         if let earlier = view.member(node) {
             guard roster.hasExited(earlier.process) else { return .wait }
@@ -140,23 +154,30 @@ struct ViewRules {
         guard isWelcome, !next.members.isEmpty, links.matrix.connects(node, to: next.members.map(\.node)) else {
             return .wait
         }
+        // The earlier replica becomes a former holder, which may have to wait for its turn.
+        if view.copies > 0, next.members != view.members { return .change(next) }
         next.joining.removeAll { $0.node == node }
         next.joining.append(mine)
         return .change(next)
     }
 
-    /// Whether this node should delay joining, to preserve its complete copy. A copy is inconsistent while it catches
-    /// up. So in a shard below its minimum of members, only as many complete copies catch up as are needed to reach
-    /// that minimum; the others stay intact in case the remaining members are lost (R9).
-    private func keepsSpareCopy(in view: ShardView) -> Bool {
-        guard view.hasTooFewMembers, known.now < replica.learnedAt + known.times.absence else { return false }
-        let complete = view.former.filter { $0.leftIn > view.lastWritable && roster.hasCopy($0.replica) }.map(
-            \.replica.node
-        )
-        let joining = view.joining.count {
-            $0.node != node && !roster.hasExitedOrRestarted($0) && complete.contains($0.node)
+    /// Whether this node should delay joining, to preserve a copy that a recovery may need. A copy is inconsistent
+    /// while it catches up. So only as many such copies catch up as the next commit needs, the shortest first (R9).
+    private func keepsSpareCopy(in view: ShardView, since start: MonotonicTime) -> Bool {
+        let spares = view.former.filter { ($0.isHolder || $0.leftIn > view.lastWritable) && roster.hasCopy($0.replica) }
+        guard let place = spares.firstIndex(where: { $0.replica.node == node }), known.keeps(.spareCopy) else {
+            return false
         }
-        return complete.contains(node) && view.members.count + joining >= view.minMembers
+        // A commit or a join that takes longer than this has probably failed, so the shard needs this copy after all.
+        let isEarly = known.now < start + known.times.settling
+        guard view.hasTooFewMembers else { return isEarly }
+        let ahead = spares.indices.count { index in
+            let other = spares[index].replica.node
+            if let joiner = view.joiner(other) { return other != node && !roster.hasExitedOrRestarted(joiner) }
+            return isEarly && index < place && spares[index].isHolder && owners.contains(other)
+                && known.isStaying(other)
+        }
+        return view.members.count + ahead >= view.minMembers && known.now < start + known.times.absence
     }
 
     private func decide(_ view: ShardView, as joiner: Replica.Joiner) -> Decision {
@@ -198,11 +219,13 @@ struct ViewRules {
         if let primary = replica.primary {
             if primary.raiseAbove >= view.number { (next.number, isDue) = (primary.raiseAbove + 1, true) }
             if let loss = view.loss, loss.view <= primary.acknowledgedThrough { next.loss = nil }
-            next.durableWrites = durableWrites(after: view, in: next, primary)
-            // Propose a view once the replicas have flushed, and also if the raise is no longer wanted, because only a
-            // new view resets `primary.raise`.
-            if primary.raise == .flushed || primary.raise != .none && !known.isDurable { isDue = true }
-            if minMembers(of: next) != view.minMembers || !view.former.isEmpty && isComplete(next) { isDue = true }
+            next.isDurable = known.isDurable
+            if view.awaitsCommit {
+                if replica.hasSeenCommit { isDue = true } else if !view.hasTooFewMembers { waits = true }
+            } else if !view.former.isEmpty && isComplete(next) {
+                isDue = true
+            }
+            if minMembers(of: next) != view.minMembers { isDue = true }
         }
         return isDue || next != unchanged ? .change(next) : waits ? .wait : .stay
     }
@@ -305,26 +328,6 @@ struct ViewRules {
         return areWell ? members : nil
     }
 
-    // MARK: Durable writes (R18)
-
-    /// Whether this node is the primary, and should begin to make all of the shard's writes durable.
-    var shouldRaise: Bool {
-        guard replica.primary?.raise == Replica.Primary.Raise.none, known.isDurable, let view = replica.view else {
-            return false
-        }
-        return view.durableWrites != .all && !view.hasTooFewMembers && view.replicas.allSatisfy(\.hasDisk)
-    }
-
-    private func durableWrites(after view: ShardView, in next: ShardView, _ primary: Replica.Primary)
-        -> ShardView.DurableWrites
-    {
-        guard known.isDurable else { return .onRequest }
-        // Raise the durability level only if `next` has its minimum of members. With fewer, a recovery could rely on
-        // a replica that has left the view, and that replica has not flushed its log.
-        let hasFlushed = primary.raise == .flushed && next.members.count >= minMembers(of: next)
-        return hasFlushed ? .all : view.durableWrites
-    }
-
     // MARK: Fields derived from the replica list
 
     /// Returns the number of members that the next view needs to accept writes. A raised minimum applies only once the
@@ -335,32 +338,55 @@ struct ViewRules {
         return min(wanted, max(view.minMembers, view.members.count, next.members.count))
     }
 
-    /// Returns the replicas that are outside the view `next`, but keep their data until a better copy is complete
-    /// (R15).
+    /// Returns on how many holders' disks every committed entry is, including those that `next` will commit (R18).
+    private func copies(after view: ShardView, in next: ShardView) -> Int {
+        guard next.isDurable, !next.members.isEmpty else { return 0 }
+        if next.recordsNewLoss { return min(view.copies, 1) }
+        if next.hasTooFewMembers { return view.copies }
+        return known.keeps(.raisedLevel) ? min(view.copies, next.flushes) : next.flushes
+    }
+
+    /// Returns the replicas that are outside the view `next`, but keep their data: while they are holders (R18), and
+    /// until a better copy is complete (R15).
     private func former(after view: ShardView, in next: ShardView) -> [ShardView.Former] {
-        if isComplete(next) { return [] }
         var former = view.former
         for old in view.replicas where !next.replicas.contains(old) {
-            let wasMember = view.members.contains(old)
-            if !wasMember, former.contains(where: { $0.replica.node == old.node && roster.hasCopy($0.replica) }) {
-                continue
+            let earlier = former.firstIndex { $0.replica.node == old.node }.map { former.remove(at: $0) }
+            var entry = ShardView.Former(replica: old, leftIn: 0, wallMilliseconds: known.wall.milliseconds)
+            if view.members.contains(old) {
+                (entry.leftIn, entry.floor) = (next.number, view.holder(old.node)?.floor)
+            } else if let earlier, earlier.isHolder || roster.hasCopy(earlier.replica) {
+                // A node that has failed to join goes to the end of the list, and so gives up its turn.
+                entry = earlier
             }
-            former.removeAll { $0.replica.node == old.node }
-            former.append(
-                .init(replica: old, leftIn: wasMember ? next.number : 0, wallMilliseconds: known.wall.milliseconds)
-            )
+            former.append(entry)
+        }
+        if next.copies == 0 || next.recordsNewLoss || !known.keeps(.holders) {
+            for index in former.indices { former[index].floor = nil }
+        }
+        if next.streamStart != view.streamStart, let copies = replica.recovery?.plan.copies {
+            // A copy that is already mixed has nothing to lose, and a silent one may be the longest.
+            func length(_ old: ShardView.Former) -> UInt64 {
+                copies[old.replica.node].map { $0.position.isMixed ? 0 : $0.position.version.rawValue } ?? .max
+            }
+            former.sort { length($0) < length($1) }
         }
         return former.filter { former in
             let old = former.replica
             let hasEnded = roster.hasExitedOrRestarted(old) || old.node == node && known.isLeaving
-            return (old.hasDisk || !hasEnded) && next.member(old.node) == nil
-                && replica.recovery?.writtenOff.contains(old.node) != true
+            let isGone = !old.hasDisk && hasEnded || replica.recovery?.writtenOff.contains(old.node) == true
+            return next.member(old.node) == nil && (former.isHolder || !isGone && !isComplete(next))
         }
     }
 
     /// Whether all nodes that the map assigns to the shard are members, which makes former replicas' copies
     /// unnecessary.
     private func isComplete(_ view: ShardView) -> Bool { owners.allSatisfy { view.member($0) != nil } }
+}
+
+extension ShardView {
+    /// Whether this is the view of a recovery that may lose writes. Its winner becomes the only holder.
+    fileprivate var recordsNewLoss: Bool { loss?.view == number }
 }
 
 extension ShardView.Loss.Kind {

@@ -97,6 +97,19 @@ extension Problem {
         )
     }
 
+    package static func disksIncomplete(of nodes: [String], shards: [Int]) -> Problem {
+        Problem(
+            .disksMissing,
+            .critical,
+            about: .shards,
+            nodes: nodes,
+            shards: shards,
+            "not served, since the records on \(nodes.listed) are damaged or incomplete, and no other disk is known to "
+                + "have all writes",
+            remedy: "shardkv recover --without-disks shows what would be lost, and asks before it continues"
+        )
+    }
+
     package static func copiesSetAside(_ shards: [Int], at node: String, in path: String) -> Problem {
         Problem(
             .copySetAside,
@@ -191,7 +204,7 @@ extension Problem {
             .warning,
             about: .shards,
             shards: shards,
-            "waiting \(seconds) s for \(others.listed); the nodes that are back have every durable write",
+            "waiting \(seconds) s for \(others.listed); the nodes that are back have every acknowledged write",
             remedy: "start \(others.listed), or wait: the shards then resume automatically"
         )
     }

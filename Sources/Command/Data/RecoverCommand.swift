@@ -21,13 +21,16 @@ struct RecoverCommand: AsyncParsableCommand {
             their --registry.
 
             A shard also waits if its members have started without their data directories. Mount those, and start the \
-            nodes again. If the directories are lost for good, --without-disks ends the wait.
+            nodes again. If the directories are lost for good, or damaged, --without-disks ends the wait.
+
+            A durable shard never accepts a loss by itself. Without any of these options, the command changes nothing, \
+            and shows what each choice would lose.
 
             A recovery that may have lost acknowledged writes is reported by shardkv status and by the alert \
             ShardKVRecordsLost. The report survives restarts until you clear it with --acknowledge.
 
             EXAMPLES
-              shardkv status                             # tells which shard waits, and for which node
+              shardkv recover                            # what each choice would lose
               shardkv recover --shard 3 --without n2
               shardkv recover --without n2               # all shards that wait for n2
               shardkv recover --without-disks            # all shards whose members have lost their disks
@@ -41,7 +44,7 @@ struct RecoverCommand: AsyncParsableCommand {
     @Option(help: "The node whose data is lost.")
     var without: String?
 
-    @Flag(help: "Declare the missing data directories of running nodes permanently lost.")
+    @Flag(help: "Declare the missing or damaged records of running nodes permanently lost.")
     var withoutDisks = false
 
     @Flag(help: "Stop reporting the losses that shardkv status shows. No record changes.")
@@ -63,9 +66,10 @@ struct RecoverCommand: AsyncParsableCommand {
     private static let acknowledgementTimeout = Duration.seconds(15)
 
     private var lost: String { without ?? "the missing disks" }
+    private var choiceCount: Int { [without != nil, withoutDisks, acknowledge].count { $0 } }
 
     func validate() throws {
-        guard without?.isEmpty != true, [without != nil, withoutDisks, acknowledge].count(where: { $0 }) == 1 else {
+        guard without?.isEmpty != true, choiceCount == 1 || choiceCount == 0 && !yes && !json else {
             throw ValidationError(
                 "name what is lost: either --without NODE or --without-disks; or use --acknowledge alone"
             )
@@ -79,7 +83,8 @@ struct RecoverCommand: AsyncParsableCommand {
         }
         let answers = status.nodes.compactMap { try? $0.answer.get() }
         let waiting = Set(
-            answers.flatMap(\.shards).filter { shard in without.map(shard.awaited.contains) ?? (shard.state == .waiting)
+            answers.flatMap(\.shards).filter { shard in
+                without.map(shard.awaited.contains) ?? [.waiting, .joining].contains(shard.state)
             }
             .map(\.shard)
         ).sorted()
@@ -89,6 +94,7 @@ struct RecoverCommand: AsyncParsableCommand {
             ?? answers.map(\.registry).first { $0.hasPrefix("etcd://") || options.shardMapPath.isEmpty }
         let servers = try await connect(to: status, registry: registry)
         defer { Task { await servers.close() } }
+        if choiceCount == 0 { return try await showChoices(for: shard.map { [$0] } ?? waiting, in: status, servers) }
         var report = RecoverOutput()
         // Print the report even after a failure, so that a script learns which shards were changed.
         defer { if json { try? StandardStream.output.write(report.document.jsonText) } }
@@ -97,6 +103,31 @@ struct RecoverCommand: AsyncParsableCommand {
     }
 
     private func say(_ text: String) throws(CommandFailure) { if !json { try StandardStream.output.write(text) } }
+
+    /// Prints each command that would give up something that the shards wait for, with its outcome.
+    private func showChoices(for shards: [Int], in status: ClusterStatus, _ servers: NodeConnections) async throws {
+        let names = status.nodes.filter { !$0.isSilent }.map(\.name)
+        let awaited = Set(status.statuses.flatMap(\.shards).flatMap(\.awaited)).sorted()
+        var choices: [String] = []
+        // The empty name stands for the disks.
+        for node in awaited + [""] {
+            var report = RecoverOutput()
+            for shard in shards where status.objection(toRecovering: shard, without: node) == nil {
+                let request = RecoverRequest(
+                    shard: shard,
+                    without: node,
+                    isConfirmed: false,
+                    withoutDisks: node.isEmpty
+                )
+                let answers = try await send(request, names, servers).map(\.answer)
+                if let answer = answers.first(where: \.applies) { report.add(answer, for: shard) }
+            }
+            let preview = report.preview(on: Screen(isLimited: !all))
+            let option = node.isEmpty ? "--without-disks" : "--without \(node)"
+            if !preview.isEmpty { choices.append("shardkv recover \(option)\n\(preview)") }
+        }
+        try say(choices.isEmpty ? "no shard waits for a lost node or disk\n" : choices.joined(separator: "\n"))
+    }
 
     private func recover(
         _ waiting: [Int],

@@ -17,6 +17,10 @@ package enum Ablation: String, Sendable, CaseIterable {
     case sentAt = "sent-at"
     /// R7: a grant counts even if it comes from a different process of the node than the one that the view names.
     case twins
+    /// R7: the members of a durable shard below its minimum answer reads without the registry.
+    case registryLease = "registry-lease"
+    /// R7: the winner of a recovery serves before the leases of absent members have expired.
+    case winnerPause = "winner-pause"
     /// R8: an unresponsive member is dropped before its read lease has expired.
     case wait
     /// R8: a replica that is being dropped still receives grants.
@@ -37,6 +41,10 @@ package enum Ablation: String, Sendable, CaseIterable {
     case markStream = "mark-stream"
     /// R9: a returning replica leaves records on its disk that were never committed.
     case suspects
+    /// R9: all former members catch up at once, which leaves no exact copy besides the members'.
+    case spareCopy = "spare-copy"
+    /// R10: the disk of any one member counts as proof that no durable write is lost.
+    case missingHolders = "missing-holders"
     /// R10: a recovery resumes from any copy, regardless of its position.
     case greatestPosition = "greatest-position"
     /// R10: a recovery does not wait for former replicas.
@@ -45,7 +53,7 @@ package enum Ablation: String, Sendable, CaseIterable {
     case lastWritable = "last-writable"
     /// R10: a shard is recovered without waiting for absent members, although its writes are not durable.
     case absentMembers = "absent-members"
-    /// R10: a shard is recovered automatically although its members have restarted without their disks.
+    /// R10: a shard is recovered automatically although its members have restarted without complete disks.
     case missingDisks = "missing-disks"
     /// R11: a member removes tombstones that are not committed.
     case committedTombstones = "committed-tombstones"
@@ -69,6 +77,8 @@ package enum Ablation: String, Sendable, CaseIterable {
     case setAside = "set-aside"
     /// R17: a replica stays in the view although its disk has failed.
     case failedDisk = "failed-disk"
+    /// R18: a dropped member stops being a holder before the remaining members have flushed.
+    case holders
     /// R18: a view says that all writes are durable before the replicas have flushed the earlier ones.
     case raisedLevel = "raised-level"
     /// S1: a write whose condition fails makes no entry.

@@ -272,6 +272,9 @@ package final class Node: Sendable {
     /// Records a clean stop in the log. Call it after the last request, and before the log is closed.
     package func noteCleanStop() { disk.noteCleanStop() }
 
+    /// The position that the log has for the node's copy of a shard, whether or not it is flushed.
+    package func loggedPosition(of shard: Int) -> CopyPosition? { membership.copy(of: shard)?.loggedPosition }
+
     // MARK: Status and metrics
 
     /// The status without the shards' digests and the load history.

@@ -40,13 +40,28 @@ package struct ShardView: Sendable, Hashable {
         package var leftIn: UInt64
         /// When the replica left, in milliseconds since 1970.
         package var wallMilliseconds: UInt64
+        /// The replica's `Holder.floor` while it is still a holder, and otherwise nil.
+        package var floor: Version?
         package var unknownFields = UnknownFields()
 
-        package init(replica: Replica, leftIn: UInt64, wallMilliseconds: UInt64) {
+        package var isHolder: Bool { floor != nil }
+
+        package init(replica: Replica, leftIn: UInt64, wallMilliseconds: UInt64, floor: Version? = nil) {
+            self.floor = floor
             self.replica = replica
             self.leftIn = leftIn
             self.wallMilliseconds = wallMilliseconds
         }
+    }
+
+    /// A replica whose disk counts towards the view's `copies`: a member, or a former member that the remaining ones
+    /// are not yet known to have made up for (R18).
+    package struct Holder: Sendable, Hashable {
+        package let replica: Replica
+        /// The position that the disk had when the replica became a member. A disk that shows less has lost records.
+        package let floor: Version
+        /// The number of the first view without this replica, or `.max` for a member.
+        package let leftIn: UInt64
     }
 
     /// A recovery that may have left records behind, namely those with a version above `position` from a view before
@@ -66,7 +81,7 @@ package struct ShardView: Sendable, Hashable {
     package struct Loss: Sendable, Hashable {
         /// The extent of the loss, from the mildest to the worst.
         package enum Kind: String, Sendable, CaseIterable {
-            /// All durable writes survived. The most recent writes with a lower durability level may be missing.
+            /// The shard's level was below `durable`, and its most recent writes may be missing.
             case recentWrites
             /// The shard was rolled back to a consistent but older copy.
             case olderCopy
@@ -96,32 +111,30 @@ package struct ShardView: Sendable, Hashable {
         }
     }
 
-    /// Which of the shard's acknowledged writes are on the disks of all members (R18). The primary keeps this promise
-    /// even if the cluster's level has just been lowered, so a recovery can rely on it.
-    package enum DurableWrites: String, Sendable {
-        /// No write is promised to be on disk.
-        case onRequest
-        case all
-    }
-
     /// The view's number. It is at least 2, because requests use 0 and 1 to mean "no view".
     package var number: UInt64
     /// The in-sync replicas, which receive writes and serve reads. The first one is the primary.
     package var members: [Replica]
     /// The replicas that are still copying the shard. They receive writes, but serve no reads yet.
     package var joining: [Replica]
-    /// The replicas that have left but keep their data. The list is cleared once all nodes in the shard map are
-    /// members.
+    /// The replicas that have left but keep their data. Shorter copies come first, as far as is known. Once all nodes
+    /// in the shard map are members, only holders remain.
     package var former: [Former] = []
     /// The number of members that the shard needs to accept writes.
     package var minMembers = 1
     /// The number of the last view that had its minimum of members. No later view has acknowledged a write.
     package var lastWritable: UInt64 = 0
-    package var durableWrites = DurableWrites.onRequest
+    /// Whether a commit in this view needs flushes. The primary copies it from the cluster's durability level.
+    package var isDurable = false
+    /// Every committed entry is on the disks of this many `holders`. With 0 the view promises nothing (R18).
+    package var copies = 0
+    /// Whether a recovery has left out a member that may still answer reads, so that the winner must pause before it
+    /// serves (R7). It is cleared after the next commit.
+    package var needsPause = false
 
     /// The number of the view in which the shard's stream began: its first view, or that of its last recovery.
     package private(set) var streamStart: UInt64
-    /// The last version of the copy from which the current stream started, or `.none` if it started empty.
+    /// The `Holder.floor` of the members with which the current stream started, or `.none` if it started empty.
     package private(set) var base = Version.none
     /// Whether the shard has been recovered, and so has lost the call ids that deduplicate retries of earlier writes
     /// (S5).
@@ -179,6 +192,33 @@ package struct ShardView: Sendable, Hashable {
     package var hasTooFewMembers: Bool { !members.isEmpty && members.count < minMembers }
     package var primary: Replica? { members.first }
 
+    /// How many members must have flushed an entry before it is committed: all but one, but at least the minimum of
+    /// members, and both of two. It is 0 unless the view is durable.
+    package var flushes: Int { isDurable ? max(members.count - 1, minMembers, min(members.count, 2)) : 0 }
+
+    package var holders: [Holder] {
+        let current = members.map { member in
+            let floor = member.joined == streamStart ? base : Version(view: member.joined, count: 0)
+            return Holder(replica: member, floor: floor, leftIn: .max)
+        }
+        return current
+            + former.compactMap { old in old.floor.map { Holder(replica: old.replica, floor: $0, leftIn: old.leftIn) } }
+    }
+
+    /// Whether a recovery could replace this view without hearing from any of its members. Their leases then also
+    /// depend on the registry (R7).
+    package var readsNeedRegistry: Bool { hasTooFewMembers && copies > 0 }
+
+    /// Whether `noteCommit` would change the view.
+    package var awaitsCommit: Bool { copies != flushes || needsPause || former.contains(where: \.isHolder) }
+
+    /// Records that this view's opening entry is committed, so that its members' disks have all earlier entries (R18).
+    package mutating func noteCommit() {
+        (copies, needsPause) = (flushes, false)
+        for index in former.indices { former[index].floor = nil }
+    }
+
+    package func holder(_ node: String) -> Holder? { holders.first { $0.replica.node == node } }
     package func member(_ node: String) -> Replica? { members.first { $0.node == node } }
     package func joiner(_ node: String) -> Replica? { joining.first { $0.node == node } }
     package func replica(_ node: String) -> Replica? { member(node) ?? joiner(node) }
@@ -194,7 +234,9 @@ extension ShardView: RegistryValue {
         former = try fields.takeIfPresent("former") ?? []
         minMembers = try fields.take("minMembers")
         lastWritable = try fields.take("lastWritable")
-        durableWrites = try fields.take("durableWrites")
+        isDurable = try fields.take("durable")
+        copies = try fields.take("copies")
+        needsPause = try fields.takeIfPresent("needsPause") ?? false
         streamStart = try fields.take("streamStart")
         if let position: UInt64 = try fields.takeIfPresent("restartedAt") {
             (base, hasEarlierStream) = (Version(rawValue: position), true)
@@ -213,7 +255,9 @@ extension ShardView: RegistryValue {
         fields.put("former", former.isEmpty ? nil : former)
         fields.put("minMembers", minMembers)
         fields.put("lastWritable", lastWritable)
-        fields.put("durableWrites", durableWrites)
+        fields.put("durable", isDurable)
+        fields.put("copies", copies)
+        fields.put("needsPause", needsPause ? true : nil)
         fields.put("streamStart", streamStart)
         fields.put("restartedAt", hasEarlierStream ? base.rawValue : nil)
         fields.put("gaps", gaps.isEmpty ? nil : gaps)
@@ -244,12 +288,14 @@ extension ShardView.Former: RegistryObject {
         replica = try fields.take("replica")
         leftIn = try fields.take("leftIn")
         wallMilliseconds = try fields.take("leftAtMs")
+        if let position: UInt64 = try fields.takeIfPresent("holderFloor") { floor = Version(rawValue: position) }
     }
 
     package func write(to fields: inout RegistryWriter) {
         fields.put("replica", replica)
         fields.put("leftIn", leftIn)
         fields.put("leftAtMs", wallMilliseconds)
+        fields.put("holderFloor", floor?.rawValue)
     }
 }
 
@@ -284,4 +330,3 @@ extension ShardView.Loss: RegistryObject {
 }
 
 extension ShardView.Loss.Kind: Codable {}
-extension ShardView.DurableWrites: Codable {}

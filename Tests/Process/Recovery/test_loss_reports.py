@@ -24,6 +24,25 @@ def test_no_loss_is_reported_where_none_is_possible() -> None:
         assert cluster.problems("records_lost") == []
 
 
+def test_only_recover_accepts_a_loss_and_it_shows_the_choices_first() -> None:
+    """After a crash of all, n1 stays away, and n2 has a new disk. The disk of n3 may have lagged behind."""
+    with Cluster(policy={"shards": 4}) as cluster:
+        assert "no shard waits" in cluster.run("recover")
+        cluster.kill()
+        shutil.rmtree(cluster.nodes["n2"].data)
+        cluster.start("n2", "n3")
+        eventually("the shards wait", lambda: cluster.problems("shards_await_absent"), 60)
+        choices = cluster.run("recover")
+        assert "shardkv recover --without n1\n" in choices
+        assert "shardkv recover --without-disks\n" in choices
+        assert "if you give that up too: continues with the disk of n3" in choices
+        cluster.run("recover", "--without", "n1", "--yes")
+        assert cluster.problems("records_lost") == []
+        assert "the last writes are lost if its disk lagged" in cluster.run("recover", "--without-disks", "--yes")
+        eventually("status reports the loss", lambda: cluster.problems("records_lost"), 30)
+        cluster.run("set", "color", "green", "--timeout", "30s")
+
+
 def test_the_alert_for_a_loss_survives_a_restart() -> None:
     """A shard without disks begins empty. A monitor that looks once a minute must learn of that."""
     with one_shard(None, etcd_members=0) as cluster:

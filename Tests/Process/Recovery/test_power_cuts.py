@@ -107,24 +107,32 @@ def test_logs_that_have_lost_their_ends_do_not_count_as_whole_disks() -> None:
         site.cluster.start("n2", "n3")
         site.expect_to_wait_for("n1", "n2", "n3")
         site.cluster.start("n1")
+        # One disk of three proves nothing, because a commit does not wait for the slowest.
+        eventually("status names the damaged disks", lambda: site.cluster.problems("disks_missing"), 60)
+        assert "continues with the disk of n1" in site.cluster.run("recover", "--without-disks", "--yes")
         site.cluster.wait_ready(90)
         site.expect(b"before", *ALL)
-        assert site.cluster.problems("records_lost") == []
+        assert site.cluster.problems("records_lost")
 
 
-def test_two_of_three_wait_for_a_lone_member() -> None:
-    """A lone member answers reads without a lease, so it may still serve behind a partition."""
+@pytest.mark.parametrize("is_clean", [False, True])
+def test_two_of_three_go_on_without_the_node_that_stopped_last(is_clean: bool) -> None:
     with filled_site() as site:
-        site.cut_power("n2", "n3")
+        stop = site.cluster.stop if is_clean else site.cut_power
+        stop("n3")
+        stop("n2")
         for shard in SHARDS:
             wait_for_members(site.cluster, "n1", ["n1"], shard)
-        site.cut_power("n1")
+        stop("n1")
         site.cluster.start("n2", "n3")
-        site.expect_to_wait_for("n1", "n2", "n3")
+        wait_until_served(site.cluster, "n2")
+        site.expect(b"before", "n2", "n3")
+        eventually("the shards take writes", lambda: site.write(b"after"), 60)
         site.cluster.start("n1")
         site.cluster.wait_ready(90)
-        site.expect(b"before", *ALL)
+        site.expect(b"after", *ALL)
         assert site.cluster.problems("records_lost") == []
+        assert not list(site.cluster.nodes["n1"].data.glob("set-aside*"))
 
 
 def test_a_third_member_that_is_only_cut_off_serves_nothing_stale(network: Network) -> None:

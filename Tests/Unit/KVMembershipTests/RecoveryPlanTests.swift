@@ -9,9 +9,7 @@ import Testing
     private var known = Knowledge.ofN1()
     private let all = ["n1", "n2", "n3"]
 
-    private func at(_ view: UInt64, _ count: UInt32, mixed: Bool = false, intact: Bool = false)
-        -> CopyReport
-    {
+    private func at(_ view: UInt64, _ count: UInt32, mixed: Bool = false, intact: Bool = false) -> CopyReport {
         let position = CopyPosition(version: Version(view: view, count: count), isMixed: mixed)
         let copy = CopyState(position: position)
         return CopyReport(incarnation: 0, intactSince: intact ? 0 : .max, copy: copy)
@@ -49,17 +47,20 @@ import Testing
     @Test mutating func twoOfThreeSufficeOnlyForDurableWrites() {
         known.restart("n1", "n2")
         let reports = ["n1": at(5, 7), "n2": at(5, 8)]
-        #expect(outcome(plan(.make(5, all), reports)) == "briefly waits n3" && plan(.make(5, all), reports).leavesGap)
+        #expect(outcome(plan(.make(5, all), reports)) == "briefly waits n3" && !plan(.make(5, all), reports).leavesGap)
         #expect(outcome(plan(.make(5, all, durable: false), reports)) == "waits n3")
         #expect(outcome(plan(.make(5, all), ["n1": at(5, 7), "n2": at(0, 0, mixed: true)])) == "waits n3")
     }
 
-    @Test mutating func aLoneMemberIsAwaitedUntilAnOperatorGivesItUp() {
+    @Test mutating func aLoneMemberIsLeftOutOnlyByNodesThatCanCommit() {
         known.restart("n1", "n2")
         let (view, reports) = (
             ShardView.make(6, ["n3"], former: ["n1": 5, "n2": 6]), ["n1": at(4, 9), "n2": at(5, 1)]
         )
-        #expect(outcome(plan(view, reports)) == "waits n3")
+        #expect(outcome(plan(view, reports)) == "briefly waits n3" && plan(view, reports).leavesOutReader)
+        #expect(outcome(plan(view, ["n2": at(5, 1)], without: ["n1"])) == "waits n3")
+        let logged = ShardView.make(6, ["n3"], former: ["n1": 5, "n2": 6], durable: false)
+        #expect(outcome(plan(logged, reports)) == "waits n3")
         #expect(outcome(plan(view, reports, without: ["n3"])) == "n2")
         #expect(outcome(plan(view, ["n1": at(4, 9)], without: ["n2", "n3"])) == "n1 olderCopy")
     }
@@ -73,7 +74,7 @@ import Testing
 
     @Test mutating func aMixedCopyWinsOnlyIfNoExactOneHasAllWrites() {
         known.restart("n1", "n2")
-        let reports = ["n1": at(5, 9, mixed: true), "n2": at(5, 3)]
+        let reports = ["n1": at(5, 9, mixed: true), "n2": at(5, 3, intact: true)]
         let vouched = ShardView.make(6, ["n3"], former: ["n1": 6, "n2": 6])
         #expect(outcome(plan(vouched, reports, without: ["n3"])) == "n2")
         let older = ShardView.make(7, ["n3"], former: ["n1": 7, "n2": 6])
@@ -83,7 +84,7 @@ import Testing
     @Test mutating func aFormerMembersMissingVolumeIsAwaitedWhileItMayHaveMore() {
         known.restart("n1", "n2", hasDisk: false)
         var view = ShardView.make(7, ["n3"], former: ["n1": 5, "n2": 6])
-        view.lastWritable = 7
+        (view.lastWritable, view.minMembers, view.copies) = (7, 1, 1)
         #expect(outcome(plan(view, ["n1": at(0, 0), "n2": at(0, 0)], without: ["n3"])) == "misses n1 and n2")
         #expect(outcome(plan(view, ["n1": at(5, 2), "n2": at(0, 0)], without: ["n3"])) == "misses n2")
     }
@@ -93,7 +94,9 @@ import Testing
         known.restart("n3")
         let reports = ["n1": at(0, 0), "n2": at(0, 0), "n3": at(4, 2)]
         #expect(outcome(plan(.make(5, ["n1", "n2"], former: ["n3": 5]), reports)) == "misses n1 and n2")
-        #expect(outcome(plan(.make(5, all), reports)) == "n3")
+        #expect(outcome(plan(.make(5, all), reports)) == "misses n1 and n2", "one disk of three proves nothing")
+        #expect(outcome(plan(.make(5, all, durable: false), reports)) == "n3 recentWrites")
+        #expect(outcome(plan(.make(5, ["n1", "n3"]), reports)) == "n3", "both of two members flush")
     }
 
     @Test mutating func aDiskFromBeforeTheReplicaJoinedVouchesForNothing() {
@@ -101,6 +104,38 @@ import Testing
         var view = ShardView.make(9, all)
         view.members = all.map { .first($0, joined: 7) }
         #expect(outcome(plan(view, ["n1": at(5, 7), "n2": at(5, 8), "n3": at(5, 6)])) == "n2 olderCopy")
+    }
+
+    @Test mutating func aMixedHolderIsMissingOnlyIfItWasAheadOfTheWinner() {
+        known.restart("n1", "n2")
+        let view = ShardView.make(6, ["n3"], former: ["n1": 6, "n2": 6])
+        #expect(outcome(plan(view, ["n1": at(5, 3, mixed: true), "n2": at(5, 3)])) == "briefly waits n3")
+        #expect(outcome(plan(view, ["n1": at(5, 4, mixed: true), "n2": at(5, 3)])) == "waits n3")
+    }
+
+    @Test mutating func aFormerHolderIsNotMissingForACopyOfALaterView() {
+        known.restart("n1")
+        var view = ShardView.make(6, ["n1", "n2"], former: ["n3": 6])
+        view.former[0].floor = Version.none
+        #expect(outcome(plan(view, ["n1": at(5, 9)], without: ["n2", "n3"])) == "n1 olderCopy")
+        #expect(outcome(plan(view, ["n1": at(6, 1)], without: ["n2", "n3"])) == "n1")
+    }
+
+    @Test mutating func anOperatorAcceptsOnlyTheLossThatWasShown() {
+        known.restart("n1", "n2", "n3")
+        var recovery = ShardRecovery(.make(5, all), of: 1, known)
+        func report(_ copy: CopyReport, from name: String) {
+            var copy = copy
+            copy.incarnation = known.roster.incarnation(of: name)
+            recovery.take(copy, from: name, now: known.now)
+            _ = recovery.advance(known)
+        }
+        for name in all { report(name == "n1" ? at(5, 7) : at(0, 0, mixed: true), from: name) }
+        #expect(recovery.decision(known) == nil && recovery.plan.incompleteDisks == ["n2", "n3"])
+        recovery.writeOff(nil, known)
+        #expect(recovery.decision(known)?.loss == .olderCopy && recovery.plan.leavesGap)
+        report(at(0, 0, mixed: true), from: "n1")
+        #expect(recovery.decision(known) == nil)
     }
 
     @Test mutating func theAbsentNodeGetsItsTime() {

@@ -54,23 +54,37 @@ import Testing
     }
 
     /// R18
-    @Test mutating func aRaisedLevelCountsWhenAllHaveFlushed() {
+    @Test mutating func aRaisedLevelCountsAfterACommitAndALowerOneAtOnce() throws {
         replica.adopt(.make(2, all, durable: false), known)
         known.isDurable = true
-        #expect(ViewRules(replica, known).shouldRaise)
-        replica.primary?.raise = .flushing
-        #expect(proposal == nil && ReplicaState(replica, known, isBeingDropped: false).durableWrites == .all)
-        replica.primary?.raise = .flushed
-        #expect(proposal?.durableWrites == .all)
+        let raised = try #require(proposal)
+        replica.adopt(raised, known)
+        #expect(raised.flushes == 2 && raised.copies == 0 && proposal == nil)
+        replica.hasSeenCommit = true
+        let confirmed = try #require(proposal)
+        replica.adopt(confirmed, known)
+        #expect(confirmed.copies == 2 && !confirmed.awaitsCommit)
+        known.isDurable = false
+        #expect(proposal?.flushes == 0 && proposal?.copies == 0)
     }
 
     /// R18
-    @Test mutating func aLowerLevelChangesTheViewFirst() {
+    @Test mutating func aDroppedMemberIsAHolderUntilTheNextCommit() throws {
         known.isDurable = true
         replica.adopt(.make(2, all), known)
-        known.isDurable = false
-        #expect(ReplicaState(replica, known, isBeingDropped: false).durableWrites == .all)
-        #expect(proposal?.durableWrites == .onRequest)
+        known.restart("n3")
+        let smaller = try #require(proposal)
+        replica.adopt(smaller, known)
+        #expect(smaller.members.count == 2 && smaller.holders.map(\.replica.node) == all && proposal == nil)
+        replica.hasSeenCommit = true
+        #expect(proposal?.holders.map(\.replica.node) == ["n1", "n2"] && proposal?.copies == 2)
+    }
+
+    @Test(arguments: [[1, 1, 1], [2, 1, 2], [1, 2, 2], [3, 1, 2], [3, 3, 3], [5, 2, 4]])
+    func aCommitNeedsAllDisksButOne(membersMinimumAndFlushes row: [Int]) {
+        var view = ShardView.make(2, (1...row[0]).map { "n\($0)" })
+        view.minMembers = row[1]
+        #expect(view.flushes == row[2])
     }
 
     /// It must not answer reads of a stream that it has not opened, while a joining replica hangs.

@@ -14,15 +14,17 @@ extension ShardView.Replica {
 }
 
 extension ShardView {
-    /// A view of the stream that began in view 2, with a minimum of two members.
+    /// A view of the stream that began in view 2, with a minimum of two members. The former replicas that left
+    /// after the last view with that minimum are holders.
     static func make(_ number: UInt64, _ members: [String], former: [String: UInt64] = [:], durable: Bool = true)
         -> Self
     {
         var view = ShardView(number: 2, members: members.map { .first($0) })
-        (view.number, view.minMembers, view.durableWrites) = (number, 2, durable ? .all : .onRequest)
+        (view.number, view.minMembers, view.isDurable, view.copies) = (number, 2, durable, durable ? 2 : 0)
         view.lastWritable = members.count >= 2 ? number : number - 1
         view.former = former.sorted { $0.key < $1.key }.map {
-            Former(replica: .first($0.key), leftIn: $0.value, wallMilliseconds: 0)
+            let floor: Version? = durable && $0.value > view.lastWritable ? Version.none : nil
+            return Former(replica: .first($0.key), leftIn: $0.value, wallMilliseconds: 0, floor: floor)
         }
         return view
     }

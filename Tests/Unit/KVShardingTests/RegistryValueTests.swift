@@ -6,7 +6,7 @@ import Testing
     private static let replica = #"{"node": "n1", "incarnation": 12, "process": 4711, "joined": 2}"#
     private static let view =
         #"{"format": 1, "view": 7, "members": [\#(replica)], "minMembers": 1, "lastWritable": 7, "#
-        + #""durableWrites": "all", "streamStart": 2}"#
+        + #""durable": true, "copies": 1, "streamStart": 2}"#
 
     private func member(joined: UInt64) -> ShardView.Replica {
         ShardView.Replica(node: "n1", incarnation: 1, process: 2, joined: joined, disk: 3)
@@ -15,7 +15,8 @@ import Testing
     @Test func aViewKeepsAllItsFields() throws {
         var view = ShardView(number: 2, members: [member(joined: 2)])
             .restarted(by: member(joined: 5), at: Version(view: 3, count: 9), leavesGap: true)
-        view.former = [.init(replica: member(joined: 2), leftIn: 5, wallMilliseconds: 77)]
+        view.former = [.init(replica: member(joined: 2), leftIn: 5, wallMilliseconds: 77, floor: Version.none)]
+        (view.isDurable, view.copies, view.needsPause) = (true, 2, true)
         view.loss = .init(kind: .olderCopy, view: 5, nodes: ["n2"], source: "n1", wallMilliseconds: 78)
         #expect(try ShardView(json: view.json) == view)
     }
@@ -26,7 +27,7 @@ import Testing
         var view = try ShardView(json: Array(text.utf8))
         view.number += 1
         let expected =
-            #"{"durableWrites":"all","format":1,"hints":{"x":[18446744073709551615,null]},"lastWritable":7,"#
+            #"{"copies":1,"durable":true,"format":1,"hints":{"x":[18446744073709551615,null]},"lastWritable":7,"#
             + #""members":[{"incarnation":12,"joined":2,"node":"n1","process":4711,"rack":"a"}],"#
             + #""minMembers":1,"streamStart":2,"view":8}"#
         #expect(String(decoding: view.json, as: UTF8.self) == expected)
@@ -36,7 +37,7 @@ import Testing
         [#""format": 1"#, #""format": 2"#, "it has format 2, and this release reads format 1"],
         [#""view": 7, "#, "", #""view" is missing"#],
         [#""process": 4711"#, #""process": -1"#, #""members": "process": it is not a valid UInt64"#],
-        [#""all""#, #""most""#, #""durableWrites": it is not a valid DurableWrites"#],
+        ["true", #""most""#, #""durable": it is not a valid Bool"#],
         [Self.replica, "\(Self.replica), \(Self.replica)", "it names a node twice"],
     ]) func aMalformedValueIsAnErrorThatNamesTheField(change: [String]) {
         let json = Array(Self.view.replacing(change[0], with: change[1]).utf8)

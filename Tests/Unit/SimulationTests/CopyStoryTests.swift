@@ -246,7 +246,8 @@ import Testing
         #expect(cluster.set("key", "value", on: "n1") == "done")
         cluster.flushesUnasked = false
         cluster.publish(try makeMap([["n1"]]))
-        story.waitForMembers(["n1"])
+        #expect(cluster.run(atMost: 2000) { cluster.view(of: 1)?.holders.count == 1 }, story.log)
+        cluster.run(milliseconds: 10)
         cluster.crash("n1", isDark: true)
         cluster.run(milliseconds: 2000)
         cluster.publish(try makeMap([["n2"]]))

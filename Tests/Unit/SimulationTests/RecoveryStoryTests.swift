@@ -61,8 +61,8 @@ import Testing
     }
 
     /// n3 reaches the registry, drops the others, and goes on answering reads.
-    @Test func aLoneMemberIsAlwaysAwaited() throws {
-        let story = try story()
+    @Test func aLoggedLoneMemberIsAlwaysAwaited() throws {
+        let story = try story(isDurable: false)
         let cluster = story.cluster
         set("key", story)
         cluster.cutPower(["n1", "n2"])
@@ -132,7 +132,7 @@ import Testing
     @Test(arguments: [nil, Ablation.lastWritable]) func anEarlyCopyVouchesForNothing(without rule: Ablation?) throws {
         let story = try story(without: rule)
         let cluster = story.cluster
-        cluster.crash("n3", isDark: true)
+        cluster.exit("n3")
         story.waitForMembers(["n1", "n2"])
         set("key", story)
         crashAll(thenStart: ["n3"], story)
@@ -158,7 +158,7 @@ import Testing
         story.restart([])
         #expect(cluster.get("key", on: "n1") == "nothing", story.log)
         #expect(cluster.view(of: 1)?.loss?.kind == (rule == nil ? .recentWrites : nil), story.log)
-        #expect(cluster.run(atMost: 2000) { cluster.view(of: 1)?.durableWrites == .all }, story.log)
+        #expect(cluster.run(atMost: 2000) { cluster.view(of: 1)?.copies == 2 }, story.log)
     }
 
     @Test func aLossOfLoggedWritesIsReportedUntilItIsAcknowledged() throws {

@@ -58,7 +58,7 @@ extension ShardStream {
         guard let store else { return nil }
         // A joining replica may have copied records before it has received any entry from the primary.
         let floor = last.isNone && store.statistics.liveCount > 0 ? Version(view: view, count: 0) : .none
-        return CopyState(position: position, newest: max(last, floor))
+        return CopyState(position: position, newest: max(last, floor), commit: commit)
     }
 
     /// The current value for `CopyMark.callCeiling`. It is nil unless the replica is in sync and has applied the first

@@ -154,8 +154,7 @@ final class MembershipDriver: Sendable {
             outcome.heartbeat = response
         case .answerPositions(let response): outcome.positions = response
         case .answerRecover(let response): outcome.recovery = response
-        case .report, .askForGrant, .askForPositions, .replace, .readRegistry, .findEnded, .copy, .gather, .flush,
-            .setAside:
+        case .report, .askForGrant, .askForPositions, .replace, .readRegistry, .findEnded, .copy, .gather, .setAside:
             return false
         }
         return true
@@ -177,9 +176,10 @@ final class MembershipDriver: Sendable {
             }
         case .replace(let changes): node.environment.replace(changes) { self.step(.replaced($0)) }
         case .readRegistry:
+            let askedAt = node.environment.now
             node.environment.readRegistry {
                 self.registryChanged($0)
-                self.step(.registryAnswered)
+                self.step(.registryAnswered(askedAt: askedAt))
             }
         case .findEnded(let processes):
             node.environment.findEnded(processes) { ended in
@@ -187,7 +187,6 @@ final class MembershipDriver: Sendable {
             }
         case .copy(let shard, let joined, let source, let id): copy(shard, joined: joined, from: source, id: id)
         case .gather(let shard, let view, let name): gather(shard, view: view, from: name)
-        case .flush(let shard, let view): flushAllReplicas(of: shard, view: view)
         case .setAside(let shard, let view, let incarnation):
             let name = AsideName(shard: shard, view: view, incarnation: incarnation)
             if !aside.enqueue(name) { step(.setAside(shard: shard)) }
@@ -208,19 +207,5 @@ final class MembershipDriver: Sendable {
     /// As the new primary of `view`, fetches the entries that another replica has and this one lacks (S7).
     func gather(_ shard: Int, view: UInt64, from source: String) {
         TailGatherer(replica(shard), from: source, view: view) { self.step($0) }.fetch()
-    }
-
-    /// As the primary of `view`, makes all replicas flush the shard's stream, and then tells the coordinator (R18).
-    private func flushAllReplicas(of shard: Int, view: UInt64) {
-        let (replica, context) = (replica(shard), node.streamContext)
-        let end = replicas.withStream(shard) { stream -> Version? in
-            guard stream.view == view, stream.role.isPrimary else { return nil }
-            stream.append(context)
-            return stream.last
-        }
-        guard let end else { return step(.flushed(shard: shard, view: view, isDone: false)) }
-        replica.wait(until: { $0.commit >= end }) { result in
-            self.step(.flushed(shard: shard, view: view, isDone: (try? result.get()) != nil))
-        }
     }
 }

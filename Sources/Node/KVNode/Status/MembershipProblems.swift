@@ -47,6 +47,7 @@ struct MembershipProblems {
             case .nodes(let others): .shardsWait(shards, at: node.name, for: others)
             case .dispensableNodes(let others):
                 .shardsWaitBriefly(shards, for: others, seconds: node.times.absence / 1000)
+            case .incompleteDisks(let others): .disksIncomplete(of: others, shards: shards)
             case .disks(let others): .disksMissing(of: others, shards: shards)
             }
         }

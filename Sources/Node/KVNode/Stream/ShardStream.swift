@@ -115,8 +115,8 @@ struct ShardStream: ~Copyable {
     private(set) var hasJoiningReplica = false
 
     var tail = Tail()
-    /// The newest committed version that this replica knows (S3). After a recovery it is `.none` until the first commit,
-    /// because a disk cannot tell what was committed.
+    /// The newest committed version that this replica knows (S3). After a recovery it is `.none` until the first
+    /// commit, because a disk cannot tell what was committed.
     private(set) var commit = Version.none
     /// An upper bound on the versions of the store's records.
     private var newestRecord = Version.none
@@ -138,8 +138,8 @@ struct ShardStream: ~Copyable {
     private var phase = Phase.unchanged
 
     private var flushes = Flushes()
-    /// A replica waits for the delivery or the commit of this version, so the primary announces them at once, instead of
-    /// with a later entry.
+    /// A replica waits for the delivery or the commit of this version, so the primary announces them at once, instead
+    /// of with a later entry.
     private var marksWanted = Version.none
 
     /// The other replicas, while this one is the primary.
@@ -455,8 +455,8 @@ struct ShardStream: ~Copyable {
     /// Whether a client may see a record of this version, or the absence of a key if it is `.none` (S4).
     func isReadable(_ version: Version) -> Bool { version <= readable && !readable.isNone }
 
-    /// Returns what an answer that depends on `version` must wait for, or nil if it may be sent now (S4). The event loop
-    /// with this bit is notified of the shard's progress.
+    /// Returns what an answer that depends on `version` must wait for, or nil if it may be sent now (S4). The event
+    /// loop with this bit is notified of the shard's progress.
     @inline(__always)
     mutating func hold(until version: Version, _ need: Hold.Need, for loopBit: UInt64) -> Hold? {
         let version = version.isNone ? start : version
