@@ -1,6 +1,7 @@
 internal import KVHistory
 internal import KVDiskLog
 internal import KVNode
+internal import KVSharding
 internal import SimulatedDisk
 
 /// Machines with disks: processes that read theirs, and power cuts.
@@ -64,10 +65,21 @@ extension SimulatedCluster {
 
     private func flush(_ process: SimulatedProcess) {
         guard process.slowFlush == nil else { return }
-        guard let delay = flushDelays[process.name] else { return _ = process.node.flushLog() }
-        process.slowFlush = SlowFlush(on: disk(process.name)) { [node = process.node] in _ = node.flushLog() }
+        guard let delay = flushDelays[process.name] else { return flushLog(of: process.number) }
+        process.slowFlush = SlowFlush(on: disk(process.name)) { [number = process.number] in self.flushLog(of: number) }
         guard let slow = process.slowFlush else { return }
         after(delay) { process.whenAwake { if process.slowFlush === slow { self.finishSlowFlush(of: process) } } }
+    }
+
+    /// Flushes a process's log, and tells the checkers which positions have reached its disk.
+    private func flushLog(of number: UInt64) {
+        guard let process = living(number), let log = process.log, let disk = volumes[number] else { return }
+        let shards = checkers?.shards ?? []
+        let positions = shards.indices.map { process.node.loggedPosition(of: $0 + 1) }
+        guard process.node.flushLog() || log.bufferedBytes == 0, !log.hasGap else { return }
+        for case (let checker, let position?) in zip(shards, positions) {
+            checker.holderChecker.noteFlush(of: position, on: disk)
+        }
     }
 
     /// The node may have asked for the next flush meanwhile.
@@ -114,7 +126,7 @@ extension SimulatedCluster {
             let disk = disk(name)
             if duringFlush, let process = processes[name], !process.isHung, process.slowFlush == nil {
                 disk.cutPower(after: Int.random(in: 0...8, using: &random))
-                _ = process.node.flushLog()
+                flushLog(of: process.number)
                 _ = process.node.advanceCheckpoint()
             }
             disk.cutPower(after: 0)

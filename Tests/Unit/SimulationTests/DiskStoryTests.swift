@@ -181,7 +181,7 @@ import Testing
         }
         cluster.start("n2")
         cluster.run(milliseconds: 1000)
-        if !isDamaged { #expect(cluster.recover(1, without: "", on: "n2").contains("from the copy of n2")) }
+        #expect(cluster.recover(1, without: "", on: "n2").contains("from the copy of n2"))
         #expect(cluster.run(atMost: 10_000) { cluster.isSettled(map) }, story(cluster))
         #expect(cluster.get("key", on: "n1") == "precious", story(cluster))
         #expect(cluster.reports.contains { if case .lost = $0.event { true } else { false } })

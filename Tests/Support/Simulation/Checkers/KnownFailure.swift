@@ -11,21 +11,11 @@ package struct KnownFailure: Sendable {
     }
 
     package static let all: [KnownFailure] = [
-        .init("a member that is left alone acknowledges writes from its one disk", [.writeOnTooFewDisks]),
-        .init("reads do not wait for a flush", [.readOnTooFewDisks, .undoneRead]),
-        .init("a read error counts as the end of the log", losses, after: [.readErrors]),
-        .init("a recovery goes on without damaged disks", losses, after: [.flippedBit]),
-        .init("a recovery trusts a single disk", losses, after: [.replacedDisk, .missingVolume, .lostHost]),
-        .init("a recovery needs the last members", [.needlessWait]),
+        .init("a read error counts as the end of the log", losses + [.needlessWait], after: [.readErrors]),
         .init(
             "a node trusts its own wall clock",
             [.earlyExpiry, .refusedRequestID],
             after: [.clockJump, .wrongClockAtBoot, .clockSkew]
-        ),
-        .init(
-            "Stores and answers wait for the slowest disk",
-            [.lateCall, .droppedHealthyNode],
-            after: [.slowFlushes, .stalledFlushes, .narrowDisk]
         ),
         .init(
             "a short stall erases the silence that a node has measured",

@@ -9,7 +9,7 @@ package struct Finding: Sendable, CustomStringConvertible {
     /// What a checker has seen.
     package enum Symptom: String, Sendable {
         case wrongAnswer, wrongCopy
-        case writeOnTooFewDisks, readOnTooFewDisks, lostWrite, undoneRead
+        case tooFewHolders, writeOnTooFewDisks, readOnTooFewDisks, lostWrite, undoneRead
         case needlessWait
         case earlyExpiry, refusedRequestID
         case lateCall, droppedHealthyNode
@@ -20,7 +20,7 @@ package struct Finding: Sendable, CustomStringConvertible {
         package var promise: Promise {
             switch self {
             case .wrongAnswer, .wrongCopy: .linearizability
-            case .writeOnTooFewDisks, .readOnTooFewDisks, .lostWrite, .undoneRead: .durability
+            case .tooFewHolders, .writeOnTooFewDisks, .readOnTooFewDisks, .lostWrite, .undoneRead: .durability
             case .needlessWait: .recovery
             case .earlyExpiry, .refusedRequestID: .clocks
             case .lateCall: .progress

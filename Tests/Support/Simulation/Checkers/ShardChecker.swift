@@ -46,6 +46,7 @@ final class ShardChecker {
     private let disks: DiskChecker
     private var tree = StreamTree()
     private var holders = Holders()
+    var holderChecker = HolderChecker()
     private var views: [UInt64: ShardView] = [:]
     private var newestView: ShardView?
     /// The newest stream that a primary has opened.
@@ -85,7 +86,11 @@ final class ShardChecker {
         }
         (views[view.number], newestView) = (view, view)
         holders.note(view, of: shard, isOpen: view.streamStart == openStream, in: cluster)
+        holderChecker.note(view)
+        checkHolders()
     }
+
+    private func checkHolders() { if let text = holderChecker.violation(in: cluster) { fail(.tooFewHolders, text) } }
 
     func note(_ map: ShardMap) { if let newestView { holders.note(wanted: map.members(of: shard), newestView) } }
 
@@ -202,6 +207,8 @@ final class ShardChecker {
 
     func noteAnswer(with version: Version, isRead: Bool = false) {
         guard let entry = tree.entries[version], let key = entry.keys.first else { return }
+        holderChecker.noteAnswer(with: version)
+        checkHolders()
         if let known = acknowledgements[version], isRead || !known.isRead { return }
         // Below `durable`, and after an accepted loss, a lone survivor shows values that only it has.
         if isRead, !ledger.isDurable || isGivenUp { return }

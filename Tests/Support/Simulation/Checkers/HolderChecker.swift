@@ -1,0 +1,32 @@
+internal import KVCore
+internal import KVSharding
+internal import SimulatedDisk
+
+/// Checks R18 for one shard, at every answer and every view: each entry that a caller has been told of was flushed by
+/// as many of the view's holders as the view claims.
+struct HolderChecker {
+    /// The greatest exact position that each disk has flushed. Later damage is the business of the recovery.
+    private var flushed: [ObjectIdentifier: Version] = [:]
+    private var view: ShardView?
+    private var newestTold = Version.none
+    /// The last view that has given up earlier entries.
+    private var lastGap: UInt64 = 0
+
+    mutating func noteFlush(of position: CopyPosition, on disk: SimulatedDisk) {
+        let id = ObjectIdentifier(disk)
+        if !position.isMixed { flushed[id] = max(position.version, flushed[id] ?? .none) }
+    }
+
+    mutating func note(_ next: ShardView) { (view, lastGap) = (next, next.gaps.last?.view ?? 0) }
+
+    mutating func noteAnswer(with version: Version) { newestTold = max(newestTold, version) }
+
+    func violation(in cluster: SimulatedCluster) -> String? {
+        guard let view, view.copies > 0, !newestTold.isNone, newestTold.view >= lastGap else { return nil }
+        let nodes = view.holders.map(\.replica).filter { replica in
+            cluster.volumes[replica.process].flatMap { flushed[ObjectIdentifier($0)] } ?? .none >= newestTold
+        }.map(\.node)
+        if nodes.count >= view.copies { return nil }
+        return "claims \(view.copies) copies in view \(view.number), but only \(nodes) have flushed \(newestTold.place)"
+    }
+}
