@@ -75,6 +75,8 @@ struct LinkMonitor: Sendable {
         var processSince = MonotonicTime.zero
         /// Until when the link counts as down because a Store timed out. A successful Store clears it.
         var storesFailUntil = MonotonicTime.zero
+        /// When the first of the Stores that have lately timed out was sent, and when the last one timed out.
+        var unansweredStores: ClosedRange<MonotonicTime>?
         var lateUntil = MonotonicTime.zero
         var slowUntil = MonotonicTime.zero
         /// When the link went down, or nil if it is up.
@@ -98,10 +100,9 @@ struct LinkMonitor: Sendable {
     private let disabled: Set<MembershipRule>
     private var links: [Link] = []
     private var indices: [String: Int] = [:]
-    private(set) var now: MonotonicTime
-    private var tickedAt: MonotonicTime
-    /// When this process last resumed after a pause. Other nodes do not count as silent during the pause.
-    private var awakeAt: MonotonicTime
+    /// Silence is measured by this clock.
+    private(set) var clock: RunningClock
+    var now: MonotonicTime { clock.now }
     /// Until this time all heartbeats are padded, to test the other links with large packets after one has gone down.
     private var padsUntil = MonotonicTime.zero
 
@@ -114,7 +115,7 @@ struct LinkMonitor: Sendable {
     init(times: ReplicationTimes, disabled: Set<MembershipRule> = [], now: MonotonicTime) {
         self.times = times
         self.disabled = disabled
-        (self.now, tickedAt, awakeAt) = (now, now, now)
+        clock = RunningClock(horizon: 2 * times.lease, now: now)
     }
 
     private subscript(node: String) -> Link? { indices[node].map { links[$0] } }
@@ -133,10 +134,10 @@ struct LinkMonitor: Sendable {
     // MARK: Time
 
     /// Advances the clock. Call it before each input, because any input may be the first after a pause of the process.
-    mutating func advance(to time: MonotonicTime) {
-        now = max(now, time)
-        if now > tickedAt + times.pause { awakeAt = now }
-    }
+    mutating func advance(to time: MonotonicTime) { clock.advance(to: time) }
+
+    /// Whether this process has paused for so long that a round trip says nothing about the link's quality.
+    private func hasPaused(since time: MonotonicTime) -> Bool { clock.paused(since: time) > times.heartbeat / 2 }
 
     /// Runs the periodic checks: which peers get heartbeats, which are slow, and which are lost or back.
     ///
@@ -145,7 +146,7 @@ struct LinkMonitor: Sendable {
     /// - Parameter isInView: whether a node is a current or former replica of any shard.
     /// - Returns: the events to log for the operator.
     mutating func tick(_ roster: Roster, isInView: (String) -> Bool) -> [ReplicationEvent] {
-        tickedAt = now
+        clock.tick()
         findSlowLinks()
         var events: [ReplicationEvent] = []
         for index in links.indices {
@@ -161,7 +162,7 @@ struct LinkMonitor: Sendable {
             // failover, so that a short stall is not logged.
             let hasEnded = roster.hasExited(link.process)
             let wasExpected = link.contactAt > .zero || now > link.knownSince + 5 * times.lease
-            let isLost = wasExpected && (hasEnded || now > max(link.heardAt, awakeAt) + 2 * times.lease)
+            let isLost = wasExpected && (hasEnded || clock.running(since: link.heardAt) > 2 * times.lease)
             guard exchange(&link.isLost, with: isLost) != isLost else { continue }
             let silence = now.milliseconds(since: link.heardAt)
             events.append(
@@ -245,9 +246,9 @@ struct LinkMonitor: Sendable {
     /// Records a failed heartbeat. Returns the id of the peer's last known process, or 0 if there is none.
     mutating func heartbeatFailed(_ node: String, sentAt: MonotonicTime, isRefused: Bool) -> UInt64 {
         let index = add(node)
-        let isOutage = sentAt > awakeAt && links[index].contactAt > .zero
+        let isOutage = !hasPaused(since: sentAt) && links[index].contactAt > .zero
         links[index].quality.noteFailedHeartbeat(isRefused: isRefused, isOutage: isOutage, now: now)
-        if sentAt >= awakeAt { links[index].lateUntil = now + times.isolation }
+        if !hasPaused(since: sentAt) { links[index].lateUntil = now + times.isolation }
         // After a timeout the next heartbeat is due at once, because the peer may only have paused briefly.
         links[index].nextHeartbeatAt = sentAt + times.heartbeat / 2
         return links[index].process
@@ -258,12 +259,12 @@ struct LinkMonitor: Sendable {
     {
         let index = add(node)
         // A late response is a sign of packet loss, which TCP hides by retransmitting.
-        let isLate = sentAt > awakeAt && now >= sentAt + times.heartbeat
+        let isLate = !hasPaused(since: sentAt) && now >= sentAt + times.heartbeat
         var news = News(isNewProcess: note(answer.process, at: index))
         var link = links[index]
         defer { links[index] = link }
         link.quality.noteAnswer(isLate: isLate, now: now)
-        if sentAt > awakeAt {
+        if !hasPaused(since: sentAt) {
             link.quality.noteDelay(roundTrip: now.milliseconds(since: sentAt), flush: UInt64(answer.flushMilliseconds))
         }
         if isLate { link.lateUntil = now + times.isolation }
@@ -319,15 +320,23 @@ struct LinkMonitor: Sendable {
 
     // MARK: Stores
 
-    /// Marks the link as down after a Store timed out, unless this process was itself paused at the time.
+    /// Marks the link as down after a Store timed out. If this process has paused meanwhile, it takes more timeouts.
     mutating func storeTimedOut(_ node: String) {
-        guard now >= awakeAt + times.silence else { return }
         let index = add(node)
+        var since = now.earlier(by: times.silence)
+        if let earlier = links[index].unansweredStores, clock.running(since: earlier.upperBound) < 2 * times.lease {
+            since = earlier.lowerBound
+        }
+        links[index].unansweredStores = since...now
+        guard clock.running(since: since) >= times.silence else { return }
         links[index].storesFailUntil = now + 2 * times.lease
         links[index].quality.noteOutage(now: now)
     }
 
-    mutating func storeSucceeded(_ node: String) { links[add(node)].storesFailUntil = .zero }
+    mutating func storeSucceeded(_ node: String) {
+        let index = add(node)
+        (links[index].storesFailUntil, links[index].unansweredStores) = (.zero, nil)
+    }
 
     // MARK: This node's row
 
@@ -350,10 +359,10 @@ struct LinkMonitor: Sendable {
     /// grace period.
     func deservesGrant(_ node: String) -> Bool { self[node].map { !isSilent($0) && !isDown($0) } ?? false }
 
-    private func isSilent(_ link: Link) -> Bool { now > max(link.heardAt, awakeAt) + times.silence }
+    private func isSilent(_ link: Link) -> Bool { clock.running(since: link.heardAt) > times.silence }
 
     private func isDown(_ link: Link) -> Bool {
-        isSilent(link) && now > link.processSince + times.silence || now < link.storesFailUntil
+        isSilent(link) && clock.running(since: link.processSince) > times.silence || now < link.storesFailUntil
     }
 
     // MARK: Observations

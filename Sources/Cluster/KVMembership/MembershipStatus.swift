@@ -149,6 +149,19 @@ package struct MembershipStatus: Sendable {
         }
     }
 
+    /// The shards that should long have dropped the replicas that this node's group cannot reach, and their nodes.
+    package var overdueFailover: (shards: [Int], nodes: [String])? {
+        var (shards, nodes) = ([Int](), Set<String>())
+        for replica in replicas {
+            guard let since = replica.member?.splitSince, known.now >= since + known.times.overdueFailover,
+                let split = ViewRules(replica, known).split
+            else { continue }
+            shards.append(replica.shard)
+            nodes.formUnion(split.leftOut)
+        }
+        return shards.isEmpty ? nil : (shards, nodes.sorted())
+    }
+
     /// The shards that refuse writes for lack of members, each with the reason and the missing nodes. Only the primary
     /// reports a shard, because another node may have a stale view.
     package var belowMinimum: [(shard: Int, reason: String, missing: [String])] {

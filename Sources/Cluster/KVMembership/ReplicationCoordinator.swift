@@ -72,6 +72,7 @@ package struct ReplicationCoordinator: Sendable {
     private var copying: Set<Int> = []
     private var lastCopyID: UInt64 = 0
     private var findEndedAt = MonotonicTime.zero
+    private var reportFailoverAt = MonotonicTime.zero
     private var visitPrimariesAt = MonotonicTime.zero
 
     /// - Parameters:
@@ -232,8 +233,17 @@ package struct ReplicationCoordinator: Sendable {
         planning.observe(known, replicas, revision: registryRevision, change: changeCount)
         let due = queue.tick(now: now)
         visitPrimaries()
+        reportOverdueFailover()
         findEnded(in: due + queue.changing)
         askForGrants()
+    }
+
+    /// Looks for an overdue failover once in a lease period, and repeats its report once in sixty.
+    private mutating func reportOverdueFailover() {
+        guard now >= reportFailoverAt, !known.links.matrix.down.isEmpty else { return }
+        let overdue = status.overdueFailover
+        reportFailoverAt = now + (overdue == nil ? 1 : 60) * known.times.lease
+        if let overdue { emit(.report(.failoverOverdue(shards: overdue.shards, nodes: overdue.nodes))) }
     }
 
     /// Hands shards over to the primaries that the map prefers (S7), which balances the load because a primary does

@@ -5,6 +5,8 @@ package import KVWire
 package enum ReplicationEvent: Sendable, Hashable {
     case peerLost(node: String, silentMilliseconds: UInt64, hasEnded: Bool)
     case peerBack(node: String)
+    /// The shards should long have continued without these nodes.
+    case failoverOverdue(shards: [Int], nodes: [String])
     case clockDiffers(node: String, milliseconds: Int64)
     case serving(shard: Int, view: UInt64, members: [String])
     case left(shard: Int, view: UInt64)

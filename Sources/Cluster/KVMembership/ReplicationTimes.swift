@@ -32,8 +32,8 @@ package struct ReplicationTimes: Sendable {
     package var winnerPause: UInt64 { 6 * lease }
     /// About how often the timers run.
     package static let tick: UInt64 = 50
-    /// If a process's timers have not run for this long, it assumes that it was paused.
-    package var pause: UInt64 { max(heartbeat, 3 * Self.tick / 2) }
+    /// How long a shard may keep replicas that cannot reach each other before that is reported.
+    package var overdueFailover: UInt64 { 5 * lease }
     /// The timeout for transferring a large value. Such messages use a separate connection, so they do not delay
     /// heartbeats.
     package var bulk: UInt64 { 5 * lease }

@@ -254,12 +254,12 @@ struct ViewRules {
         guard let (leftOut, waitLeases) = split else { return next.members.contains(where: isOver) }
         guard let since = replica.member?.splitSince, hasWaited(leases: waitLeases, since: since) else { return true }
         // Wait for fresh link reports from the remaining members, because older ones may show only a part of the fault.
-        let knownAt = known.keeps(.wait) ? since + known.times.spread : since
+        let spread = known.keeps(.wait) ? known.times.spread : 0
         let isInformed = next.members.allSatisfy { member in
             if leftOut.contains(member.node) { return !mayRead(member) }
-            return member.node == node || isOver(member) || links.hasAnswered(member.node, since: knownAt)
+            return member.node == node || isOver(member) || links.hasAnswered(member.node, since: since + spread)
         }
-        guard known.now >= knownAt, isInformed else { return true }
+        guard links.clock.running(since: since) >= spread, isInformed else { return true }
         next.members.removeAll { leftOut.contains($0.node) }
         next.joining.removeAll { leftOut.contains($0.node) }
         return next.members.contains(where: isOver)

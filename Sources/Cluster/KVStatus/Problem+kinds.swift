@@ -24,6 +24,7 @@ extension Problem {
         case disksMissing = "disks_missing"
         case copySetAside = "copy_set_aside"
         case registryFails = "registry_fails"
+        case failoverOverdue = "failover_overdue"
         case tooFewMembers = "too_few_members"
         case shardsWait = "shards_wait"
         case cannotServe = "cannot_serve"
@@ -527,6 +528,18 @@ extension Problem {
     }
 
     /// - Parameter largestPart: the name of the largest consumer of the node's working memory.
+    package static func failoverOverdue(_ shards: [Int], from nodes: [String]) -> Problem {
+        Problem(
+            .failoverOverdue,
+            .warning,
+            about: .shards,
+            nodes: nodes,
+            shards: shards,
+            "the failover from \(nodes.listed) is overdue",
+            remedy: "check that the other replicas reach the registry and each other, and have enough CPU"
+        )
+    }
+
     package static func overloaded(at node: String, largestPart: String) -> Problem {
         Problem(
             .overloaded,

@@ -1,6 +1,7 @@
 import KVMembership
 import KVNode
 import KVSharding
+import KVStatus
 import KVWire
 import Logging
 
@@ -24,6 +25,7 @@ extension Logger {
                 "\(node) \(hasEnded ? "has exited" : "has not answered for \(milliseconds) ms"): its shards continue without it"
             )
         case .peerBack(let node): notice("\(node) answers again")
+        case .failoverOverdue(let shards, let nodes): error("\(Problem.failoverOverdue(shards, from: nodes).text)")
         case .clockDiffers(let node, let milliseconds):
             let seconds = Double(milliseconds.magnitude) / 1000
             warning(

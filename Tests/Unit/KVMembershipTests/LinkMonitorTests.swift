@@ -19,6 +19,25 @@ import Testing
         #expect(!known.links.isDown("n2") && !known.links.isInContact("n2"))
     }
 
+    @Test(arguments: [220, 60_000] as [UInt64])
+    mutating func pausesNeitherCountAsSilenceNorEraseIt(pause: UInt64) {
+        // In each round the process runs for 225 ms.
+        for round in 1...30 {
+            known.links.advance(to: known.now + pause)
+            known.pass(200, heard: ["n2": []])
+            #expect(known.links.row.down == (round < 3 ? [] : ["n3"]) && known.links.isLost("n3") == (round >= 9))
+        }
+    }
+
+    @Test mutating func storesThatKeepTimingOutBreakALinkDespitePauses() {
+        for isDown in [false, true] {
+            known.links.advance(to: known.now + 220)
+            known.pass(300, heard: ["n2": [], "n3": []])
+            known.links.storeTimedOut("n3")
+            #expect(known.links.isDown("n3") == isDown)
+        }
+    }
+
     @Test mutating func aRowCountsWhileItsNodeAnswers() {
         known.pass(50, heard: ["n2": ["n3"], "n3": []])
         #expect(known.links.matrix.down == [.init("n3", "n2")])

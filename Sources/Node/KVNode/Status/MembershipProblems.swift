@@ -24,6 +24,7 @@ struct MembershipProblems {
             if let (key, value) = coordinator.unreadableValues.min(by: { $0.key < $1.key }) {
                 problems.append(.registryValueUnreadable(at: node.name, key: key, value.reason))
             }
+            if let (shards, nodes) = status.overdueFailover { problems.append(.failoverOverdue(shards, from: nodes)) }
             problems += status.slowNodes.map(Problem.nodeSlow)
             if status.isReplaced { problems.append(.nodeReplaced(node.name)) }
             return problems + status.exposures.map(Problem.exposed)
