@@ -35,6 +35,11 @@ struct HostPartsTests {
         #expect(ControlGroup.memoryLimitBytes { files[$0] } == 1024)
     }
 
+    @Test func aServerHasAMemoryLimitByDefault() throws {
+        let bytes = try ServerCommand.parse([]).maxMemory.bytes
+        #expect(bytes > 0 && UInt64(bytes) <= ProcessInfo.processInfo.physicalMemory / 4 * 3)
+    }
+
     @Test func variablesAreOptionsAndTheCommandLineWins() throws {
         let variables = ServerVariables([
             "SHARDKV_SERVER_MAX_MEMORY=1GiB", "SHARDKV_SERVER_INSECURE=true", "SHARDKV_SERVER_THREADS=2",

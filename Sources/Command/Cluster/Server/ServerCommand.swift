@@ -92,10 +92,10 @@ struct ServerCommand: AsyncParsableCommand {
         parsing: .unconditional,
         help: """
             The memory limit for records and all work in progress, or 0 for no limit. Beyond it, writes are refused. \
-            The default is three quarters of the cgroup's limit, if there is one.
+            All tokens share it. The default is three quarters of the container's or the host's memory.
             """
     )
-    var maxMemory = ByteSize(bytes: (ControlGroup.memoryLimitBytes ?? 0) / 4 * 3)
+    var maxMemory = ByteSize(bytes: ControlGroup.availableMemoryBytes / 4 * 3)
 
     @Option(
         parsing: .unconditional,

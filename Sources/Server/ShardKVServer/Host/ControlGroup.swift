@@ -2,8 +2,10 @@ import Glibc
 
 /// The limits that a container or a systemd unit sets for this process, by cgroups of version 1 or 2.
 package enum ControlGroup {
-    /// The lowest memory limit among the process's cgroup and its ancestors, in bytes, or nil if there is none.
-    package static var memoryLimitBytes: Int? { memoryLimitBytes(reading: read) }
+    /// The memory that this process may use: the host's, or the lowest limit of its cgroup and that one's ancestors.
+    package static var availableMemoryBytes: Int {
+        min(memoryLimitBytes(reading: read) ?? .max, sysconf(Int32(_SC_PHYS_PAGES)) * sysconf(Int32(_SC_PAGESIZE)))
+    }
 
     /// Version 1 writes "no limit" as a number near 2^63.
     private static let unlimitedBytes = 1 << 60
