@@ -128,6 +128,13 @@ package final class EpollServer: Sendable {
     /// Whether responses are still pending. It is kept up to date only while the server drains.
     package var owesAnswers: Bool { loops.contains { $0.owesAnswers.load(ordering: .relaxed) } }
 
+    /// A function that counts the iterations of each loop without taking a lock. It returns nil after the shutdown.
+    package var passCounter: @Sendable () -> [Int]? {
+        { [loops, gauges] in
+            gauges.isStopping.load(ordering: .relaxed) ? nil : loops.map { $0.passCount.load(ordering: .relaxed) }
+        }
+    }
+
     private var loops: [LoopMailbox] {
         state.withLock { if case .running(_, let loops) = $0 { loops } else { [] } }
     }

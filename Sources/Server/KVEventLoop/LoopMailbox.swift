@@ -22,6 +22,8 @@ final class LoopMailbox: Sendable, LateAnswers {
     private let thread = Atomic<pthread_t>(0)
     /// Whether a connection of this loop waits for a response. It is kept up to date only while the server drains.
     let owesAnswers = Atomic(false)
+    /// Grows with each iteration of the loop, and so about once a second even if the loop is idle.
+    let passCount = Atomic(0)
     /// The responses that the loop's own thread has queued. Only that thread uses this property and `wantsPass`.
     nonisolated(unsafe) let lateFrames = LateFrames()
     /// Whether the loop's own thread has asked for another iteration without sleeping.

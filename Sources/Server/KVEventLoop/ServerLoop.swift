@@ -136,6 +136,7 @@ struct ServerLoop: ~Copyable {
     private mutating func endPass(_ handler: some RequestHandler) -> Int {
         dialer.completeFailed(now: clock.passStart)
         mailbox.wantsPass = false
+        mailbox.passCount.wrappingAdd(1, ordering: .relaxed)
         passEndedAt = clock.now
         let pause = handler.endPass(now: passEndedAt)
         dialer.flush()

@@ -72,6 +72,7 @@ package final class NodeServer: Sendable {
     /// How often readiness is recomputed while the node is ready.
     private static let readinessMilliseconds = 500
 
+    let watchdog = Watchdog()
     private let configuration: Configuration
     private let logger: Logger
     private let membership: Membership
@@ -162,6 +163,7 @@ package final class NodeServer: Sendable {
     /// - Throws: if some records were neither written to disk nor handed over to another node.
     package func run(_ signals: ServerSignals) async throws(ShutdownFailure) {
         signals.beginServing()
+        watchdog.start(passes: server.passCounter, mayExit: data != nil, logger)
         let manager = ServiceManager()
         // The exit does not wait for this task, because a connection attempt to a dead host cannot be cancelled.
         let etcdProbes = Task { await self.probeEtcd() }

@@ -2,10 +2,18 @@
 
 from __future__ import annotations
 
+import ctypes
+import os
 import signal
+import time
+from pathlib import Path
+from urllib.error import HTTPError
 
+import pytest
 from direct import one_shard, wait_settled
-from harness import eventually
+from harness import Cluster, Node, eventually, fetch
+
+PTRACE_SEIZE, PTRACE_INTERRUPT, WAIT_FOR_THREADS = 0x4206, 0x4207, 0x40000000
 
 
 def test_an_overdue_failover_is_logged_and_shown() -> None:
@@ -17,3 +25,41 @@ def test_an_overdue_failover_is_logged_and_shown() -> None:
         assert ["n1"] in [problem["nodes"] for problem in cluster.problems("failover_overdue")]
         cluster.etcd.start(*cluster.etcd.addresses)
         eventually("the report goes", lambda: not cluster.problems("failover_overdue"))
+
+
+def health(node: Node) -> int:
+    try:
+        fetch(node.admin_url("/healthz"))
+    except HTTPError as error:
+        return error.code
+    return 200
+
+
+def stop_loop(node: Node) -> int:
+    """Stops only the thread of the event loop, and returns its id."""
+    tasks = Path(f"/proc/{node.process.id}/task").iterdir()
+    (thread,) = (int(task.name) for task in tasks if (task / "comm").read_text() == "loop-0\n")
+    if any(ctypes.CDLL(None).ptrace(request, thread, None, None) for request in (PTRACE_SEIZE, PTRACE_INTERRUPT)):
+        pytest.skip("this process may not trace its children")
+    os.waitpid(thread, WAIT_FOR_THREADS)
+    return thread
+
+
+@pytest.mark.waits
+def test_a_stuck_loop_fails_the_health_check_and_ends_its_node_but_a_pause_does_not() -> None:
+    with Cluster(2, shard_map=[["n1"], ["n2"]], etcd_members=0) as cluster:
+        stuck, paused = cluster.nodes.values()
+        paused.process.send(signal.SIGSTOP)
+        thread = stop_loop(stuck)
+        try:
+            eventually("the health check fails", lambda: health(stuck) == 503)
+            eventually("the node exits", lambda: ") Z " in Path(f"/proc/{thread}/stat").read_text())
+        finally:
+            # A process can be reaped only after its traced thread.
+            stuck.process.send(signal.SIGKILL)
+            os.waitpid(thread, WAIT_FOR_THREADS)
+        cluster.wait_for_exit("n1", [os.EX_SOFTWARE])
+        paused.process.send(signal.SIGCONT)
+        time.sleep(2)
+        assert health(paused) == 200
+        assert ["stood still" in node.process.errors for node in (stuck, paused)] == [True, False]

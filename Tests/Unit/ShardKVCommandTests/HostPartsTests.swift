@@ -40,6 +40,16 @@ struct HostPartsTests {
         #expect(bytes > 0 && UInt64(bytes) <= ProcessInfo.processInfo.physicalMemory / 4 * 3)
     }
 
+    @Test func oneLoopWithoutProgressIsAStandstillUnlessADiskStalls() {
+        var standstill = Watchdog.Standstill()
+        let samples = [([1, 1], false), ([2, 1], false), ([3, 1], true), ([3, 1], false), ([4, 2], false)]
+        let seconds = samples.map { passes, waits in
+            standstill.sample(passes: passes) { waits }
+            return standstill.longest
+        }
+        #expect(seconds == [0, 1, 1, 2, 0])
+    }
+
     @Test func variablesAreOptionsAndTheCommandLineWins() throws {
         let variables = ServerVariables([
             "SHARDKV_SERVER_MAX_MEMORY=1GiB", "SHARDKV_SERVER_INSECURE=true", "SHARDKV_SERVER_THREADS=2",

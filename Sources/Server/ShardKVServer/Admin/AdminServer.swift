@@ -25,6 +25,7 @@ package final class AdminServer: Sendable {
         var reading: @Sendable () -> NodeReading
         /// - Parameter isFresh: if true, a cached status must not be used.
         var cluster: @Sendable (_ isFresh: Bool) -> ClusterStatus?
+        var watchdog = Watchdog()
     }
 
     private static let page = Response(
@@ -91,14 +92,18 @@ package final class AdminServer: Sendable {
     /// Makes `server` the source of the responses. Until then, the paths that need its data return 503.
     package func show(_ server: NodeServer) {
         let survey = server.makeSurvey()
-        show(Source(reading: { server.reading }, cluster: survey.status))
+        show(Source(reading: { server.reading }, cluster: survey.status, watchdog: server.watchdog))
     }
 
     func show(_ source: Source) { self.source.withLock { $0 = source } }
 
     /// - Parameter completion: is called once, on any thread.
     func respond(to path: String, _ completion: @escaping @Sendable (Response) -> Void) {
-        if path == "/healthz" { return completion(Response(status: .ok, body: "ok\n")) }
+        if path == "/healthz" {
+            let isStuck = source.withLock { $0?.watchdog.isHealthy == false }
+            let stuck = Response(status: .serviceUnavailable, body: "an event loop stands still: restart the node\n")
+            return completion(isStuck ? stuck : Response(status: .ok, body: "ok\n"))
+        }
         if path == "/" { return completion(Self.page) }
         guard let reader = readers[path] else {
             let body = "there are /, /status.json, /healthz, /readyz, /may-stop and /metrics\n"

@@ -4,7 +4,10 @@ import Glibc
 package enum ControlGroup {
     /// The memory that this process may use: the host's, or the lowest limit of its cgroup and that one's ancestors.
     package static var availableMemoryBytes: Int {
-        min(memoryLimitBytes(reading: read) ?? .max, sysconf(Int32(_SC_PHYS_PAGES)) * sysconf(Int32(_SC_PAGESIZE)))
+        min(
+            memoryLimitBytes(reading: KernelFile.read) ?? .max,
+            sysconf(Int32(_SC_PHYS_PAGES)) * sysconf(Int32(_SC_PAGESIZE))
+        )
     }
 
     /// Version 1 writes "no limit" as a number near 2^63.
@@ -28,14 +31,5 @@ package enum ControlGroup {
             }
         }
         return limits.min()
-    }
-
-    private static func read(_ path: String) -> String? {
-        let file = open(path, O_RDONLY | O_CLOEXEC)
-        guard file >= 0 else { return nil }
-        defer { close(file) }
-        var bytes = [UInt8](repeating: 0, count: 16 << 10)
-        let count = Glibc.read(file, &bytes, bytes.count)
-        return count < 0 ? nil : String(decoding: bytes[..<count], as: UTF8.self)
     }
 }
