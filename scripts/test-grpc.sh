@@ -2,9 +2,10 @@
 # Tests the gRPC port with third-party programs: grpcio, the C++ stubs of Debian, h2load, and the examples of
 # docs/grpc.md. It also runs `buf lint` on proto/.
 #
-#   scripts/test-grpc.sh [--short | --rest]
+#   scripts/test-grpc.sh [--short | --rest | --restart]
 #
 # --short runs only test_grpc.py, which needs no C++ compiler, and --rest runs only the other files.
+# --restart holds the example's locks through a rolling restart instead.
 # SHARDKV_BINARY=PROGRAM is the server to test; without it one is built.
 set -euo pipefail
 # shellcheck source=scripts/requirements.sh
@@ -15,6 +16,7 @@ files=(Tests/Process/GRPC/test_*.py)
 case "$*" in
 "") ;;
 --short) files=(test_grpc.py) ;;
+--restart) files=(rolling_restart.py) ;;
 --rest) mapfile -t files < <(printf '%s\n' "${files[@]}" | grep -v /test_grpc.py) ;;
 *) fail "unknown arguments: $*; see --help" ;;
 esac
@@ -33,7 +35,7 @@ mkdir -p "$stubs"
 "$environment/bin/python" -m grpc_tools.protoc -I proto --python_out="$stubs" --grpc_python_out="$stubs" \
     kv.proto admin.proto
 example=$stubs/example
-if [[ $* != --short && (examples/grpc/example.cc -nt $example || proto/kv.proto -nt $example) ]]; then
+if [[ $* != --short && $* != --restart && (examples/grpc/example.cc -nt $example || proto/kv.proto -nt $example) ]]; then
     install_missing protoc:protobuf-compiler grpc_cpp_plugin:protobuf-compiler-grpc g++:g++
     pkg-config --exists grpc++ || install_packages libgrpc++-dev libprotobuf-dev
     plugin=$(command -v grpc_cpp_plugin)
