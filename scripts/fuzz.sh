@@ -3,7 +3,9 @@
 # that are missing, repeated or of another type. Servers with TLS and tokens also get connections that stall and vanish.
 #
 #   scripts/fuzz.sh [--seconds N] [--seed S] [--result FILE] [--address-sanitizer]
+#   scripts/fuzz.sh --costs [--seconds N] [--seed S]
 #
+# --costs searches instead for the requests that take the most CPU time and memory at full nodes.
 # Exits 1 if a server dies, a request gets no answer, a value of an honest client is gone, a permission is exceeded, or
 # memory grows. `Benchmarks/measure record` saves the result in docs/results.
 # SHARDKV_BINARY=PROGRAM tests that program instead of building one.
@@ -13,6 +15,14 @@ root=$(cd "$(dirname "$(realpath "${BASH_SOURCE[0]}")")/.." && pwd)
 # shellcheck source=scripts/requirements.sh
 source "$root/scripts/requirements.sh"
 help_if_asked "$@"
+
+if [ "${1:-}" = --costs ]; then
+    cd "$root"
+    provide_etcd
+    provide_redis_py
+    provide_server
+    PYTHONPATH=Tests/Support exec .build/python/bin/python -B Tests/Tools/CostFuzz "${@:2}"
+fi
 
 server=(swift build --package-path "$root" -c release --product shardkv)
 if [[ " $* " = *" --address-sanitizer "* ]]; then
