@@ -69,7 +69,7 @@ CURVES = {
     "shards": ("P=16.", {shards: {"shards": shards, "depth": 16} for shards in (8, 64, 512, 4096)}),
     "bytes": (
         "Of a value; P=1 on four connections.",
-        {1 << power: value(power) for power in (6, 10, 14, 18, 20, 22, 24)},
+        {1 << power: value(power) for power in (6, 10, 14, 18, 20, 22)},
     ),
 }
 PARTS = {**{name: partial(curve, name, *about) for name, about in CURVES.items()}, "maps": maps}

@@ -25,7 +25,7 @@ extension ShardKVClient {
     /// This method returns no version. `set(_:_:options:)` returns it.
     /// - Parameters:
     ///   - key: 1 byte to 64 KiB.
-    ///   - value: 0 bytes to 64 MiB.
+    ///   - value: 0 bytes to the cluster's limit, 4 MiB by default.
     ///   - ttl: the time to live, which must be positive and is rounded up to whole milliseconds. If it is nil, the
     ///     value never expires.
     ///   - timeout: the timeout of the whole call, or nil for the configured default.

@@ -14,7 +14,7 @@ internal import Synchronization
 /// as it is created. Call `run` to have it also watch the shard map's file for changes. Connections are made when they
 /// are first needed.
 ///
-/// Keys: 1 byte to 64 KiB; values: 0 bytes to 64 MiB (the servers' defaults); both are arbitrary bytes, and a `String`
+/// Keys: 1 byte to 64 KiB; values: 0 bytes to 4 MiB (the servers' defaults); both are arbitrary bytes, and a `String`
 /// stands for its UTF-8. Every call throws `ShardKVError`, and ends with CANCELLED when its task is cancelled.
 public final class ShardKVClient: Sendable {
     package let cluster: ClusterClient<NodeConnections, SystemTime>

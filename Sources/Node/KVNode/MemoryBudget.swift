@@ -111,6 +111,8 @@ package final class MemoryBudget: Sendable {
     /// Whether watchers may buffer more changes ahead of their next request.
     var admitsChanges: Bool { waiters.load(ordering: .relaxed) < min(512 << 20, workingBytes / 4) }
 
+    /// The size of a shard that GetShardContents returns without pages.
+    var maxWholeShardBytes: Int { totalBytes == 0 ? 64 << 20 : min(64 << 20, totalBytes / 24) }
     var maxJournalBytes: Int { min(16 << 20, workingBytes / 16) }
     var maxSnapshotBytes: Int { min(256 << 20, workingBytes / 4) }
     var maxForwardedBytes: Int { min(256 << 20, workingBytes / 8) }

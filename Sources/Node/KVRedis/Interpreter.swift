@@ -21,7 +21,7 @@ package final class Interpreter {
     package var onLimit: (ExceededLimit.Kind) -> Void = { _ in }
 
     let scripts: (any ScriptRunner)?
-    let budget: WorkBudget
+    package let budget: WorkBudget
     let clocks: RunClocks
     @exclusivity(unchecked) var publisher = Publisher()
     private let parser = CommandParser()
@@ -121,6 +121,7 @@ package final class Interpreter {
             // the script makes it.
             let writing = info.writes && !info.needsScriptWorker
             for index in info.keyIndices(in: arguments) {
+                try budget.spend(4)
                 if let obstacle = keyspace.obstacle(to: arguments[index], writing: writing) {
                     throw obstacle.error
                 }

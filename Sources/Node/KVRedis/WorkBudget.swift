@@ -1,7 +1,7 @@
-/// Bounds the time for which a Run (a batch of commands) blocks its shard. Commands estimate their work in steps of
-/// 10 ns. An estimate can be far too low for odd input or on a slow machine, so a long Run also measures its CPU time,
-/// and the greater of the two counts.
-final class WorkBudget {
+/// Bounds the time for which a Run (a batch of commands) blocks its shard. Commands and their keyspace estimate their
+/// work in steps of 10 ns. An estimate can be far too low for odd input or on a slow machine, so a long Run also
+/// measures its CPU time, and the greater of the two counts.
+package final class WorkBudget {
     /// The cost of hashing one name into a table, or of sorting it.
     static var hashSteps: Int { 16 }
     /// The cost of parsing or printing one floating-point number.
@@ -19,14 +19,16 @@ final class WorkBudget {
 
     /// Whether the Run has done so much work that it should end before its next command, unless it is atomic.
     var isLow: Bool { steps > 500_000 }
-    private var isExhausted: Bool { steps > 10_000_000 }
 
-    func reset() { (steps, nextReading, firstReading) = (0, Self.stepsPerReading, nil) }
+    package func reset() { (steps, nextReading, firstReading) = (0, Self.stepsPerReading, nil) }
 
-    func spend(_ count: Int) throws {
+    func spend(_ count: Int) throws { if !allows(count) { throw ExceededLimit(.work) } }
+
+    /// Charges some steps, and returns whether the Run may go on.
+    package func allows(_ count: Int) -> Bool {
         steps += count
         if steps >= nextReading { readClock() }
-        if isExhausted { throw ExceededLimit(.work) }
+        return steps <= 10_000_000
     }
 
     private func readClock() {

@@ -4,7 +4,8 @@ internal import KVWire
 /// The bytes of a connection's commands, from their arrival until they are answered.
 final class CommandQueue {
     private let buffer = OutputBuffer(capacity: OutputBuffer.sessionBytes)
-    private let parser = CommandParser()
+    /// It accepts more arguments than a node does, so that such a command gets an error and its connection stays open.
+    private let parser = CommandParser(maxArguments: 1 << 20)
     @exclusivity(unchecked) private var start = 0
     @exclusivity(unchecked) private var progress = CommandParser.Progress()
     /// How many bytes must be queued before it is worth parsing the first command again.

@@ -4,8 +4,6 @@ internal import KVWire
 /// Executes the commands that `Pipeline`, the fast path, cannot batch. It also rejects commands that are not allowed
 /// before authentication, inside MULTI, or while subscribed.
 final class Dispatcher {
-    /// The most words of a command. Each is copied, so this bounds the time for which one command holds the event loop.
-    private static var maxWords: Int { 1 << 17 }
     /// The size from which copying the words of a command or transaction takes about a millisecond.
     private static var largeWordCount: Int { 4096 }
 
@@ -56,9 +54,9 @@ final class Dispatcher {
     private func admit(_ info: CommandInfo, _ arguments: Arguments) throws(ErrorReply) {
         guard info.accepts(argumentCount: arguments.count) else { throw ErrorReply(info.arityError) }
         if ![.auth, .hello, .quit, .reset].contains(info.session) { try client.requireToken() }
-        guard arguments.count <= Self.maxWords else {
+        guard arguments.count <= CommandParser.maxWords else {
             throw ErrorReply(
-                "ERR '\(info.name)' may have \(Self.maxWords - 1) arguments here: split the command",
+                "ERR '\(info.name)' may have \(CommandParser.maxWords - 1) arguments: split the command",
                 limit: .request
             )
         }

@@ -59,7 +59,9 @@ final class Pipeline {
 
     /// Returns the value of `RunRequest.partition`, or nil if the command needs the slow path.
     private func partition(of info: CommandInfo, _ arguments: Arguments, isSharded: Bool) -> Int? {
-        guard info.session == nil || info.session == .evalsha else { return nil }
+        guard info.session == nil || info.session == .evalsha, arguments.count <= CommandParser.maxWords else {
+            return nil
+        }
         guard isSharded else { return 0 }
         guard info.group != .scripts, case let slots = Slots(of: info, arguments), slots != .several else { return nil }
         return RedisPartition(sharded: client.database, slot: slots.only).number

@@ -4,7 +4,8 @@ package struct Limits: Sendable, Hashable {
     package var maxValueBytes: Int
 
     package static let defaultMaxKeyBytes = 64 << 10
-    package static let defaultMaxValueBytes = 64 << 20
+    /// An event loop copies a value in one step, which must stay far shorter than the silence that gets a node dropped.
+    package static let defaultMaxValueBytes = 4 << 20
 
     package init(maxKeyBytes: Int = defaultMaxKeyBytes, maxValueBytes: Int = defaultMaxValueBytes) {
         self.maxKeyBytes = maxKeyBytes

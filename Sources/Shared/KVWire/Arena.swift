@@ -35,15 +35,17 @@ struct Arena {
 
     /// Calls `body` with an allocator whose limit suits a payload of this size. A small message is unpacked on the
     /// stack.
+    /// - Parameter extraBytes: the most that it allocates beyond the size of the payload.
     @inline(__always)
     static func withAllocator<Result>(
         payloadBytes: Int,
+        extraBytes: Int,
         _ body: (UnsafeMutablePointer<ProtobufCAllocator>) -> Result
     ) -> Result {
         withUnsafeTemporaryAllocation(byteCount: 1024, alignment: alignment) { block in
             // Scale the limit with the payload. The worst case is nested empty messages, which need about 64 bytes of
             // structs for each byte of input.
-            var arena = Arena(block: block, spareBytes: 16384 + min(256 * payloadBytes, payloadBytes + (128 << 20)))
+            var arena = Arena(block: block, spareBytes: 16384 + min(256 * payloadBytes, payloadBytes + extraBytes))
             defer { arena.freeHeapBlocks() }
             return withUnsafeMutablePointer(to: &arena) { arena in
                 var allocator = allocator(of: arena)

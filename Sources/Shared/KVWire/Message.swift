@@ -6,6 +6,8 @@ package protocol Message: Sendable {
     var maxEncodedBytes: Int { get }
     /// Writes the message and returns how many bytes it took.
     func encode(to bytes: UnsafeMutableRawPointer) -> Int
+    /// The memory that decoding may take beyond the size of the encoded message.
+    static var maxDecodingBytes: Int { get }
     /// Decodes a message.
     /// - Throws: an `RPCError` with INVALID_ARGUMENT if the bytes are malformed.
     init(decoding bytes: UnsafeRawBufferPointer) throws(RPCError)
@@ -17,7 +19,13 @@ package protocol RequestMessage: Message {
     static var method: Method { get }
 }
 
+extension RequestMessage {
+    package static var maxDecodingBytes: Int { RequestCost.maxDecodingBytes }
+}
+
 extension Message {
+    package static var maxDecodingBytes: Int { 128 << 20 }
+
     package func append(to output: OutputBuffer) {
         let bytes = output.reserve(maxEncodedBytes)
         output.commit(encode(to: bytes))
@@ -51,7 +59,7 @@ extension GeneratedMessage {
     package init(decoding bytes: UnsafeRawBufferPointer) throws(RPCError) { self = try Self.unpack(bytes) }
 
     static func unpack(_ bytes: UnsafeRawBufferPointer) throws(RPCError) -> Self {
-        let message = Arena.withAllocator(payloadBytes: bytes.count) { allocator in
+        let message = Arena.withAllocator(payloadBytes: bytes.count, extraBytes: maxDecodingBytes) { allocator in
             protobuf_c_message_unpack(descriptor, allocator, bytes.count, bytes.start).map {
                 Self(UnsafeRawPointer($0).assumingMemoryBound(to: CMessage.self).pointee)
             }

@@ -31,7 +31,8 @@ package final class RequestDecoder {
     /// because it has very many tiny fields, counts as malformed.
     package func reset(firstPayloadBytes: Int) {
         // Allow for overhead: protobuf-c keeps a record of each field, and allocates a struct for each nested message.
-        let wanted = max(usualBytes, firstPayloadBytes + min(2 * firstPayloadBytes, 4 << 20) + (64 << 10))
+        let overhead = min(2 * firstPayloadBytes, RequestCost.maxDecodingBytes)
+        let wanted = max(usualBytes, firstPayloadBytes + overhead + (64 << 10))
         let capacity = block.pointee.count
         // Grow the block if necessary, or shrink it after an unusually large request.
         if wanted > capacity || (capacity > 16 * usualBytes && capacity > 2 * wanted) { resize(to: wanted) }
@@ -89,7 +90,7 @@ extension Kv__WriteResponse {
     /// Calls `body` with the unpacked response, which is on the stack if it is small.
     /// - Returns: false if the payload is malformed.
     package static func withUnpacked(_ payload: UnsafeRawBufferPointer, _ body: (Self) -> Void) -> Bool {
-        Arena.withAllocator(payloadBytes: payload.count) { allocator in
+        Arena.withAllocator(payloadBytes: payload.count, extraBytes: MutationResponse.maxDecodingBytes) { allocator in
             kv__write_response__unpack(allocator, payload.count, payload.start).map { body($0.pointee) } != nil
         }
     }

@@ -30,6 +30,8 @@ class Cluster(harness.Cluster):
             start=False,
         )
         self.targets = {name: node.options["grpc_listen"] for name, node in self.nodes.items()}
+        for node in self.nodes.values():
+            node.options["max_value_bytes"] = "32MiB"
         with self.starting():
             if self.credentials:
                 for permissions in ("read", "write", "read,write", "administer"):

@@ -123,7 +123,7 @@ extension ProcessTests {
             let script = "mount -t tmpfs -o size=200m tmpfs \(directory) && exec \"$@\""
             try cluster.start(
                 "n1",
-                options: ["--data-dir", directory],
+                options: ["--data-dir", directory, "--max-value-bytes", "32MiB"],
                 by: ["/usr/bin/env", "unshare", "--map-root-user", "--mount", "sh", "-c", script, "sh"]
             )
             try await cluster.waitReady()

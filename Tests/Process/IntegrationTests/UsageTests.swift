@@ -51,7 +51,7 @@ extension ProcessTests {
         @Test func aReaderThatEndsEarlyIsNoError() async throws {
             let cluster = try Cluster.minimal(nodes: 1, shards: [[1]])
             try await cluster.waitReady()
-            #expect(try await run(#"head -c 5000000 /dev/zero | "$0" set large -"#, cluster).exitCode == 0)
+            #expect(try await run(#"head -c 4000000 /dev/zero | "$0" set large -"#, cluster).exitCode == 0)
             for command in [
                 #""$0" get large"#, #""$0" contents 1"#, #""$0" shardmap make --nodes 9 --shards 30000 --replicas 9"#,
             ] {

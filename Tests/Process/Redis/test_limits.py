@@ -86,9 +86,9 @@ def test_a_long_word_is_not_normalized(small: Cluster) -> None:
         assert wire.ask(f"INFO {word}", f"SENTINEL master {word}", f"SCAN 0 TYPE {word}", "PING")[-1] == "+PONG"
 
 
-def test_a_command_that_is_copied_has_a_limit_on_its_words(small: Cluster) -> None:
+def test_a_command_has_a_limit_on_its_words(small: Cluster) -> None:
     with Wire(small) as wire:
-        for name in ("WATCH", "SUBSCRIBE", "UNSUBSCRIBE"):
+        for name in ("WATCH", "SUBSCRIBE", "UNSUBSCRIBE", "SUNIONSTORE"):
             wire.send(name + " a" * (1 << 17))
             assert "131071 arguments" in wire.read()
     assert "request" in str(small.problems("redis_limit"))

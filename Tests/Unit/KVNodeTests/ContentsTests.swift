@@ -99,9 +99,12 @@ import Testing
     }
 
     @Test func whatFitsNoFrameMustBePaged() throws {
-        let server = Server(shardCount: 1, limits: Limits(maxKeyBytes: 100, maxValueBytes: 1000))
-        for number in 0..<10 {
-            _ = try server.call(SetRequest(key: [UInt8(number)], value: [UInt8](repeating: 1, count: 900)))
+        let limits = Limits(maxKeyBytes: 100, maxValueBytes: 1000)
+        let server = Server(shardCount: 1, limits: limits, memoryLimitBytes: 8 << 20)
+        for number in 1...700 {
+            _ = try server.call(SetRequest(key: Array("\(number)".utf8), value: [UInt8](repeating: 1, count: 900)))
+            // The node's memory limits a whole shard, and the largest value does not.
+            if number == 100 { #expect(try server.call(GetShardContentsRequest(shard: 1)).values.count == 100) }
         }
         let error = #expect(throws: RPCError.self) { try server.call(GetShardContentsRequest(shard: 1)) }
         #expect(error?.code == .resourceExhausted && error?.reason == .tooLarge)

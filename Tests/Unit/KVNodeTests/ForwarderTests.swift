@@ -7,7 +7,7 @@ import Testing
 
 /// A replica takes requests without a view to the primary. The tests play that primary where they need no real one.
 @Suite struct ForwarderTests {
-    private let replicas = Replicas()
+    private let replicas = Replicas(maxValueBytes: 4 << 20)
     private var n1: Server { replicas.n1 }
     private var n2: Server { replicas.n2 }
     private var n3: Server { replicas.n3 }
@@ -53,6 +53,14 @@ import Testing
         #expect(second.sent.node == "n3" && second.set == first.set)
         second.sent.answer(MutationResponse())
         #expect(write.response != nil)
+    }
+
+    @Test(arguments: [1 << 20, 3 << 20]) func aLargeWriteIsResentOnlyIfItHasNotArrived(bytes: Int) throws {
+        let write = n2.submit(SetRequest(key: [1], value: [UInt8](repeating: 1, count: bytes)))
+        for error in [RPCError.refused, .connectionLost] { try nextAttempt().sent.complete(.failure(error)) }
+        replicas.pass(milliseconds: 10)
+        let attempts = n2.world.takeSent().count
+        #expect(bytes == 1 << 20 ? attempts == 1 : attempts == 0 && write.error?.reason == .indeterminate)
     }
 
     @Test func aRefusalSpeaksOnlyOfItsOwnAttempt() throws {

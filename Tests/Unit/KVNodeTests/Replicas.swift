@@ -31,6 +31,7 @@ final class Replicas {
 
     init(
         shardCount: Int = 1,
+        maxValueBytes: Int = 1 << 20,
         memoryLimitBytes: Int = 0,
         hasDisks: Bool = false,
         members: Int = 3,
@@ -42,6 +43,7 @@ final class Replicas {
             Server(
                 name: "n\(index + 1)",
                 shardCount: shardCount,
+                limits: Limits(maxKeyBytes: 100, maxValueBytes: maxValueBytes),
                 memoryLimitBytes: memoryLimitBytes,
                 durableLog: hasDisks ? try! disks[index].startLog() : nil,
                 ablations: ablations,

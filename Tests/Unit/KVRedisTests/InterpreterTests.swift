@@ -122,6 +122,20 @@ struct InterpreterTests {
         }
     }
 
+    @Test func theKeysOfOneCommandAreChargedOneByOne() throws {
+        let time = Atomic(0)
+        let slow = RunClocks(
+            wallMicroseconds: { 0 },
+            cpuNanoseconds: { time.add(30_000_000, ordering: .relaxed).newValue }
+        )
+        let reply = try Database(clocks: slow).ask("EXISTS" + String(repeating: " k", count: 10_000))
+        #expect(reply == "-ERR \(ExceededLimit(.work).message)")
+    }
+
+    @Test func aCommandWithTooManyWordsIsNotParsed() {
+        #expect(throws: RunFailure.malformed) { try database.ask("EXISTS" + String(repeating: " k", count: 1 << 17)) }
+    }
+
     @Test func timeAdvancesEvenIfTheKeyspaceIsRoundedUp() throws {
         let time = Atomic(999_999_500)
         let clocks = RunClocks(wallMicroseconds: { time.add(1, ordering: .relaxed).newValue }, cpuNanoseconds: { 0 })

@@ -219,7 +219,7 @@ struct MemoryTests {
 
     @Test
     func theLargestKeyAndValueComeBack() {
-        expectToComeBack(keyCount: Limits.defaultMaxKeyBytes, valueCount: Limits.defaultMaxValueBytes)
+        expectToComeBack(keyCount: Limits.defaultMaxKeyBytes, valueCount: 64 << 20)
     }
 
     private func expectToComeBack(keyCount: Int, valueCount: Int) {

@@ -19,6 +19,12 @@ struct HostileMessageTests {
         #expect(isFull(flood))
     }
 
+    @Test func aRequestOffTheHotPathMayNotHaveAsManyFieldsAsAResponse() throws {
+        let flood = [UInt8]((0..<200_000).flatMap { _ in [0x78, 0] as [UInt8] })
+        #expect(throws: RPCError.self) { try WatchRequest(decoding: flood) }
+        _ = try WatchResponse(decoding: flood)
+    }
+
     @Test func fewUnknownFieldsFit() throws {
         let key = GetRequest(key: Array("apple".utf8)).encoded()
         let some = [UInt8]((0..<300).flatMap { _ in [0x7A, 3, 1, 2, 3] as [UInt8] })

@@ -44,7 +44,7 @@ struct ProtocolDocumentTests {
         func hello(connection: UInt64, now: MonotonicTime) -> Hello {
             Hello(
                 serverTimeMilliseconds: now.milliseconds,
-                limits: Limits(),
+                limits: Limits(maxValueBytes: 64 << 20),
                 node: "n1",
                 serverVersion: "1.0.0",
                 mapEpoch: 7

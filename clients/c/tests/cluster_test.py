@@ -47,7 +47,7 @@ class ClusterTests(unittest.TestCase):
                 self.assert_stores(key, name.encode(), URL=f"shardkv://{node.address}")
 
     def test_a_large_value(self):
-        self.assert_stores("large", os.urandom(8 << 20))
+        self.assert_stores("large", os.urandom(4 << 20))
 
     def test_dead_and_hung_addresses_are_passed_over(self):
         nodes = self.cluster.nodes

@@ -5,7 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from harness import Cluster, call
 
-bare = {"etcd_members": 0, "disks": False, "secure": False, "admin": False}
+bare = {"etcd_members": 0, "disks": False, "secure": False, "admin": False, "options": {"max_value_bytes": "16MiB"}}
 with ThreadPoolExecutor() as pool, Cluster(1, shard_map=[["n1"], ["n1"]], **bare) as cluster:
     node = cluster.nodes["n1"]
     # This reaps the server at once, so that the test sees it disappear. The exit code 3 means that the last copy of

@@ -50,7 +50,7 @@ def test_keys_and_values_of_every_byte_and_size(healthy: Cluster) -> None:
         keys = [bytes([value]) for value in range(256)] + [EVERY_BYTE, b"\0" * 65536]
         client.set_many({key: key[::-1] for key in keys})
         assert client.get_many(keys) == {key: key[::-1] for key in keys}
-        for size in (0, 1, 16_383, 16_384, 1 << 20, 16 << 20):
+        for size in (0, 1, 16_383, 16_384, 1 << 20, 4 << 20):
             value = random.Random(size).randbytes(size)
             client.set("sized", value)
             assert client.get("sized") == value
@@ -73,7 +73,7 @@ def test_limits_are_the_servers(healthy: Cluster) -> None:
             client.set(bytes(65537), "x")
         assert caught.value.code is StatusCode.INVALID_ARGUMENT
         with pytest.raises(ShardKVError) as caught:
-            client.set("x", bytes((64 << 20) + 70_000))
+            client.set("x", bytes((4 << 20) + 70_000))
         assert caught.value.reason is Reason.TOO_LARGE
         assert not caught.value.is_indeterminate
         client.set("x", "y")

@@ -31,8 +31,8 @@ def numbers():
         },
         "default_limits": {
             "max_key_bytes": 65536,
-            "max_value_bytes": 67108864,
-            "max_payload_bytes": 65536 + 67108864 + 1024,
+            "max_value_bytes": 4194304,
+            "max_payload_bytes": 65536 + 4194304 + 1024,
         },
         "greatest_frame_bytes": 2**30,
     }

@@ -17,7 +17,7 @@ struct SettingsCommand: AsyncParsableCommand {
             EXAMPLES
               shardkv settings
               shardkv settings --durability logged
-              shardkv settings --max-value-bytes 4MiB --json
+              shardkv settings --max-value-bytes 1MiB --json
             """
     )
 

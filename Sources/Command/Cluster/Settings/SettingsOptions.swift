@@ -23,7 +23,7 @@ struct SettingsOptions: ParsableArguments {
 
     @Option(
         parsing: .unconditional,
-        help: "The largest value of a new write. A new cluster has 64MiB, or less if its first server lacks the memory."
+        help: "The largest value of a new write. A new cluster has 4MiB, or less if its first server lacks the memory."
     )
     var maxValueBytes: ByteSize?
 

@@ -51,6 +51,13 @@ final class ContentsAnswer: LongAnswer {
             request.maxPageBytes == 0 ? (.max, .max) : (min(request.maxPageBytes, Self.maxPageBytes), pageSteps)
     }
 
+    /// The size limit of the response to a request. A whole shard may be larger than any other response.
+    static func maxBytes(for request: GetShardContentsRequest, _ loop: LoopContext) -> Int {
+        max(loop.settings.maxResponseBytes, request.maxPageBytes == 0 ? loop.node.budget.maxWholeShardBytes : 0)
+    }
+
+    private var maxBytes: Int { Self.maxBytes(for: request, loop) }
+
     func step(now: MonotonicTime, output: OutputBuffer) -> Bool {
         if start == nil {
             start = output.count
@@ -66,7 +73,7 @@ final class ContentsAnswer: LongAnswer {
                 $0 + $1.key.count + $1.value.count + Self.recordBytes
             }
             // Protobuf merges the repeated fields of concatenated messages, so the part can simply be appended.
-            if bytes + 128 <= loop.settings.maxResponseBytes { part.append(to: output) } else { try retry(output) }
+            if bytes + 128 <= maxBytes { part.append(to: output) } else { try retry(output) }
             return false
         } catch {
             if let start { output.truncate(to: start) }
@@ -110,7 +117,7 @@ final class ContentsAnswer: LongAnswer {
 
     /// Restarts a page that has outgrown the response limit, this time with a single record.
     private func retry(_ output: OutputBuffer) throws(RPCError) {
-        if request.maxPageBytes == 0 { throw .shardTooLarge(request.shard, limit: loop.settings.maxResponseBytes) }
+        if request.maxPageBytes == 0 { throw .shardTooLarge(request.shard, limit: maxBytes) }
         if isRetry { throw RPCError(.internal, "a record of shard \(request.shard) is larger than a response can be") }
         output.truncate(to: start!)
         (isRetry, start, cursor, bytesLeft, stepsLeft) = (true, nil, first, 1, 4)

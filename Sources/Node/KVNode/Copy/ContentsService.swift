@@ -17,7 +17,7 @@ struct ContentsService {
     func contents(_ frame: NodeRequest, now: MonotonicTime, _ output: OutputBuffer) throws(RPCError) -> ContentsAnswer?
     {
         let request = try GetShardContentsRequest(decoding: frame.payload)
-        let shard = request.shard
+        let (shard, maxBytes) = (request.shard, ContentsAnswer.maxBytes(for: request, loop))
         func refusal(_ refusal: Refusal) -> RPCError { refusal.error(method: .getShardContents, node: node) }
         guard node.isShard(shard) else {
             guard frame.isRouted else { throw refusal(.notHosted(shard: shard)) }
@@ -39,7 +39,8 @@ struct ContentsService {
             guard frame.isRouted else {
                 throw store == nil ? refusal(.notHosted(shard: shard)) : node.directory.notReady(shard)
             }
-            let answerBytes = min(request.maxPageBytes, ContentsAnswer.maxPageBytes)
+            let answerBytes =
+                request.maxPageBytes == 0 ? maxBytes : min(request.maxPageBytes, ContentsAnswer.maxPageBytes)
             if let other = router.forward(frame, of: shard, answerBytes: answerBytes, now: now) {
                 throw refusal(other)
             }
@@ -55,8 +56,8 @@ struct ContentsService {
             answerWithoutRecords(request, frame, cursor: cursor, generation: generation, now: now, output)
             return nil
         }
-        if request.maxPageBytes == 0 && store.statistics.liveBytes > loop.settings.maxResponseBytes {
-            throw .shardTooLarge(shard, limit: loop.settings.maxResponseBytes)
+        if request.maxPageBytes == 0 && store.statistics.liveBytes > maxBytes {
+            throw .shardTooLarge(shard, limit: maxBytes)
         }
         let bare = frame.with(payload: UnsafeRawBufferPointer(start: nil, count: 0))
         return ContentsAnswer(loop, request, bare, store: store, generation: generation, from: cursor)

@@ -5,7 +5,7 @@ import KVStorage
 import KVWire
 
 /// Lets Redis commands read and write a `Draft`, the pending writes of one call. It turns Redis keys into record keys
-/// and wall-clock times into deadlines, and bounds the work of one Run (a batch of commands). It is valid only under
+/// and wall-clock times into deadlines, and charges the work to the Run (a batch of commands). It is valid only under
 /// the shard's lock.
 final class DraftKeyspace: Keyspace {
     /// The state of the Run in progress.
@@ -18,21 +18,19 @@ final class DraftKeyspace: Keyspace {
         let limits: Limits
         let now: Int64
         var newestVersionRead = Version.none
-        /// An estimate of the bytes that the commands have searched or written.
-        var workBytes = 0
         var writtenBytes = 0
         /// Once this is set, every key looks absent and writes are ignored, so the remaining commands end quickly.
         var failure: Refusal?
     }
 
-    /// The limit on `workBytes`. It keeps a Run from holding its shard's lock for anywhere near the duration of a read
-    /// lease.
-    private static var maxWorkBytes: Int { 128 << 20 }
-    /// The cost of looking up a key, expressed in bytes of work.
-    private static var lookupWorkBytes: Int { 512 }
+    /// The cost of looking up a key, in steps of the budget, and the bytes that one step hashes or copies.
+    private static var lookupSteps: Int { 40 }
+    private static var bytesPerStep: Int { 12 }
+    /// The most bytes that are charged for finding a value. A command that uses more charges for that itself.
+    private static var maxFoundBytes: Int { 64 << 10 }
 
     private let settings: StreamSettings
-    private let maxCollectionBytes: Int
+    private let budget: WorkBudget
     /// For each database, the prefix that its keys have in ACLs.
     private let aclPrefixes = (0..<RedisPartition.databaseCount).map { RecordSpace.key.prefix(in: .init(whole: $0)) }
     private let state = UnsafeMutablePointer<State>.allocate(capacity: 1)
@@ -43,9 +41,9 @@ final class DraftKeyspace: Keyspace {
     /// rounding causes, so that PEXPIRETIME returns what PEXPIREAT has set.
     @exclusivity(unchecked) private var wallOffset: UInt64 = 0
 
-    init(_ settings: StreamSettings, maxCollectionBytes: Int) {
+    init(_ settings: StreamSettings, budget: WorkBudget) {
         self.settings = settings
-        self.maxCollectionBytes = maxCollectionBytes
+        self.budget = budget
     }
 
     deinit { state.deallocate() }
@@ -58,6 +56,7 @@ final class DraftKeyspace: Keyspace {
         tag: Bytes,
         on draft: Draft
     ) {
+        budget.reset()
         let offset = settings.wall(at: draft.now).milliseconds &- draft.now.milliseconds
         if Int64(bitPattern: offset &- wallOffset).magnitude > 1 { wallOffset = offset }
         let (limits, now) = (settings.cluster.limits, Int64(clamping: draft.now.milliseconds &+ wallOffset))
@@ -103,7 +102,7 @@ final class DraftKeyspace: Keyspace {
     var version: UInt64 { state.pointee.draft.version.rawValue }
     var maxValueBytes: Int { state.pointee.limits.maxValueBytes }
     var storesScripts: Bool { state.pointee.partition.slot == nil }
-    var isFull: Bool { state.pointee.writtenBytes >= maxValueBytes / 4 || state.pointee.workBytes >= 4 << 20 }
+    var isFull: Bool { state.pointee.writtenBytes >= maxValueBytes / 4 }
 
     func obstacle(to key: Bytes, writing: Bool) -> KeyObstacle? {
         if !caller.isUnlimited, !caller.mayUse(key, in: aclPrefix, writing: writing) {
@@ -121,7 +120,7 @@ final class DraftKeyspace: Keyspace {
     func find(_ name: Bytes, in space: RecordSpace) -> KeyspaceRecord? {
         if space == .script, !mayUseDatabase(writing: false) { return nil }
         guard let item = item(name, in: space), item.pointee.hasValue else { return nil }
-        state.pointee.workBytes += min(item.pointee.value.count, maxCollectionBytes)
+        spend(min(item.pointee.value.count, Self.maxFoundBytes) / Self.bytesPerStep)
         let ttl = state.pointee.draft.ttlMillisecondsRemaining(of: item)
         return KeyspaceRecord(
             value: item.pointee.value,
@@ -137,7 +136,7 @@ final class DraftKeyspace: Keyspace {
             return fail(.longKey(bytes: item.pointee.key.count))
         }
         state.pointee.writtenBytes += item.pointee.key.count + value.count
-        state.pointee.workBytes += value.count
+        spend(value.count / Self.bytesPerStep)
         // Limit the arena's size too: it never frees overwritten values, so it can grow far beyond the final writes.
         if memory.extraBytes > 0, memory.extraBytes > max(settings.maxEntryBytes, settings.budget.workingBytes / 4) {
             return fail(.redisLimit(ExceededLimit(.work)))
@@ -175,6 +174,8 @@ final class DraftKeyspace: Keyspace {
 
     private func ttl(until expiresAt: Int64) -> Int64 { expiresAt == 0 ? 0 : max(expiresAt, now + 1) - now }
 
+    private func spend(_ steps: Int) { if !budget.allows(steps) { fail(.redisLimit(ExceededLimit(.work))) } }
+
     private func fail(_ refusal: Refusal) { state.pointee.failure = state.pointee.failure ?? refusal }
 
     private func writableItem(_ name: Bytes, in space: RecordSpace) -> UnsafeMutablePointer<Draft.Item>? {
@@ -188,8 +189,7 @@ final class DraftKeyspace: Keyspace {
 
     /// The draft's item for a record, or nil if the Run has failed. The pointer is valid until the next call.
     private func item(_ name: Bytes, in space: RecordSpace) -> UnsafeMutablePointer<Draft.Item>? {
-        state.pointee.workBytes += Self.lookupWorkBytes + name.count
-        if state.pointee.workBytes > Self.maxWorkBytes { fail(.redisLimit(ExceededLimit(.work))) }
+        spend(Self.lookupSteps + name.count / Self.bytesPerStep)
         guard case nil = state.pointee.failure else { return nil }
         let separator = Bytes(start: space.separator.utf8Start, count: space.separator.utf8CodeUnitCount)
         let key = memory.join(state.pointee.tag, separator, name)

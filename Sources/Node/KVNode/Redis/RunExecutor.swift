@@ -61,7 +61,7 @@ final class RunExecutor {
         scripts = support.makeScriptRunner()
         clocks = support.clocks
         interpreter = Interpreter(scripts: scripts, maxCollectionBytes: support.maxCollectionBytes, clocks: clocks)
-        keyspace = DraftKeyspace(table.settings, maxCollectionBytes: support.maxCollectionBytes)
+        keyspace = DraftKeyspace(table.settings, budget: interpreter.budget)
         wholeDatabases = (0..<RedisPartition.databaseCount).map { Location(RedisPartition(whole: $0), table.settings) }
         location = wholeDatabases[0]
         interpreter.onLimit = support.noteExceeded

@@ -21,6 +21,8 @@ final class Forwarder: Sendable {
         /// The size of the request, plus the expected size of its response if known.
         let bytes: Int
         fileprivate(set) var attempts = 0
+
+        fileprivate var mayBeResent: Bool { bytes <= RequestCost.maxResentBytes }
     }
 
     private let directory: ShardDirectory
@@ -136,6 +138,10 @@ final class Forwarder: Sendable {
 
     private func attempt<Request>(_ write: ForwardedWrite<Request>, _ origin: Origin) {
         guard isWaiting(origin) else { return fail(write, origin, giveUp(origin, after: write.lastError)) }
+        guard origin.mayBeResent || !write.isInDoubt else {
+            let rule = "nodes do not resend a request of over \(RequestCost.maxResentBytes) bytes"
+            return fail(write, origin, RPCError(.unavailable, "the primary has not completed it, and \(rule)"))
+        }
         var request = write.request
         if let waitEnd = write.waitEnd, var lock = request as? LockRequest {
             lock.waitMilliseconds = Int(waitEnd.milliseconds(since: environment.now))
@@ -223,8 +229,9 @@ final class Forwarder: Sendable {
             return completion(.failure(directory.notReady(origin.shard)), next)
         }
         let allowed = times.silence + UInt64(origin.bytes / Self.bytesPerMillisecond)
+        let isBulk = Request.method == .getShardContents || !origin.mayBeResent && Request.method.writeRequest != nil
         let timeout = min(
-            Request.method == .getShardContents ? times.bulk : allowed,
+            isBulk ? max(times.bulk, allowed) : allowed,
             origin.deadline.milliseconds(since: environment.now)
         )
         environment.forward(

@@ -22,7 +22,7 @@ enum Refusal: Error {
         case emptyTransaction = "the transaction has no check and no operation"
         case longTransaction = "too many checks or operations (limit 128 for each list): split the transaction"
         case unknownPartition = "the database must be 0 to 15, and the partition at most 16,385"
-        case malformedCommands = "the commands must be RESP arrays of bulk strings"
+        case malformedCommands = "the commands must be RESP arrays of at most 131,072 bulk strings"
         case withoutHashTags = "Redis commands need a cluster with hashTags, or with one shard"
         case emptyOperation = "an operation of the transaction has no request"
         case operationWithCall = "an operation has an id: give it to the transaction"

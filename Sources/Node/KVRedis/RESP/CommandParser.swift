@@ -40,13 +40,16 @@ package final class CommandParser {
         package init() {}
     }
 
-    private static var maxArguments: Int { 1 << 20 }
+    /// The most words of a command that a node executes. Parsing them is one step, and each takes some memory.
+    package static var maxWords: Int { 1 << 17 }
     private static var maxArgumentBytes: Int { 512 << 20 }
     private static var usualCapacity: Int { 1024 }
 
     @exclusivity(unchecked) private var items = UnsafeMutableBufferPointer<Bytes>.allocate(capacity: usualCapacity)
+    private let maxArguments: Int
 
-    package init() {}
+    /// - Parameter maxArguments: a command with more is malformed.
+    package init(maxArguments: Int = CommandParser.maxWords) { self.maxArguments = maxArguments }
     deinit { items.deallocate() }
 
     /// The memory that an unusually long list of arguments takes, in bytes.
@@ -66,7 +69,7 @@ package final class CommandParser {
         progress = Progress()
         if !isResumed {
             if let problem = Self.readHeader("*", from: input, at: &offset, into: &count) { return problem }
-            guard count <= Self.maxArguments else { return .malformed("invalid multibulk length") }
+            guard count <= maxArguments else { return .malformed("invalid multibulk length") }
             count = max(count, 0)
         }
         for index in 0..<count {

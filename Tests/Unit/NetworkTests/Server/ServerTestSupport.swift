@@ -177,7 +177,12 @@ final class TestServer {
     let counters: EchoHandler.Counters
 
     init(host: String = "127.0.0.1", _ configure: (inout ServerConfiguration) -> Void = { _ in }) throws {
-        var configuration = ServerConfiguration(host: host, port: 0, threadCount: 2)
+        var configuration = ServerConfiguration(
+            host: host,
+            port: 0,
+            threadCount: 2,
+            limits: Limits(maxValueBytes: 64 << 20)
+        )
         configure(&configuration)
         let counters = EchoHandler.Counters()
         self.counters = counters
