@@ -38,7 +38,8 @@ TARGETS = {
         Target("CPU with hot keys / with uniform keys", "", "Zipf / uniform", 1.1),
         Target("CPU of a Set, `logged` / `memory`", "", "logged / memory", 1.4),
         Target("Throughput, `durable` / `logged`", "", "durable / logged", 0.6, is_minimum=True),
-        Target("Latency between zones, replicating / ordinary client", "^0.5 ms", "replicating / primary", 0.65),
+        Target("Latency between zones, replicating / ordinary client", "^5 ms", "replicating / primary", 0.85),
+        Target("Replicated writes that end on receipts, %", "^5 ms", "ended on receipts, %", 90, is_minimum=True),
         Target("CPU of a write, gRPC / native protocol", "", "CPU, gRPC / own protocol, target 2.5", 2.5),
     ],
     "calls": [

@@ -24,7 +24,6 @@ struct ClientBenchmark {
         var configuration = ShardKVClient.Configuration(shardMap: .file(path: options.shardMap))
         configuration.balancing = options.balancing
         configuration.hedging = options.hedges
-        configuration.replicatesWrites = options.replicates
         let client = try ShardKVClient(configuration: configuration)
         let loop = ClosedLoop(client: client, options: options)
         try await loop.load()

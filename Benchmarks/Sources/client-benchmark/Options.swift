@@ -10,7 +10,6 @@ struct Options: Sendable {
     var operation = Operation.get
     var balancing = ShardKVClient.Balancing.leastCost
     var hedges = false
-    var replicates = false
     var callers = 64
     var keys = 10_000
     var valueBytes = 32
@@ -23,7 +22,6 @@ struct Options: Sendable {
         usage: client-benchmark --shardmap PATH [--operation get|set] [--callers N] [--keys N] [--value-bytes N]
                                 [--warmup SECONDS] [--seconds SECONDS] [--requests N]
                                 [--balancing least-cost|round-robin|random] [--hedging true|false]
-                                [--replicate true|false]
         """
 
     struct UsageError: Error {
@@ -45,9 +43,6 @@ struct Options: Sendable {
             case "--hedging":
                 guard let hedges = Bool(value) else { throw Self.invalid(name, value) }
                 self.hedges = hedges
-            case "--replicate":
-                guard let replicates = Bool(value) else { throw Self.invalid(name, value) }
-                self.replicates = replicates
             case "--callers": callers = try Self.number(name, value, atLeast: 1)
             case "--keys": keys = try Self.number(name, value, atLeast: 1)
             case "--value-bytes": valueBytes = try Self.number(name, value, atLeast: 0)

@@ -17,12 +17,13 @@ from functools import partial
 
 from cluster import Cluster, all_on
 from etcd import etcd, transactions
-from harness import flags, free_port
-from processes import Process, cores_for
-from programs import MeasureError, messages, swift_client
+from harness import free_port
+from processes import Process
+from programs import MeasureError, messages
 from report import Report
 from samples import Results, in_turns, middle, ratios, spread
-from servers import Result, result
+from servers import Result
+from stress import Stress
 from valkeys import Valkeys
 from wire import SET, Connection, GRPCConnection
 
@@ -134,20 +135,34 @@ def until_flushed(run: Callable[[], Result]) -> Result:
 
 def replicating(report: Report, options: Namespace) -> None:
     report.text(
-        "Median latency of one Swift caller's Set: by the replicating client, and through the primary. The delay is\n"
-        "that of each way between any two hosts. A relay before each server adds it, and some µs of its own."
+        "Median latency of durable Sets, 100 a second from `shardkv stress`: by the replicating client, and through\n"
+        "the primary. The delay is that of each way between any two hosts. A relay before each server adds it."
     )
-    for delay, target in ((500, 0.65), (0, "–")):
-        with three(delay_microseconds=delay) as cluster:
+
+    def run(cluster: Cluster, **client: object) -> Result:
+        load = {
+            "set_qps": 100,
+            "get_qps": 0,
+            "qps_burst": 1,
+            "ttl": "none",
+            "duration": f"{2000 * options.seconds:.0f}ms",
+        }
+        with Stress(cluster, **load, **client) as stress:
+            pass
+        sets, on_receipts = stress.summary["set"], stress.summary.get("sets_ended_on_receipts", 0)
+        if sets["failed"]:
+            raise MeasureError(f"{sets['failed']} Sets failed")
+        return {"p50_us": sets["latency_microseconds"]["p50"], "on_receipts": 100 * on_receipts / sets["succeeded"]}
+
+    for delay, target in ((5000, 0.85), (0, "–")):
+        with ExitStack() as stack:
+            folder = stack.enter_context(tempfile.TemporaryDirectory())
+            cluster = stack.enter_context(three(delay_microseconds=delay, **on_disks(folder, "durable")))
             cluster.wait_settled()
-
-            def call(replicates: str) -> Result:
-                load = {"shardmap": cluster.map, "operation": "set", "callers": 1, "keys": 1000, "warmup": 0.1}
-                load |= {"seconds": options.seconds, "replicate": replicates}
-                return result(Process(swift_client(), *flags(load), cores=cores_for(1)[1]))
-
-            runs = in_turns(options.rounds, {"replicating": partial(call, "true"), "primary": partial(call, "false")})
-        report.row({"delay": f"{delay / 1000} ms", **compared(runs, "p50_us", "µs", target)})
+            clients = {"replicating": partial(run, cluster, replicate=True), "primary": partial(run, cluster)}
+            runs = in_turns(options.rounds, clients)
+        share = {"ended on receipts, %": f"{middle(runs['replicating'], 'on_receipts'):.1f}"}
+        report.row({"delay": f"{delay / 1000:g} ms", **compared(runs, "p50_us", "µs", target), **share})
 
 
 def conditional_sets(key: bytes, value: bytes) -> Writer:

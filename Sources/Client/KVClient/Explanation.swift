@@ -43,6 +43,11 @@ extension ClusterClient {
             break
         }
         guard let route = try route(of: key) else { preconditionFailure("there is a map") }
+        // A replicating client connects to all members, so that the key's next write reaches them at the same time.
+        for node in route.members where replicatesWrites {
+            let timeout = min(timeoutMilliseconds, attemptMilliseconds)
+            _ = try? await send(GetViewRequest(shard: shard), to: node, timeoutMilliseconds: timeout)
+        }
         let now = time.monotonicMicroseconds
         let members = map.members(of: route.shard)
         return Explanation(

@@ -122,6 +122,14 @@ package enum Ablation: String, Sendable, CaseIterable {
     /// S9: a joining replica becomes a member as soon as it has copied the records, without waiting for a commit in its
     /// view.
     case caughtUp = "caught-up"
+    /// S10: a follower sends a receipt before it has flushed the entry.
+    case receiptFlush = "receipt-flush"
+    /// S10: a follower sends a receipt although the commit needs the primary's disk too.
+    case receiptQuorum = "receipt-quorum"
+    /// S10: a follower sends a receipt while a replica is joining.
+    case receiptJoining = "receipt-joining"
+    /// S10: a follower sends a receipt for an entry of an earlier view.
+    case receiptView = "receipt-view"
     /// W1: a member removes tombstones that a watcher will need after its pass over the table.
     case passTombstones = "pass-tombstones"
     /// W2: a watcher gets changes before they are committed.

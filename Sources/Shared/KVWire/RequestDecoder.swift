@@ -75,6 +75,10 @@ package final class RequestDecoder {
         kv__run_request__unpack(allocator, payload.count, payload.start)
     }
 
+    package func replicate(_ payload: UnsafeRawBufferPointer) -> UnsafeMutablePointer<Kv__ReplicateRequest>? {
+        kv__replicate_request__unpack(allocator, payload.count, payload.start)
+    }
+
     package func store(_ payload: UnsafeRawBufferPointer) -> UnsafeMutablePointer<Kv__StoreRequest>? {
         kv__store_request__unpack(allocator, payload.count, payload.start)
     }

@@ -24,6 +24,8 @@ CALLS: dict[type, tuple[Method, Any]] = {
     kv.SetRequest: (Method.SET, kv.SetResponse),
     kv.DeleteRequest: (Method.DELETE, kv.DeleteResponse),
     kv.TransactRequest: (Method.TRANSACT, kv.WriteResponse),
+    kv.GetViewRequest: (Method.GET_VIEW, kv.View),
+    kv.ReplicateRequest: (Method.REPLICATE, kv.Receipt),
     admin.GetStatusRequest: (Method.GET_STATUS, admin.GetStatusResponse),
 }
 PIPELINED = 100

@@ -56,6 +56,11 @@ package struct RequestFuzzer: Sendable {
     /// The payload of a request to this method.
     package mutating func payload(of method: Method) -> [UInt8] {
         guard let input = Self.inputs[method] else { preconditionFailure("kv.proto has no method \(method)") }
+        if method == .replicate, random.chance(0.8) {
+            let writes: [Method] = [.set, .delete, .increment, .touch, .transact, .lock]
+            let (write, shard) = (writes[random.number(0...writes.count - 1)], random.number(1...3))
+            return ReplicateRequest(shard: shard, writeMethod: Int(write.rawValue), write: payload(of: write)).encoded()
+        }
         if random.chance(0.1) { callNumber += 1 }
         var bytes = message(input.pointee, depth: 0)
         if random.chance(0.02) { bytes += message(input.pointee, depth: 0) }

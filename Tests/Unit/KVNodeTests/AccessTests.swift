@@ -248,8 +248,10 @@ struct AccessTests {
         let transactions = operations.flatMap {
             [TransactRequest(then: [first, $0]), TransactRequest(then: [first], otherwise: [$0])]
         }
+        let call = CallID(client: 1, number: 1, firstOpen: 1, began: 1)
         return [
             .get: [get], .set: [set], .delete: [delete], .increment: [increment], .touch: [touch],
+            .replicate: [ReplicateRequest(SetRequest(key: key, call: call), shard: 1)],
             .transact: transactions + [TransactRequest(checks: checks)],
             .lock: [LockRequest(key: key, owner: [0x31], ttlMilliseconds: 1000)], .scan: [ScanRequest(prefix: key)],
             .watch: [WatchRequest(key: key), WatchRequest(key: key, isPrefix: true)],

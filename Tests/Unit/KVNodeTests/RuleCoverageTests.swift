@@ -10,12 +10,7 @@ import Testing
             test: "stepsInEtcdAreOneSequence",
             folder: "Tests/Process/KVRegistryTests",
             reason: "the registry performs the compare-and-set, so a node has nothing to disable"
-        ),
-        "S10": (
-            test: "onlyEqualReceiptsOfTheClientsViewCount",
-            folder: "Tests/Unit/KVClientTests",
-            reason: "followers send no receipts yet, so a node has nothing to disable"
-        ),
+        )
     ]
 
     private let root = URL(filePath: #filePath + "/../../../..").standardized

@@ -37,7 +37,7 @@ extension Method {
     /// may call it.
     var namesItsKeys: Bool {
         switch self {
-        case .get, .set, .delete, .increment, .touch, .transact, .lock, .scan, .watch, .run: true
+        case .get, .set, .delete, .replicate, .increment, .touch, .transact, .lock, .scan, .watch, .run: true
         default: false
         }
     }

@@ -37,7 +37,8 @@ final class BatchDecoder {
 
     /// Decodes requests until the decoder's arena is full, and returns how many it decoded: at least one.
     func decode(_ requests: UnsafeBufferPointer<RequestFrame>) -> Int {
-        decoder.reset(firstPayloadBytes: requests[0].payload.count)
+        // A Replicate is unpacked twice: first itself, and then the write inside it.
+        decoder.reset(firstPayloadBytes: requests[0].payload.count * (requests[0].method == .replicate ? 2 : 1))
         var count = 0
         while count < min(requests.count, ServerConnection.batchLimit) {
             let (request, verdict) = access.identify(requests[count])
@@ -57,27 +58,57 @@ final class BatchDecoder {
     @inline(__always)
     private func command(_ request: NodeRequest, _ verdict: AccessControl.Verdict) -> Command {
         if verdict == .denied { return .denied }
-        let mutation: Mutation?
         switch request.method {
         case .get:
             guard let get = decoder.get(request.payload) else { return .refused(.malformed) }
             let key = get.pointee.key.view
             if verdict == .limited, !access.allows(key, to: .read, on: request.connection) { return .denied }
             return locate(key) { .get(get, $0) }
-        case .set: mutation = decoder.set(request.payload).map { .set($0) }
-        case .delete: mutation = decoder.delete(request.payload).map { .delete($0) }
-        case .increment: mutation = decoder.increment(request.payload).map { .increment($0) }
-        case .touch: mutation = decoder.touch(request.payload).map { .touch($0) }
-        case .lock: mutation = decoder.lock(request.payload).map { .lock($0, .unqueued) }
-        case .transact:
-            mutation = decoder.transact(request.payload).map { .transact($0) }
-            if mutation == nil, decoder.isFull { return .refused(.invalid(.longTransaction)) }
+        case .set, .delete, .increment, .touch, .lock, .transact:
+            return write(request.method, request.payload, verdict, on: request.connection)
+        case .replicate: return replicate(request.payload, verdict, on: request.connection)
         case .store: return decoder.store(request.payload).map { .store($0) } ?? .refused(.malformed)
         case .run: return .run
         default: return .cold
         }
+    }
+
+    /// Decodes a replicating client's copy of a write, and checks it like the write itself.
+    @inline(never)
+    private func replicate(_ payload: UnsafeRawBufferPointer, _ verdict: AccessControl.Verdict, on connection: UInt64)
+        -> Command
+    {
+        guard let request = decoder.replicate(payload)?.pointee else { return .refused(.malformed) }
+        let method = Method(rawValue: UInt16(clamping: request.write_method))
+        let command = write(method, request.write.view, verdict, on: connection)
+        guard case .write(let mutation, let target) = command else { return command }
+        guard mutation.options.hasID else { return .refused(.invalid(.notReplicable)) }
+        // The view of another shard may have the same number, and other members.
+        guard target.shard == request.shard else { return .refused(.invalid(.otherShard)) }
+        return .replicate(mutation, shard: target.shard)
+    }
+
+    @inline(__always)
+    private func write(
+        _ method: Method,
+        _ payload: UnsafeRawBufferPointer,
+        _ verdict: AccessControl.Verdict,
+        on connection: UInt64
+    ) -> Command {
+        let mutation: Mutation?
+        switch method {
+        case .set: mutation = decoder.set(payload).map { .set($0) }
+        case .delete: mutation = decoder.delete(payload).map { .delete($0) }
+        case .increment: mutation = decoder.increment(payload).map { .increment($0) }
+        case .touch: mutation = decoder.touch(payload).map { .touch($0) }
+        case .lock: mutation = decoder.lock(payload).map { .lock($0, .unqueued) }
+        case .transact:
+            mutation = decoder.transact(payload).map { .transact($0) }
+            if mutation == nil, decoder.isFull { return .refused(.invalid(.longTransaction)) }
+        default: return .refused(.invalid(.notReplicable))
+        }
         guard let mutation else { return .refused(.malformed) }
-        if verdict == .limited, !mutation.allKeys(satisfy: { access.allows($0, to: .write, on: request.connection) }) {
+        if verdict == .limited, !mutation.allKeys(satisfy: { access.allows($0, to: .write, on: connection) }) {
             return .denied
         }
         return command(mutation, within: settings.limits)

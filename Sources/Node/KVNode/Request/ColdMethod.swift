@@ -87,7 +87,6 @@ struct ColdMethod: Sendable {
         "kv.Kv.GetShardMap": unary { (handler, request: GetShardMapRequest, now) throws(RPCError) in
             try ClusterService(handler.loop).shardMap(request)
         },
-        "kv.Kv.Replicate": unary(.large) { (handler, request: ReplicateRequest, now) in Receipt() },
         "kv.Kv.GetView": unary { (handler, request: GetViewRequest, now) throws(RPCError) in
             try ClusterService(handler.loop).view(request)
         },
@@ -151,7 +150,7 @@ struct ColdMethod: Sendable {
     ]
 
     /// The methods other than writes that are on the hot path, and so need no handler here.
-    private static let hot: Set<Method> = [.get, .store]
+    private static let hot: Set<Method> = [.get, .replicate, .store]
 
     /// Returns the handlers of all methods off the hot path. It traps if a method of the generated service descriptors
     /// has none, which reveals the omission at startup.

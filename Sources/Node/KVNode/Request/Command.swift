@@ -16,6 +16,8 @@ struct Target {
 enum Command {
     case get(UnsafeMutablePointer<Kv__GetRequest>, Target)
     case write(Mutation, Target)
+    /// A replicating client's copy of a write that the primary executes.
+    case replicate(Mutation, shard: Int)
     /// A batch of Redis commands, which is decoded only when it is executed.
     case run
     case store(UnsafeMutablePointer<Kv__StoreRequest>)
@@ -33,7 +35,7 @@ enum Command {
         case .get(let get, _): get.pointee.key.view
         case .write(let mutation, _): mutation.key
         case .elsewhere(let key, _): key
-        case .run, .store, .cold, .refused, .denied: UnsafeRawBufferPointer(start: nil, count: 0)
+        case .replicate, .run, .store, .cold, .refused, .denied: UnsafeRawBufferPointer(start: nil, count: 0)
         }
     }
 
@@ -41,7 +43,7 @@ enum Command {
     var target: Target? {
         switch self {
         case .get(_, let target), .write(_, let target): target
-        case .run, .store, .cold, .refused, .elsewhere, .denied: nil
+        case .replicate, .run, .store, .cold, .refused, .elsewhere, .denied: nil
         }
     }
 }

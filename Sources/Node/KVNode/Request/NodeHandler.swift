@@ -22,6 +22,7 @@ package final class NodeHandler: RequestHandler {
     private let decoder: BatchDecoder
     private let reads: ReadService
     private let writes: WriteService
+    private let receipts: ReceiptService
     private let locks: LockService
     private let runs: RunService
     private let runExecutor: RunExecutor
@@ -52,6 +53,7 @@ package final class NodeHandler: RequestHandler {
         (commands, decodedRequests) = (decoder.decoded, decoder.decodedRequests)
         reads = ReadService(loop, router: router)
         writes = WriteService(loop, router: router)
+        receipts = ReceiptService(loop)
         locks = LockService(loop, writes: writes, router: router, waiting: waiting)
         runExecutor = RunExecutor(node.redis, node.table)
         runs = RunService(loop, executor: runExecutor, writes: writes, router: router)
@@ -133,6 +135,9 @@ package final class NodeHandler: RequestHandler {
         case .write(.lock(let lock, _), let target): refusal = locks.lock(lock, at: target, exchange)
         case .write(let mutation, let target):
             refusal = writes.write(mutation, at: target.place, of: target.shard, exchange)
+        case .replicate(let mutation, let shard):
+            receipts.receive(mutation, of: shard, exchange)
+            refusal = nil
         case .run: refusal = runs.run(exchange)
         case .store(let store): refusal = receiver.receive(store, exchange)
         case .refused(let found): refusal = found
@@ -196,6 +201,7 @@ package final class NodeHandler: RequestHandler {
         commitQuestions.send()
         if let log = node.context.log, log.records.isBusy, log.records.state == .healthy { log.flushSoon() }
         var dueAt = min(flushes?.request(now: now) ?? .max, sender?.send(now: now) ?? .max, responder.dueAt)
+        dueAt = min(dueAt, receipts.checkDeadlines(now: now))
         if let room = waiting.existing { dueAt = min(dueAt, room.dueAt) }
         if loop.hasDueShards { return 0 }
         return dueAt == .max ? .max : Int(dueAt.milliseconds(since: now))
@@ -213,6 +219,7 @@ package final class NodeHandler: RequestHandler {
             sender?.collect(from: &stream, now: now)
             return stream.progress
         }
+        receipts.visit(shard, now: now)
         if isWatched { waiting.existing?.release(shard, by: progress) }
         if isHolding { responder.release(shard, by: progress, now: now) { observer.note($0, of: shard, now: now) } }
     }

@@ -11,6 +11,8 @@ import KVWire
 enum Refusal: Error {
     /// An error in the request itself, regardless of the cluster's state.
     enum Mistake: String {
+        case notReplicable = "Replicate takes a Set, Delete, Increment, Touch, Transact or Lock that has an id"
+        case otherShard = "the key is of another shard: fetch the shard map, and route by its numShards and hashTags"
         case malformedRequestID =
             "request_id must be a UUIDv7, or 32 hexadecimal digits that begin with the time in milliseconds as 12 digits"
         case callWithoutClient = "the field call has no client: leave it out, and set request_id to a new UUIDv7"

@@ -305,6 +305,8 @@ struct ShardStream: ~Copyable {
             tail.skip(to: run.marks.delivered)
         }
         extend(entries, shift: shift, context)
+        // Without a flush to wait for, the receipts for the new entries are due now (S10).
+        if !isDurable { loops.notifyWaiting() }
         raise(to: run.marks)
         return true
     }

@@ -45,24 +45,31 @@ package final class LibraryClient: StoreClient {
         }
     }
 
+    /// Makes any write. If it fails, `done` gets no response, and learns whether the write may have happened.
+    func perform(
+        _ request: some MutationRequest,
+        timeoutMilliseconds: UInt64,
+        _ done: @escaping (MutationResponse?, _ isInDoubt: Bool) -> Void
+    ) {
+        let ended = Done<Result<MutationResponse, CallFailure>> { result in
+            switch result {
+            case .success(let response): done(response, false)
+            case .failure(let failure): done(nil, failure.isIndeterminate)
+            }
+        }
+        client.write(request, timeoutMilliseconds: timeoutMilliseconds) { ended.call($0) }
+    }
+
     package func write(
         _ request: SetRequest,
         isDelete: Bool,
         timeoutMilliseconds: UInt64,
         _ done: @escaping (WriteEnd) -> Void
     ) {
-        let done = Done(call: done)
-        @Sendable func ended(_ result: Result<MutationResponse, CallFailure>) {
-            switch result {
-            case .success(let response):
-                done.call(response.isConditionFailed ? .conditionFailed(response.version) : .done(response.version))
-            case .failure(let failure): done.call(failure.isIndeterminate ? .unknown : .failed)
-            }
-        }
-        if isDelete {
-            client.write(DeleteRequest(like: request), timeoutMilliseconds: timeoutMilliseconds, ended)
-        } else {
-            client.write(request, timeoutMilliseconds: timeoutMilliseconds, ended)
+        let write: any MutationRequest = isDelete ? DeleteRequest(like: request) : request
+        perform(write, timeoutMilliseconds: timeoutMilliseconds) { response, isInDoubt in
+            guard let response else { return done(isInDoubt ? .unknown : .failed) }
+            done(response.isConditionFailed ? .conditionFailed(response.version) : .done(response.version))
         }
     }
 }

@@ -22,7 +22,8 @@ extension Scenario {
     func key(_ number: Int) -> [UInt8] { Array("\(usesRedis ? "{db0}:" : "")k\(number)".utf8) }
 }
 
-/// Callers of counters, transactions, sessions, locks and scans. They know no shards, and ask any node.
+/// Callers of counters, transactions, sessions, locks and scans. They know no shards, and ask any node. In a
+/// history with replicating clients, half of their writes use such a client instead.
 final class SimulatedCalls {
     private enum End {
         case done(MutationResponse)
@@ -39,6 +40,12 @@ final class SimulatedCalls {
     private let watchers: [SimulatedWatcher]
     private let startedAt: UInt64
     private var random: SeededRandom
+    private lazy var replicating = LibraryClient(
+        "caller",
+        cluster: cluster,
+        map: cluster.map ?? scenario.lastMap,
+        replicatesWrites: true
+    )
     private var isStopped = false
     private var underWay = 0
     private var lastName = 0
@@ -394,8 +401,13 @@ final class SimulatedCalls {
                 }
             }
         }
-        name(began: cluster.wall("caller"))
         underWay += 1
+        if !scenario.replicatingClients.isEmpty, Request.method != .run, random.chance(0.5) {
+            return replicating.perform(request, timeoutMilliseconds: 3000) { [self] response, mayHaveHappened in
+                cluster.after(0) { end(response.map(End.done) ?? (mayHaveHappened ? .unknown : .failed)) }
+            }
+        }
+        name(began: cluster.wall("caller"))
         ask()
     }
 
