@@ -13,7 +13,7 @@ PAGES = {
     "redis": ("Redis compatibility", ["redis"]),
     "replication": ("Replication", ["replication", "calls", "copies"]),
     "requests": ("The cost of a request", ["requests", "instructions", "growth", "isolation", "tls", "grpc"]),
-    "storage": ("Memory and disks", ["memory", "expiry", "storage", "durability"]),
+    "storage": ("Memory and disks", ["memory", "expiry", "storage", "durability", "slow-disk"]),
     "clients": ("Clients", ["client", "protection", "grpc-faults"]),
     "faults": ("Failovers and network faults", ["faults", "registry", "network", "stability"]),
     "operations": ("Operations", ["events", "moves", "placement", "containers", "dashboard", "other"]),
