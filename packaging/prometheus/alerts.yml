@@ -61,6 +61,11 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "the disk of {{ $labels.instance }} lacks records"
+      - alert: ShardKVDiskDamaged
+        expr: max by (job, nodes) (shardkv_problem{kind="disk_damaged"})
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.nodes }} has found damage on its disk"
       - alert: ShardKVMapRefused
         expr: shardkv_map_refused == 1
         for: 1m

@@ -45,9 +45,6 @@ struct LinkMonitor: Sendable {
         var isReturn = false
         var isNewProcess = false
         var hasNewCondition = false
-        /// How far the node's wall clock is ahead, in milliseconds. It is set only when the skew first exceeds the
-        /// tolerance.
-        var wrongClock: Int64?
     }
 
     private struct Link {
@@ -65,7 +62,6 @@ struct LinkMonitor: Sendable {
         var knownChange: UInt64 = 0
         var condition = Condition()
         var capacity = Capacity()
-        var clockAhead: Int64 = 0
         var row = Row()
 
         /// When the peer's last heartbeat arrived.
@@ -88,8 +84,6 @@ struct LinkMonitor: Sendable {
         var heardAt: MonotonicTime { max(contactAt, knownSince) }
     }
 
-    /// The clock skew between nodes above which a warning is reported, in milliseconds.
-    static let clockTolerance: UInt64 = 2000
     /// Padding that makes a heartbeat exceed even a jumbo frame, to detect links that lose only large packets.
     private static let padding = [UInt8](repeating: 0, count: 9000)
     /// The minimum response delay at which a peer counts as slow. Its delay must also be at least four times the median
@@ -254,9 +248,7 @@ struct LinkMonitor: Sendable {
         return links[index].process
     }
 
-    mutating func heartbeatAnswered(_ node: String, sentAt: MonotonicTime, _ answer: HeartbeatResponse, wall: WallTime)
-        -> News
-    {
+    mutating func heartbeatAnswered(_ node: String, sentAt: MonotonicTime, _ answer: HeartbeatResponse) -> News {
         let index = add(node)
         // A late response is a sign of packet loss, which TCP hides by retransmitting.
         let isLate = !hasPaused(since: sentAt) && now >= sentAt + times.heartbeat
@@ -290,11 +282,6 @@ struct LinkMonitor: Sendable {
             diskFails: answer.diskFails
         )
         news.hasNewCondition = exchange(&link.condition, with: condition) != condition
-
-        let middle = wall.earlier(by: now.milliseconds(since: sentAt) / 2)
-        let ahead = Int64(clamping: answer.wallMilliseconds) &- Int64(clamping: middle.milliseconds)
-        let wasRight = exchange(&link.clockAhead, with: ahead).magnitude <= Self.clockTolerance
-        if wasRight, ahead.magnitude > Self.clockTolerance { news.wrongClock = ahead }
         return news
     }
 
@@ -381,9 +368,6 @@ struct LinkMonitor: Sendable {
     func isStarting(_ node: String) -> Bool {
         self[node].map { $0.contactAt == .zero && $0.requestReceivedAt > .zero && !$0.isLost } ?? false
     }
-
-    /// How far the peer's wall clock is ahead of this node's, in milliseconds, or nil if it has never answered.
-    func clockAhead(of node: String) -> Int64? { self[node].flatMap { $0.contactAt > .zero ? $0.clockAhead : nil } }
 
     func statuses(_ roster: Roster, of isChosen: (String) -> Bool) -> [PeerStatus] {
         links.filter { isChosen($0.node) }.map { link in

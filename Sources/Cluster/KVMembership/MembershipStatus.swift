@@ -85,11 +85,10 @@ package struct MembershipStatus: Sendable {
 
     /// How long another node's disk has lately taken to flush durable writes.
 
-    /// How far the peer's wall clock is ahead of this node's, in milliseconds, or nil if it has never answered.
-    package func clockAhead(of node: String) -> Int64? { links.clockAhead(of: node) }
-
-    /// The clock skew between nodes above which a warning is reported, in milliseconds.
-    package static var clockTolerance: UInt64 { LinkMonitor.clockTolerance }
+    /// The other nodes of the shard map that have ever started, or nil before the first map.
+    package var registeredPeers: [String]? {
+        roster.map?.nodes.keys.filter { $0 != roster.node && roster.registrations[$0] != nil }
+    }
 
     // MARK: Shards
 

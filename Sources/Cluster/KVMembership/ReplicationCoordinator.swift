@@ -372,11 +372,10 @@ package struct ReplicationCoordinator: Sendable {
     }
 
     private mutating func take(_ answer: HeartbeatResponse, from name: String, sentAt: MonotonicTime) {
-        let (now, wall) = (now, known.wall)
-        let news = known.links.heartbeatAnswered(name, sentAt: sentAt, answer, wall: wall)
+        let now = now
+        let news = known.links.heartbeatAnswered(name, sentAt: sentAt, answer)
         if news.isFirstContact { markAll() } else if news.isNewProcess || news.hasNewCondition { markShards(of: name) }
         if news.isReturn { cancelWriteOffs(of: name) }
-        if let ahead = news.wrongClock { emit(.report(.clockDiffers(node: name, milliseconds: ahead))) }
         for entry in answer.views where known.roster.incarnation > 0 {
             take(RegistryEntry(key: entry.key, value: entry.value, revision: entry.revision))
         }
@@ -396,7 +395,6 @@ package struct ReplicationCoordinator: Sendable {
             isGranted: false,
             views: [],
             change: changeCount,
-            wallMilliseconds: known.wall.milliseconds,
             hasRoom: true
         )
         (response.isLeaving, response.padding) = (known.isLeaving, request.padding)

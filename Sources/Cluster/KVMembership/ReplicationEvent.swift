@@ -26,6 +26,8 @@ package enum ReplicationEvent: Sendable, Hashable {
     /// This node's disk is failing to store records. The text is the system's error message.
     case diskFails(String)
     case diskWell
+    /// A file of this running node is damaged. The text says where.
+    case diskDamaged(String)
     case memoryFull(limitBytes: Int)
 }
 

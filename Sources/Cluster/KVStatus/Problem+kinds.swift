@@ -33,6 +33,7 @@ extension Problem {
         // Resources and configuration.
         case diskFails = "disk_fails"
         case diskBehind = "disk_behind"
+        case diskDamaged = "disk_damaged"
         case memoryFull = "memory_full"
         case overloaded
         case oneCopyLeft = "one_copy_left"
@@ -40,6 +41,7 @@ extension Problem {
         case fileRefused = "file_refused"
         case certificateExpires = "certificate_expires"
         case clockDiffers = "clock_differs"
+        case noAgreedTime = "no_agreed_time"
         case redisLimit = "redis_limit"
 
         // Risks from a further failure, and the placement of replicas.
@@ -81,7 +83,7 @@ extension Problem {
             .warning,
             about: .shards,
             shards: shards,
-            "writes with a request_id are refused for \(seconds) s more, because a server's clock has gone back",
+            "writes with a request_id are refused for \(seconds) s more, because a server's clock was ahead",
             remedy: "correct the servers' clocks"
         )
     }
@@ -274,6 +276,16 @@ extension Problem {
         )
     }
 
+    package static func diskDamaged(at node: String, _ fault: String, isRepaired: Bool) -> Problem {
+        Problem(
+            .diskDamaged,
+            isRepaired ? .notice : .warning,
+            nodes: [node],
+            "\(node) has found damage on its disk (\(fault)), and \(isRepaired ? "has rewritten" : "will rewrite") its files",
+            remedy: "check that disk, and replace it if this happens again"
+        )
+    }
+
     package static func diskStalls(at node: String, seconds: UInt64) -> Problem {
         Problem(
             .diskBehind,
@@ -288,17 +300,37 @@ extension Problem {
 // MARK: Clocks
 
 extension Problem {
-    /// - Parameter nodes: the node whose clock is wrong, or two nodes that disagree if it is unclear which is wrong.
-    package static func clockDiffers(_ nodes: [String], limitSeconds: Int64) -> Problem {
-        let what =
-            nodes.count == 1
-            ? "the clock of \(nodes[0]) differs from the other nodes'" : "the clocks of \(nodes.listed) differ"
-        return Problem(
+    package static func clockDiffers(_ node: String, limitSeconds: Int64) -> Problem {
+        Problem(
             .clockDiffers,
             .warning,
+            nodes: [node],
+            "the clock of \(node) differs from the other nodes' by more than \(limitSeconds) s",
+            remedy: "set it (NTP)"
+        )
+    }
+
+    /// - Parameter nodes: the nodes of which any may have a wrong clock.
+    package static func noAgreedTime(_ nodes: [String]) -> Problem {
+        let cause = nodes.count == 1 ? "the clock of \(nodes[0]) has jumped" : "the clocks of \(nodes.listed) differ"
+        return Problem(
+            .noAgreedTime,
+            .warning,
             nodes: nodes,
-            "\(what) by more than \(limitSeconds) s",
-            remedy: "set \(nodes.count == 1 ? "it" : "them") (NTP)"
+            "\(cause), and no majority of the nodes agrees on the time: values may expire late, and request ids may "
+                + "be refused",
+            remedy: "set the clocks (NTP), and start the nodes that are down"
+        )
+    }
+
+    package static func deadlinesAwaitClocks(at node: String) -> Problem {
+        Problem(
+            .noAgreedTime,
+            .notice,
+            nodes: [node],
+            "no majority of the nodes' clocks tells \(node) for how long it was stopped, so its values expire that "
+                + "much later",
+            remedy: "set the clocks (NTP), and start the nodes that are down"
         )
     }
 }

@@ -21,6 +21,8 @@ struct Catalog: Sendable {
     /// The files reserved for the running checkpoint. The log must not use them, because only a finished checkpoint can
     /// free the log's disk space.
     private var checkpointSpares: [String] = []
+    /// The files in which damage was found. They are never recycled, because their sectors may be bad.
+    private var damaged: Set<String> = []
     private var nextNumber: UInt64
     /// Whether `manifest` is the one on the disk.
     private(set) var isCommitted = false
@@ -60,8 +62,46 @@ struct Catalog: Sendable {
         return manifest.files.lazy.map(\.name).first { !names.contains($0) }
     }
 
+    mutating func noteDamage(in name: String) { damaged.insert(name) }
+
+    func isDamaged(_ name: String) -> Bool { damaged.contains(name) }
+
+    /// Whether the manifest lists a file that is damaged or missing.
+    var hasDamage: Bool {
+        manifest.damagedShards != .empty || !damaged.isEmpty && manifest.files.contains { damaged.contains($0.name) }
+    }
+
+    /// Compares both copies of the manifest with the one in memory. After a difference, the next flush rewrites them.
+    mutating func verifyManifest() -> LogFault? {
+        guard isCommitted, let names = try? disk.names() else { return nil }
+        let expected = Array(manifest.text.utf8)
+        for name in Manifest.names {
+            if names.contains(name) {
+                guard let file = try? disk.open(name, room: nil),
+                    var window = try? FileWindow(file, bytes: expected.count)
+                else { continue }
+                file.evict(expected.indices)
+                if window.bytes(at: 0, count: window.size)?.elementsEqual(expected) == true { continue }
+            }
+            isCommitted = false
+            return .damaged(file: name, bytes: expected.indices)
+        }
+        return nil
+    }
+
+    /// Checks that the files are listed in replay order, and that none has two uses.
+    func checkInvariants() {
+        for (file, next) in zip(manifest.files, manifest.files.dropFirst()) {
+            precondition(file.kind == next.kind ? file.number < next.number : next.kind == .log, "files are in order")
+            precondition(!file.isProvisional || next.isProvisional, "no valid file follows a provisional one")
+        }
+        let names = manifest.files.map(\.name) + spares + checkpointSpares + dropped
+        precondition(Set(names).count == names.count, "a file is either valid, spare or obsolete")
+    }
+
     /// Replaces both copies of the manifest. A power cut leaves the old one or the new one.
     mutating func commit() throws(DiskError) {
+        checkInvariants()
         lastStep += 1
         manifest.step = lastStep
         let bytes = Array(manifest.text.utf8)
@@ -187,12 +227,12 @@ struct Catalog: Sendable {
         if let name = dropped.first {
             let isLog = FileName(name)?.kind == .log
             let wanted = isLog && fullness == nil ? Self.maxSpares : reservedSegments + 1
-            if spares.count < wanted {
+            if spares.count < wanted, !damaged.contains(name) {
                 try recycle(name, at: isLog ? 0 : spares.count)
             } else {
                 try disk.remove(name)
             }
-            dropped.removeFirst()
+            damaged.remove(dropped.removeFirst())
             try disk.flushNames()
         } else {
             try fillReserve()

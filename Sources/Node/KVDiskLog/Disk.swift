@@ -36,9 +36,14 @@ package protocol DiskFile: Sendable {
     /// Makes all earlier writes durable, like `fdatasync`. After an error, the data written since the last flush may
     /// never reach the disk, even if a later flush succeeds.
     func flush() throws(DiskError)
+
+    /// Drops a flushed range from the system's cache, so that the next read of it reaches the device.
+    func evict(_ range: Range<Int>)
 }
 
 extension DiskFile {
+    package func evict(_ range: Range<Int>) {}
+
     func write(_ bytes: [UInt8], at position: Int) throws(DiskError) {
         try bytes.span.bytes.withUnsafeBytes { (buffer) throws(DiskError) in try write([buffer], at: position) }
     }

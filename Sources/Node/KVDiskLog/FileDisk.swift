@@ -148,6 +148,15 @@ private final class SystemFile: DiskFile {
         if fstat(descriptor, &status) == 0, status.st_nlink == 0 { throw DiskError("flush \(name)", "it was removed") }
     }
 
+    func evict(_ range: Range<Int>) {
+        // The kernel keeps each folio (a run of pages of up to 2 MiB) that the range covers only in part.
+        let mask = 2 << 20 - 1
+        let (start, end) = (range.lowerBound & ~mask, (range.upperBound + mask) & ~mask)
+        posix_fadvise(descriptor, off_t(start), off_t(end - start), POSIX_FADV_DONTNEED)
+        // Pages that the kernel reads ahead would only be evicted again.
+        posix_fadvise(descriptor, 0, 0, POSIX_FADV_RANDOM)
+    }
+
     /// The maximum number of buffers in one `pwritev` call (`IOV_MAX`).
     private static let maxVectors = 1024
 }

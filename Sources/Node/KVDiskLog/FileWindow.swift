@@ -1,4 +1,4 @@
-/// A buffered reader for a file. Unreadable pages are returned as zeros, so that they fail their checksums.
+/// A buffered reader for a file. It returns unreadable pages as zeros, and remembers them.
 struct FileWindow: ~Copyable {
     private let file: any DiskFile
     /// The size of the file, in bytes.
@@ -6,14 +6,19 @@ struct FileWindow: ~Copyable {
     private var buffer: UnsafeMutableRawBufferPointer
     /// The part of the file that is in the buffer.
     private var present = 0..<0
+    /// The errors of the pages that could not be read, by page number.
+    private var errors: [Int: DiskError] = [:]
 
-    private static let usualBytes = 1 << 20
-    private static let pageBytes = 4096
+    /// More unreadable pages than this are the fault of the device or its connection, and not of a few sectors.
+    private static let maxBadPages = 16
+    private static let attempts = 3
+    static let usualBytes = 1 << 20
+    static let pageBytes = 4096
 
-    init(_ file: any DiskFile) throws(DiskError) {
+    init(_ file: any DiskFile, bytes: Int = usualBytes) throws(DiskError) {
         self.file = file
         size = try file.size()
-        buffer = .allocate(byteCount: Self.usualBytes, alignment: Self.pageBytes)
+        buffer = .allocate(byteCount: bytes, alignment: Self.pageBytes)
     }
 
     deinit { buffer.deallocate() }
@@ -26,6 +31,16 @@ struct FileWindow: ~Copyable {
         return UnsafeRawBufferPointer(rebasing: buffer[start..<(start + count)])
     }
 
+    /// Whether a read of a part of this range has failed.
+    func hasFailed(in range: Range<Int>) -> Bool {
+        errors.keys.contains { range.overlaps($0 * Self.pageBytes..<($0 + 1) * Self.pageBytes) }
+    }
+
+    /// A read error that bad sectors do not explain: many pages have failed, or no later page could be read.
+    var outage: DiskError? {
+        errors.count > Self.maxBadPages ? errors.values.first : errors[(size - 1) / Self.pageBytes]
+    }
+
     private mutating func read(_ position: Int, _ count: Int) {
         let start = position & ~(Self.pageBytes - 1)
         if position + count - start > buffer.count {
@@ -34,14 +49,24 @@ struct FileWindow: ~Copyable {
         }
         present = start..<min(size, start + buffer.count)
         let target = UnsafeMutableRawBufferPointer(rebasing: buffer[..<present.count])
-        if (try? file.read(into: target, at: start)) == present.count { return }
+        if errors.isEmpty, (try? file.read(into: target, at: start)) == present.count { return }
         for offset in stride(from: 0, to: present.count, by: Self.pageBytes) {
             let page = UnsafeMutableRawBufferPointer(
                 rebasing: target[offset..<min(offset + Self.pageBytes, present.count)]
             )
-            if (try? file.read(into: page, at: start + offset)) != page.count {
-                page.initializeMemory(as: UInt8.self, repeating: 0)
-            }
+            // A page that has failed stays unreadable, so that all passes over the file see the same bytes.
+            let number = (start + offset) / Self.pageBytes
+            if errors[number] == nil { errors[number] = fill(page, at: start + offset) }
+            if errors[number] != nil { page.initializeMemory(as: UInt8.self, repeating: 0) }
         }
+    }
+
+    /// Reads one page, and returns the error if no attempt succeeds.
+    private func fill(_ page: UnsafeMutableRawBufferPointer, at position: Int) -> DiskError? {
+        var failure = DiskError("read a file", "it has become shorter")
+        for _ in 0..<Self.attempts {
+            do { if try file.read(into: page, at: position) == page.count { return nil } } catch { failure = error }
+        }
+        return failure
     }
 }

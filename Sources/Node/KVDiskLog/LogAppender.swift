@@ -28,26 +28,28 @@ package final class LogAppender: Sendable {
     ///
     /// Store the record in its table before appending it. Otherwise a checkpoint that begins between the two steps
     /// could miss the record.
-    package func append(_ record: LogRecord) {
+    /// - Parameter shard: the record's shard. Without it, damage to the record counts as damage to all shards.
+    package func append(_ record: LogRecord, of shard: Int? = nil) {
         let header = RecordHeader(record)
         queue.withLock { queue in
             guard signals.takesRecords else { return }
             while queue.current?.append(header, key: record.key, value: record.value) != true {
                 guard beginFrame(&queue, for: header.maxRecordBytes) else { return }
             }
+            queue.current?.include(shard)
         }
     }
 
     package func append(_ event: ShardEvent, of shard: Int) {
-        append(together: CollectionOfOne(.shard(shard, event)))
+        append(together: CollectionOfOne(.shard(shard, event)), of: shard)
     }
 
     /// Appends one entry. This non-generic form saves callers in other modules the lookup of type metadata.
-    package func append(entry: LogEntry) { append(together: CollectionOfOne(entry)) }
+    package func append(entry: LogEntry, of shard: Int) { append(together: CollectionOfOne(entry), of: shard) }
 
     /// Copies entries into one frame, so that the disk has all of them or none. In all other respects it behaves like
-    /// `append(_:)`.
-    package func append(together entries: some Collection<LogEntry>) {
+    /// `append(_:of:)`.
+    package func append(together entries: some Collection<LogEntry>, of shard: Int? = nil) {
         // Allow 8 extra bytes for each record, because a frame includes its padding when it checks for room.
         let bytes = entries.reduce(0) { $0 + $1.withParts { header, _, _ in header.maxRecordBytes + 8 } }
         queue.withLock { queue in
@@ -55,8 +57,15 @@ package final class LogAppender: Sendable {
             guard signals.takesRecords, bytes <= room || beginFrame(&queue, for: bytes), let frame = queue.current
             else { return }
             for entry in entries { entry.withParts { _ = frame.append($0, key: $1, value: $2) } }
+            frame.include(shard)
         }
     }
+
+    /// Makes the next entry begin a new frame, so that damage to the earlier entries does not affect it.
+    package func endFrame() { queue.withLock { closeFrame(&$0) } }
+
+    /// The bytes of the full frames that the writing thread has not taken yet.
+    var waitingBytes: Int { queue.withLock { $0.full.reduce(0) { $0 + $1.size } } }
 
     /// Starts a new frame. If too much data is already buffered, it interrupts the log and returns false.
     private func beginFrame(_ queue: inout Queue, for bytes: Int) -> Bool {

@@ -15,6 +15,8 @@ final class LogNotes: Sendable {
         var notes: [String: Note]
         var lastNumber: UInt64
         var unwritten: Set<String> = []
+        /// The notes that were new in the last frame. The next one repeats them, in case that frame gets damaged.
+        var writtenOnce: Set<String> = []
     }
 
     private let state: Mutex<State>
@@ -33,11 +35,12 @@ final class LogNotes: Sendable {
         }
     }
 
-    /// Returns a frame with all notes, or with only those set since the last call. Returns nil if there are none.
+    /// Returns a frame with all notes, or with those that were set lately. Returns nil if there are none.
     func takeFrame(all: Bool) -> Frame? {
         state.withLock { state in
-            let names = all ? Array(state.notes.keys) : Array(state.unwritten)
-            state.unwritten = []
+            guard all || !state.unwritten.isEmpty else { return nil }
+            let names = all ? Set(state.notes.keys) : state.unwritten.union(state.writtenOnce)
+            (state.writtenOnce, state.unwritten) = (all ? names : state.unwritten, [])
             if names.isEmpty { return nil }
             let records = names.sorted().map { name in
                 let note = state.notes[name]!

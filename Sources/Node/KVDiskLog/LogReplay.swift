@@ -15,6 +15,7 @@ package final class LogReplay: Sendable {
         var next = 0
         var outcomes: [SegmentReader.Outcome?]
         var faults: [LogFault]
+        var damagedShards: ShardMask
         var notes: [String: LogNotes.Note] = [:]
     }
 
@@ -42,7 +43,8 @@ package final class LogReplay: Sendable {
         state = Mutex(
             State(
                 outcomes: .init(repeating: nil, count: manifest.files.count),
-                faults: isUnfinished ? [.unfinishedBackup] : manifest.isDamaged ? [.earlierDamage] : []
+                faults: isUnfinished ? [.unfinishedBackup] : manifest.damagedShards == .empty ? [] : [.earlierDamage],
+                damagedShards: isUnfinished ? .all : manifest.damagedShards
             )
         )
     }
@@ -70,18 +72,26 @@ package final class LogReplay: Sendable {
         let file = manifest.files[index]
         var faults: [LogFault] = []
         var outcome: SegmentReader.Outcome?
+        var damagedShards = ShardMask.all
         do {
             let opened = try disk.open(file.name, room: nil)
             var reader = try SegmentReader(opened, file, ablations: configuration.ablations)
-            if reader.header() != file.header(of: manifest.identity) {
+            let hasHeader = reader.header() == file.header(of: manifest.identity)
+            if !hasHeader {
                 faults.append(.damaged(file: file.name, bytes: 0..<SegmentHeader.size))
             }
             // Compare an unsealed file's size with its preallocated size. Otherwise a truncated file would look like
             // one to which fewer records were written.
             let size = try opened.size()
-            if file.end == nil, size < file.room { faults.append(.truncated(file: file.name, bytes: size)) }
+            let isTruncated = file.end == nil && size < file.room
+            if isTruncated { faults.append(.truncated(file: file.name, bytes: size)) }
             let result = reader.read(body)
             faults += result.damaged.map { .damaged(file: file.name, bytes: $0) }
+            if let error = result.outage { faults.append(.unreadable(error)) }
+            // The header has no entries, and a valid frame proves as well that this is the right file.
+            if !isTruncated, hasHeader || result.hasValidFrame || file.end != nil {
+                damagedShards = result.damagedShards
+            }
             outcome = result
         } catch {
             faults.append(.unreadable(error))
@@ -89,6 +99,7 @@ package final class LogReplay: Sendable {
         state.withLock { state in
             state.outcomes[index] = outcome
             state.faults += faults
+            state.damagedShards.formUnion(damagedShards)
             for (name, note) in outcome?.notes ?? [:] { state.notes.keepNewest(name, note) }
         }
         return true
@@ -98,6 +109,7 @@ package final class LogReplay: Sendable {
     package var report: ReplayReport {
         state.withLock { state in
             var report = ReplayReport(identity: manifest.identity, faults: state.faults, wasClosed: manifest.isClosed)
+            report.damagedShards = state.damagedShards
             for (file, outcome) in zip(manifest.files, state.outcomes) {
                 guard let outcome else { continue }
                 report.files.append(
@@ -118,25 +130,28 @@ package final class LogReplay: Sendable {
 
     /// Opens the write-ahead log for appending. All files must have been loaded.
     /// - Parameter now: the time in milliseconds, on the same clock as for `RecordLog.flush`.
-    /// - Throws: if the directory is not writable, or an existing file could not be opened.
+    /// - Throws: if the directory is not writable, or an existing file could not be read.
     package func start(now: UInt64) throws(DiskError) -> RecordLog {
         let names = try disk.names()
         var manifest = manifest
-        // Refuse to start if an existing file could not be opened. It may be intact, and the next checkpoint would
+        // Refuse to start if an existing file could not be read. It may be intact, and the next checkpoint would
         // delete it.
         for case (let file, nil) in zip(manifest.files, state.withLock { $0.outcomes }) where names.contains(file.name)
         {
             throw DiskError("read \(file.name)", "check its owner and mode, or move it away to start without it")
         }
+        if let error = state.withLock({ $0.outcomes.compactMap { $0?.outage }.first }) {
+            throw DiskError(error.action, "\(error.reason): repair the disk, or move the file away to start without it")
+        }
         // Rewrite and flush the tail of each unsealed file. A killed process may have left writes there unflushed; they
         // have just been replayed, so a power cut must not lose them.
         for case (let file, let outcome?) in zip(manifest.files, state.withLock { $0.outcomes }) where file.end == nil {
-            try disk.open(file.name, room: 0).writeAgain(outcome.flushed..<outcome.end)
+            for range in outcome.unconfirmed { try disk.open(file.name, room: 0).writeAgain(range) }
         }
         state.withLock { state in
             precondition(state.next > manifest.files.count, "the log starts before all files are loaded")
             manifest.isClosed = false
-            if !state.faults.isEmpty { manifest.isDamaged = true }
+            manifest.damagedShards = state.damagedShards
             for (index, outcome) in state.outcomes.enumerated() {
                 if let outcome { manifest.files[index].end = outcome.end }
             }
@@ -155,7 +170,12 @@ package final class LogReplay: Sendable {
             ablations: configuration.ablations
         )
         return RecordLog(
-            writer: try LogWriter(catalog: catalog, notes: notes, signals: signals),
+            writer: try LogWriter(
+                catalog: catalog,
+                notes: notes,
+                signals: signals,
+                faults: state.withLock { $0.faults }
+            ),
             notes: notes,
             now: now
         )

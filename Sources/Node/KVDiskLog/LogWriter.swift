@@ -20,13 +20,16 @@ struct LogWriter: Sendable {
     private var reasonForGap: String?
     /// Whether new log files follow dropped records, and so become valid only with the running checkpoint.
     private var isProvisional = false
+    private var found = DamageReport()
 
     /// Creates the writer, and opens a new log file.
-    init(catalog: Catalog, notes: LogNotes, signals: LogSignals) throws(DiskError) {
+    /// - Parameter faults: what was wrong when the directory was read.
+    init(catalog: Catalog, notes: LogNotes, signals: LogSignals, faults: [LogFault]) throws(DiskError) {
         self.catalog = catalog
         self.notes = notes
         self.signals = signals
-        if catalog.manifest.isDamaged {
+        for fault in faults { note(fault) }
+        if catalog.manifest.damagedShards != .empty {
             reasonForGap = "records were missing when the data directory was read"
             signals.interrupt()
         }
@@ -37,11 +40,13 @@ struct LogWriter: Sendable {
     // MARK: Writing
 
     /// Writes and flushes all appended records as one group commit.
+    /// - Parameter confirms: whether to confirm the last flush if there is nothing else to write.
     /// - Throws: if the disk fails. Unwritten records are kept for the next attempt, unless they exceed the buffer
     ///   limit.
-    mutating func flush(_ appenders: [LogAppender]) throws(DiskError) {
+    mutating func flush(_ appenders: [LogAppender], confirms: Bool = false) throws(DiskError) {
         if let changes = notes.takeFrame(all: false) { pending.append(changes) }
         for appender in appenders { pending += appender.take() }
+        if confirms { confirmLastFlush() }
         do {
             do {
                 try writePending(appenders)
@@ -51,6 +56,8 @@ struct LogWriter: Sendable {
                 try writePending(appenders)
             }
             failure = nil
+            precondition(pending.isEmpty, "a flush leaves no record behind")
+            precondition(signals.hasGap || catalog.isCommitted, "the manifest on disk lists each flushed record's file")
         } catch {
             closeSegment()
             failure = error
@@ -59,6 +66,13 @@ struct LogWriter: Sendable {
             if isTooMuch || signals.isInterrupted { dropRecords(appenders, because: error) }
             throw error
         }
+    }
+
+    /// Adds an empty frame to a log that has fallen idle. It says that the last records were flushed, so that damage to
+    /// them cannot be mistaken for a torn write.
+    private mutating func confirmLastFlush() {
+        guard pending.isEmpty, let segment, segment.endsWithRecords else { return }
+        pending.append(Frame(capacity: FrameHeader.size, owner: nil))
     }
 
     private mutating func writePending(_ appenders: [LogAppender]) throws(DiskError) {
@@ -167,14 +181,71 @@ struct LogWriter: Sendable {
 
     /// Does one step of background work. Returns whether there is more to do.
     mutating func tidy() -> Bool {
-        if !catalog.manifest.isDamaged, let name = catalog.missingFile {
+        if catalog.manifest.damagedShards != .all, let name = catalog.missingFile {
             // The missing file may be the open segment.
             closeSegment()
-            catalog.manifest.isDamaged = true
+            catalog.manifest.damagedShards = .all
+            note(.unreadable(DiskError("open \(name)", "it was removed")))
             reasonForGap = "its file \(name) was removed"
             signals.interrupt()
         }
         return (try? catalog.tidy()) ?? false
+    }
+}
+
+// MARK: Damage
+extension LogWriter {
+    var damage: DamageReport {
+        var report = found
+        report.isRepaired = !catalog.hasDamage
+        return report
+    }
+
+    /// Verifies the manifest, and returns the files to scrub, each with the end of its flushed part.
+    mutating func beginScrub() -> [Manifest.File] {
+        if let fault = catalog.verifyManifest() { note(fault) }
+        var files = catalog.manifest.files
+        if let segment { files[files.count - 1].end = segment.end }
+        return files.filter { !catalog.isDamaged($0.name) }
+    }
+
+    /// Takes the result of a step of the scrubber. The log carries on after a fault, until a checkpoint replaces the
+    /// file.
+    mutating func noteScrubbed(bytes: Int, fault: LogFault?) {
+        found.scrubbedBytes += bytes
+        guard let fault, catalog.manifest.files.contains(where: { $0.name == fault.file }) else { return }
+        // A checkpoint keeps the file that is open when it begins.
+        if segment?.name == fault.file { closeSegment() }
+        note(fault)
+    }
+
+    private mutating func note(_ fault: LogFault) {
+        (found.count, found.newest) = (found.count + 1, fault)
+        if let name = fault.file { catalog.noteDamage(in: name) }
+    }
+}
+
+// MARK: Invariants
+extension LogWriter {
+    /// Checks the invariants that take constant time, and that hold while other threads append.
+    func checkState() {
+        let last = catalog.manifest.files.last
+        if let segment {
+            precondition(last?.number == segment.header.number && last?.end == nil, "the open file is listed last")
+            precondition(!catalog.manifest.isClosed, "a closed log has no open file")
+        }
+        precondition(isProvisional || last?.isProvisional != true, "provisional files end with their checkpoint")
+        guard !signals.hasGap else { return }
+        precondition(!isProvisional, "no record is durable in a provisional file")
+        precondition(catalog.manifest.damagedShards == .empty, "no record is durable while a replay would discard it")
+    }
+
+    /// Checks that each buffered frame is counted once. No thread may append meanwhile.
+    func checkBuffers(_ appenders: [LogAppender]) {
+        var bytes = 0
+        for frame in pending where frame.owner != nil { bytes += frame.size }
+        for appender in appenders { bytes += appender.waitingBytes }
+        precondition(bytes == signals.bufferedBytes.load(ordering: .relaxed), "each buffered frame is counted once")
     }
 }
 
@@ -218,7 +289,7 @@ extension LogWriter {
         if log[0].number == start.segment { log[0].start = start.position }
         for index in log.indices { log[index].isProvisional = false }
         catalog.manifest.files = files + log
-        catalog.manifest.isDamaged = false
+        catalog.manifest.damagedShards = .empty
         do {
             try catalog.commitBeforeDeletion()
         } catch {

@@ -27,8 +27,8 @@ struct Manifest: Sendable {
     var identity: LogIdentity
     /// The valid files in replay order: those of the checkpoint, then those of the log.
     var files: [File] = []
-    /// Whether a file was found damaged or missing, and no checkpoint has replaced it yet.
-    var isDamaged = false
+    /// The shards that have lost entries in a damaged or missing file, until a checkpoint replaces that file.
+    var damagedShards = ShardMask.empty
     /// Whether the log was closed cleanly, and so holds every record that the process had in memory.
     var isClosed = false
 
@@ -37,7 +37,7 @@ struct Manifest: Sendable {
 
     /// Two files with the same content, so that damage to one of them does no harm.
     static let names = ["manifest", "manifest.copy"]
-    static let format = 4
+    static let format = 5
 
     init(identity: LogIdentity) {
         self.identity = identity
@@ -48,7 +48,7 @@ struct Manifest: Sendable {
             shardkv data format \(Self.format)
             cluster \(identity.cluster)
             node \(identity.node)
-            step \(step) \(isClosed ? "closed" : "open") \(isDamaged ? "damaged" : "whole")
+            step \(step) \(isClosed ? "closed" : "open") damaged \(damagedShards.text)
 
             """
         for file in files where !file.isProvisional {
@@ -77,10 +77,11 @@ struct Manifest: Sendable {
         guard lines.count >= 3, lines[0].hasPrefix("cluster "), lines[1].hasPrefix("node ") else { return nil }
         identity = LogIdentity(cluster: String(lines[0].dropFirst(8)), node: String(lines[1].dropFirst(5)))
         let state = lines[2].split(separator: " ")
-        guard state.count == 4, state[0] == "step", let step = Int(state[1]) else { return nil }
+        guard state.count == 5, state[0] == "step", let step = Int(state[1]), let shards = ShardMask(text: state[4])
+        else { return nil }
         self.step = step
         isClosed = state[2] == "closed"
-        isDamaged = state[3] != "whole"
+        damagedShards = shards
         for line in lines[3...] {
             guard let file = File(line: line) else { return nil }
             files.append(file)

@@ -3,7 +3,7 @@ import Synchronization
 /// A node's records on disk: a write-ahead log, and checkpoints that keep it short. docs/log.md describes it.
 ///
 /// It has no thread and reads no clock. Event loops append, and never wait for the disk. One thread calls `flush`, at
-/// least once a second, and `tidy` when it has time.
+/// least once a second, and `tidy` and `scrub` when it has time.
 package final class RecordLog: Sendable {
     package struct Configuration: Sendable {
         /// The size of the files.
@@ -48,6 +48,13 @@ package final class RecordLog: Sendable {
     private let lastLogBytes = Atomic(0)
     private let lastCheckpointBytes = Atomic(0)
     private let flushedAt: Atomic<UInt64>
+    private let lastDamage: Mutex<DamageReport>
+    private let scrubber: Mutex<Scrubber>
+    private let disk: any Disk
+    private let identity: LogIdentity
+
+    /// After this long without a flush the log counts as idle, so an extra write is unlikely to delay a record.
+    private static let idleMilliseconds: UInt64 = 100
 
     init(writer: consuming LogWriter, notes: LogNotes, now: UInt64) {
         segmentBytes = writer.catalog.segmentBytes
@@ -56,6 +63,10 @@ package final class RecordLog: Sendable {
         self.notes = notes
         lastState = Mutex(writer.state)
         flushedAt = Atomic(now)
+        lastDamage = Mutex(writer.damage)
+        scrubber = Mutex(Scrubber(now: now))
+        disk = writer.catalog.disk
+        identity = writer.catalog.manifest.identity
         self.writer = Mutex(writer)
     }
 
@@ -79,6 +90,9 @@ package final class RecordLog: Sendable {
     /// before that flush are on disk.
     package var hasGap: Bool { signals.hasGap }
 
+    /// The damage that this process has found. Reading it never waits for the disk.
+    package var damage: DamageReport { lastDamage.withLock { $0 } }
+
     /// - Parameter now: the time in milliseconds, on the same clock as for `flush`.
     package func backlog(now: UInt64) -> Backlog {
         let flushed = flushedAt.load(ordering: .relaxed)
@@ -98,8 +112,9 @@ package final class RecordLog: Sendable {
     /// - Returns: false if the disk failed (`state` has the reason). The next call tries again.
     @discardableResult
     package func flush(now: UInt64) -> Bool {
+        let isIdle = backlog(now: now).milliseconds >= Self.idleMilliseconds
         do {
-            try write { (writer, appenders) throws(DiskError) in try writer.flush(appenders) }
+            try write { (writer, appenders) throws(DiskError) in try writer.flush(appenders, confirms: isIdle) }
             flushedAt.store(now, ordering: .relaxed)
             return true
         } catch {
@@ -119,6 +134,31 @@ package final class RecordLog: Sendable {
         return withExtendedLifetime(old) { hasMore }
     }
 
+    /// Verifies the next part of the files, at a pace that reads each of them within a day. Damage makes
+    /// `wantsCheckpoint` true. Call it about once a second; flushes do not wait for its reads of records.
+    /// - Parameter now: the time in milliseconds, on the same clock as for `flush`.
+    package func scrub(now: UInt64) {
+        scrubber.withLock { scrubber in
+            if scrubber.wantsPass(now: now) {
+                scrubber.beginPass(over: write { (writer, _) in writer.beginScrub() }, now: now)
+            }
+            let (bytes, fault) = scrubber.step(on: disk, of: identity, now: now)
+            if bytes > 0 || fault != nil { write { (writer, _) in writer.noteScrubbed(bytes: bytes, fault: fault) } }
+        }
+    }
+
+    /// Stops the process if the log's state is inconsistent. No other thread may use the log meanwhile.
+    ///
+    /// Every build also checks the writer's state after each of its operations, and the files before each manifest.
+    package func checkInvariants() {
+        let appenders = appenders.withLock { $0 }
+        writer.withLock { writer in
+            writer.checkState()
+            writer.checkBuffers(appenders)
+            if !writer.catalog.isCommitted || !writer.catalog.dropped.isEmpty { writer.catalog.checkInvariants() }
+        }
+    }
+
     /// Flushes the log, and marks it as closed cleanly if no record was dropped. Nothing may be appended afterwards.
     package func close() throws(DiskError) {
         try write { (writer, appenders) throws(DiskError) in try writer.close(appenders) }
@@ -135,7 +175,9 @@ package final class RecordLog: Sendable {
             defer {
                 lastLogBytes.store(writer.bytes(of: .log), ordering: .relaxed)
                 lastCheckpointBytes.store(writer.bytes(of: .checkpoint), ordering: .relaxed)
-                let state = writer.state
+                writer.checkState()
+                let (state, damage) = (writer.state, writer.damage)
+                lastDamage.withLock { $0 = damage }
                 lastState.withLock { $0 = state }
             }
             return try body(&writer, appenders)
@@ -145,7 +187,7 @@ package final class RecordLog: Sendable {
 
 // MARK: Checkpoints
 extension RecordLog {
-    /// Whether a checkpoint is due, either to reclaim disk space or because the log is missing records.
+    /// Whether a checkpoint is due, either to reclaim disk space or because records are missing or damaged.
     /// - Parameter liveBytes: the size of the records in memory. Disk usage peaks at about three times this size, and
     ///   each byte is written about twice.
     package func wantsCheckpoint(liveBytes: Int) -> Bool {
@@ -154,6 +196,7 @@ extension RecordLog {
         // Either the log has outgrown the live data, or the last checkpoint has, as after many deletes.
         case .healthy:
             lastLogBytes.load(ordering: .relaxed) > limit || lastCheckpointBytes.load(ordering: .relaxed) > 2 * limit
+                || !damage.isRepaired
         case .incomplete: true
         case .full: writer.withLock { $0.catalog.gainsRoom(byCheckpointOf: liveBytes) }
         case .failed: false

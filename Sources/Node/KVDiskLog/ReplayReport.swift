@@ -10,6 +10,14 @@ package enum LogFault: Sendable, Hashable, CustomStringConvertible {
     /// The file that was being written is shorter than its preallocated size.
     case truncated(file: String, bytes: Int)
 
+    /// The name of the file that is damaged but still there.
+    var file: String? {
+        switch self {
+        case .damaged(let name, _), .truncated(let name, _): name
+        case .earlierDamage, .unfinishedBackup, .unreadable: nil
+        }
+    }
+
     package var description: String {
         switch self {
         case .earlierDamage: "a file was damaged or missing when the node last ran"
@@ -42,6 +50,8 @@ package struct ReplayReport: Sendable {
     package var files: [File] = []
     /// The losses of data that had been flushed. The list is empty if the directory is intact.
     package var faults: [LogFault] = []
+    /// The shards that the faults can have touched. The entries of all others are complete.
+    package var damagedShards = ShardMask.empty
     /// Whether the log was closed cleanly. If not, the last second of writes may be missing.
     package var wasClosed: Bool
 

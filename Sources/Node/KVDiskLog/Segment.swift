@@ -6,6 +6,9 @@ struct Segment: Sendable {
     let room: Int
     /// The number of bytes that are flushed to disk, which is also the offset of the next frame.
     private(set) var end = SegmentHeader.size
+    /// Whether the last write had records. If so, no frame says yet that they were flushed.
+    private(set) var endsWithRecords = false
+    private var index = ShardIndex()
 
     /// Writes the file's header, followed by the frame of metadata notes if there is one.
     init(_ header: SegmentHeader, file: any DiskFile, room: Int, notes: Frame?) throws(DiskError) {
@@ -43,13 +46,20 @@ struct Segment: Sendable {
     mutating func write(_ frames: [Frame], trustsFailures: Bool = false) throws(DiskError) {
         var position = end
         var parts: [UnsafeRawBufferPointer] = []
-        for frame in frames {
+        func place(_ frame: Frame) {
             parts.append(frame.placed(at: position, flushed: end, in: header.id))
+            index.add(position..<position + frame.size, frame.shards)
             position += frame.size
         }
+        for frame in frames { place(frame) }
+        let indexFrame = index.takeFrame(at: position)
+        defer { withExtendedLifetime(indexFrame) {} }
+        if let indexFrame, position + indexFrame.size <= room { place(indexFrame) }
+        precondition(position <= room, "frames stay within the preallocated space")
         try file.write(parts, at: end)
         do { try file.flush() } catch { if trustsFailures { try file.flush() } else { throw error } }
         end = position
+        endsWithRecords = frames.contains { $0.shards != .empty }
     }
 }
 

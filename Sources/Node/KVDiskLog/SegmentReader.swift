@@ -13,7 +13,18 @@ struct SegmentReader: ~Copyable {
         var flushed = SegmentHeader.size
         /// The byte ranges that were once flushed, but can no longer be read.
         var damaged: [Range<Int>] = []
+        /// The shards that may have lost entries in those ranges.
+        var damagedShards = ShardMask.empty
+        /// The read error behind those ranges, if the file may be intact all the same (see `FileWindow.outage`).
+        var outage: DiskError?
+        var hasValidFrame = false
         var notes: [String: LogNotes.Note] = [:]
+
+        /// The valid frames that may not have been flushed.
+        var unconfirmed: [Range<Int>] {
+            let holes = damaged.filter { $0.lowerBound >= flushed }
+            return zip([flushed] + holes.map(\.upperBound), holes.map(\.lowerBound) + [end]).map { $0..<$1 }
+        }
     }
 
     private var window: FileWindow
@@ -21,9 +32,18 @@ struct SegmentReader: ~Copyable {
     private let ignoresFlushedMarks: Bool
     /// The entries of the frame that is being read.
     private var entries: [LogEntry] = []
+    private var index = ShardIndex()
 
-    init(_ file: any DiskFile, _ entry: Manifest.File, ablations: LogAblations = []) throws(DiskError) {
-        window = try FileWindow(file)
+    /// The unit that a disk writes completely or not at all.
+    private static let sectorBytes = 512
+
+    init(
+        _ file: any DiskFile,
+        _ entry: Manifest.File,
+        ablations: LogAblations = [],
+        windowBytes: Int = FileWindow.usualBytes
+    ) throws(DiskError) {
+        window = try FileWindow(file, bytes: windowBytes)
         self.entry = entry
         ignoresFlushedMarks = ablations.contains(.flushedMark)
     }
@@ -44,27 +64,59 @@ struct SegmentReader: ~Copyable {
         var outcome = Outcome()
         // The end of the flushed data. If it is unknown, it is determined at the first bad frame.
         var flushedEnd = entry.end
+        var withoutHeader: [Range<Int>] = []
         while outcome.end < entry.end ?? window.size {
             if readFrame(&outcome, body) { continue }
             if ignoresFlushedMarks { break }
             let known = flushedEnd ?? greatestFlushedMark(from: outcome.end)
             flushedEnd = known
-            // No later frame says that this one was flushed, so it is a torn write from a power cut.
-            if outcome.end >= known { break }
-            let next = nextFrame(from: outcome.end + 8, before: known) ?? known
-            outcome.damaged.append(outcome.end..<next)
-            outcome.end = next
+            let start = outcome.end
+            let header = frame(at: start) ?? correctedFrame(at: start)
+            if start >= known, mayBeTorn(at: start, header) { break }
+            let limit = start < known ? known : window.size
+            outcome.end = header.map { start + $0.frameBytes } ?? nextFrame(from: start + 8, before: limit) ?? limit
+            outcome.damaged.append(start..<outcome.end)
+            // A checkpoint has replaced the records before `entry.start`.
+            guard outcome.end > entry.start else { continue }
+            if let header {
+                outcome.damagedShards.formUnion(header.shards)
+            } else {
+                withoutHeader.append(max(start, entry.start)..<outcome.end)
+            }
         }
+        for range in withoutHeader { outcome.damagedShards.formUnion(index.shards(in: range)) }
+        for range in outcome.damaged where window.hasFailed(in: range) { outcome.outage = window.outage }
         return outcome
+    }
+
+    /// Whether an unfinished write explains a bad frame. It explains neither a read error nor a single flipped bit,
+    /// because it leaves whole sectors as they were.
+    private mutating func mayBeTorn(at position: Int, _ header: FrameHeader?) -> Bool {
+        if window.hasFailed(in: position..<position + (header?.frameBytes ?? FrameHeader.size)) { return false }
+        guard let header else { return true }
+        if frame(at: position) == nil { return false }
+        let start = position + FrameHeader.size
+        guard let payload = window.bytes(at: start, count: header.payloadBytes),
+            let byte = header.flippedByte(in: payload)
+        else { return true }
+        // A sector that was never written differs in one bit if it was to get hardly anything but zeros.
+        let sector = (start + byte) & ~(Self.sectorBytes - 1) - start
+        return sector >= 0 && payload[sector...].prefix(Self.sectorBytes).allSatisfy { $0 == 0 }
+    }
+
+    /// Returns the frame at `position` if both of its checksums are right. The bytes are valid until the next read.
+    mutating func intactFrame(at position: Int) -> (header: FrameHeader, payload: UnsafeRawBufferPointer)? {
+        guard let header = frame(at: position),
+            let payload = window.bytes(at: position + FrameHeader.size, count: header.payloadBytes),
+            linux_crc32c(0, payload.baseAddress, payload.count) == header.payloadChecksum
+        else { return nil }
+        return (header, payload)
     }
 
     /// Reads the frame at `outcome.end`. Returns false if there is no complete, valid frame.
     private mutating func readFrame(_ outcome: inout Outcome, _ body: (LogEntry) -> Void) -> Bool {
         let position = outcome.end
-        guard let frame = frame(at: position),
-            var payload = window.bytes(at: position + FrameHeader.size, count: frame.payloadBytes),
-            linux_crc32c(0, payload.baseAddress, payload.count) == frame.payloadChecksum
-        else { return false }
+        guard case (let frame, var payload)? = intactFrame(at: position) else { return false }
         entries.removeAll(keepingCapacity: true)
         var (records, tombstones) = (0, 0)
         var previous = RecordHeader()
@@ -76,6 +128,8 @@ struct SegmentReader: ~Copyable {
                 entries.append(entry)
                 if header.kind != .control { records += 1 }
                 if header.kind == .deleted { tombstones += 1 }
+            } else if header.kind == .note, key.isEmpty {
+                index.load(value)
             } else {
                 guard header.kind == .note else { return false }
                 let note = LogNotes.Note(number: header.version.rawValue, bytes: Array(value))
@@ -88,6 +142,7 @@ struct SegmentReader: ~Copyable {
             outcome.tombstones += tombstones
         }
         outcome.flushed = min(position, frame.flushed)
+        outcome.hasValidFrame = true
         outcome.end += frame.frameBytes
         return true
     }
@@ -95,6 +150,11 @@ struct SegmentReader: ~Copyable {
     private mutating func frame(at position: Int) -> FrameHeader? {
         guard let bytes = window.bytes(at: position, count: FrameHeader.size) else { return nil }
         return FrameHeader(bytes.baseAddress!, at: position, in: entry.id)
+    }
+
+    private mutating func correctedFrame(at position: Int) -> FrameHeader? {
+        guard let bytes = window.bytes(at: position, count: FrameHeader.size) else { return nil }
+        return FrameHeader(correcting: bytes, at: position, in: entry.id)
     }
 
     /// Returns the offset of the next valid frame header, if any. Frames begin at multiples of 8.

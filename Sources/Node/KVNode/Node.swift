@@ -37,6 +37,7 @@ package final class Node: Sendable {
     package let redis: RedisSupport
     private let aside: AsideWriter
     private let checkpointer: Checkpointer?
+    private let damage: DamageWatch
     private let planner: PlannerDriver
 
     package var name: String { context.name }
@@ -50,6 +51,7 @@ package final class Node: Sendable {
     var ablations: Ablations { context.ablations }
     var log: NodeLog? { context.log }
     var environment: any NodeEnvironment { context.environment }
+    var clock: ClusterClock { context.clock }
     var table: ShardTable { replicas.table }
     var directory: ShardDirectory { replicas.directory }
 
@@ -94,13 +96,13 @@ package final class Node: Sendable {
             pool: pool,
             times: times,
             ablations: ablations,
-            log: log.map { NodeLog($0, process: process, routing: cluster.routing) },
+            log: log.map { NodeLog($0, process: process, routing: cluster.routing, now: now) },
             environment: environment,
             report: report
         )
         let bucketCount = bucketCount ?? BucketLayout.bucketCount(shardCount: cluster.shardCount)
         let copies = Copies(copyOptions)
-        replicas = LocalReplicas(context, copies: found?.copies ?? [:], bucketCount: bucketCount, now: now)
+        replicas = LocalReplicas(context, copies: found?.copies ?? [:], bucketCount: bucketCount)
         aside = AsideWriter(context, replicas: replicas, folder: asideFolder)
         membership = MembershipDriver(
             context,
@@ -112,6 +114,7 @@ package final class Node: Sendable {
         )
         checkpointer = Checkpointer(context, replicas: replicas, membership: membership)
         disk = NodeDisk(context, replicas: replicas, membership: membership, checkpointer: checkpointer)
+        damage = DamageWatch(context)
         info = NodeInfo(serverVersion: serverVersion, registry: registry, startedAt: now)
         redis = RedisSupport(context)
         reporter = StatusReporter(
@@ -122,12 +125,14 @@ package final class Node: Sendable {
             membership: membership,
             copies: copies,
             disk: disk,
+            damage: damage,
             aside: aside
         )
         planner = PlannerDriver(context, membership: membership, reporter: reporter)
         forwarder = Forwarder(
             directory: replicas.directory,
             environment: environment,
+            clock: context.clock,
             times: times,
             client: context.secretNumber(for: "forwarded calls") | 1 << 63,
             callers: context.callers,
@@ -147,6 +152,7 @@ package final class Node: Sendable {
 
     /// Runs the node's timers. Call it about every 50 ms.
     package func tick() {
+        membership.updateClock()
         membership.step(.tick(memoryPercent: context.memoryPercent))
         tickStreams()
         if !context.hasRoom { reporter.reportFullMemory() }
@@ -158,7 +164,6 @@ package final class Node: Sendable {
         }
         planner.planIfDue()
         disk.checkHealth()
-        log?.noteClocks(now: environment.now, wall: environment.wall)
     }
 
     /// Traps if the state of a shard's stream is inconsistent. It is too slow for a server.
@@ -167,6 +172,9 @@ package final class Node: Sendable {
             replicas.withStream(shard) { $0.checkInvariants() }
         }
     }
+
+    /// Returns a function that tells how many milliseconds the time on which most nodes agree is ahead of the host's.
+    package func makeClockCorrection() -> @Sendable () -> Int { { [clock] in Int(clock.correction) } }
 
     func tickStreams() { replicas.tick(notifying: membership.step) }
 
@@ -259,11 +267,13 @@ package final class Node: Sendable {
     @discardableResult
     package func flushLog() -> Bool { disk.flushLog() }
 
-    /// Does one step of the disk's background work, and blocks meanwhile. It saves a copy with writes that its shard
-    /// lost in a recovery, or else advances a checkpoint if one is due.
+    /// Does one step of the disk's background work, and blocks meanwhile. It scrubs the files at their pace. Then it
+    /// corrects deadlines, saves a copy with writes that its shard lost in a recovery, or advances a checkpoint.
     /// - Parameter isWanted: start a checkpoint however short the log is.
     /// - Returns: whether there is more to do now.
     package func advanceCheckpoint(isWanted: Bool = false) -> Bool {
+        damage.scrub()
+        if replicas.deadlines.correctSlice(in: replicas) { return true }
         guard let shard = aside.writeNext() else { return checkpointer?.advance(isWanted: isWanted) ?? false }
         membership.step(.setAside(shard: shard))
         return true

@@ -21,6 +21,7 @@ final class NodeContext: Sendable {
     /// The write-ahead log, or nil if the node keeps its records in memory only.
     let log: NodeLog?
     let environment: any NodeEnvironment
+    let clock: ClusterClock
     /// Tells the operator about an event. Any thread may call it.
     let report: @Sendable (ReplicationEvent) -> Void
 
@@ -42,6 +43,7 @@ final class NodeContext: Sendable {
         secret = ClusterSecret(cluster.secret)
         callers = Callers(secret: secret)
         self.environment = environment
+        clock = ClusterClock(node: name, times: times, passed: log?.clock.inherited?.offset, environment: environment)
         self.report = report
     }
 

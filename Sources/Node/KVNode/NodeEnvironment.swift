@@ -13,7 +13,7 @@ package protocol NodeEnvironment: Sendable {
     var stopwatch: StopwatchTime { get }
     /// The CPU time of the calling thread, in nanoseconds.
     var workNanoseconds: UInt64 { get }
-    /// The wall clock, in milliseconds since 1970.
+    /// The host's wall clock, which may be wrong. The node's parts use `ClusterClock` instead.
     var wall: WallTime { get }
     /// An observer of the writes that the node executes as a primary. It is nil outside the simulation.
     var streamObserver: (any StreamObserver)? { get }

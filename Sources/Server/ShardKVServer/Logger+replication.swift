@@ -55,6 +55,7 @@ extension Logger {
             warning(
                 "the memory limit of \(limitBytes) bytes is reached, so writes that need more are refused: delete keys, raise --max-memory or add a node"
             )
+        case .diskDamaged(let fault): error("\(fault); rewriting the files from memory: check the disk")
         case .diskWell: notice("the disk has all records again")
         }
     }

@@ -149,7 +149,8 @@ package final class NodeServer: Sendable {
                 .init(
                     state: $0.log.state,
                     backlog: $0.log.backlog(now: now.milliseconds),
-                    slices: node.checkpointSlices
+                    slices: node.checkpointSlices,
+                    damage: $0.log.damage
                 )
             }
         )

@@ -241,8 +241,9 @@ struct Startup {
             noteMemory: { [weak redis = node.redis] in redis?.noteScriptMemory(change: $0) },
             warn: { [logger] in logger.warning("\($0)") }
         )
+        let correction = node.makeClockCorrection()
         let clocks = RunClocks(
-            wallMicroseconds: { Int(SteadyClock.wallMicroseconds) },
+            wallMicroseconds: { Int(SteadyClock.wallMicroseconds) + 1000 * correction() },
             cpuNanoseconds: { Int(SteadyClock.workNanoseconds) }
         )
         node.redis.configure(maxCollectionBytes: configuration.maxCollectionBytes, clocks: clocks) {

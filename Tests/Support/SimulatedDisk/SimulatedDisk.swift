@@ -15,6 +15,8 @@ package final class SimulatedDisk: Disk {
         package var capacity = Int.max
         /// The file that cannot be opened.
         package var forbidden: String?
+        /// The bytes that cannot be read, by file.
+        package var badSectors: [String: Range<Int>] = [:]
 
         package init() {}
     }

@@ -17,7 +17,10 @@ final class SimulatedFile: DiskFile {
 
     func read(into buffer: UnsafeMutableRawBufferPointer, at position: Int) throws(DiskError) -> Int {
         let bytes = try disk.call("read \(name)", canFail: false) { (state) throws(DiskError) in
-            if state.failsRead() { throw DiskError("read \(name)", "input/output error") }
+            if state.failsRead() || state.faults.badSectors[name]?.overlaps(position..<position + buffer.count) == true
+            {
+                throw DiskError("read \(name)", "input/output error")
+            }
             return Array(state.inodes[inode]!.bytes.dropFirst(position).prefix(buffer.count))
         }
         buffer.copyBytes(from: bytes)

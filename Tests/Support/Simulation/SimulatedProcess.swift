@@ -199,7 +199,10 @@ package final class SimulatedProcess {
 
     /// Runs `body` at once, or when the process goes on.
     func whenAwake(_ body: @escaping () -> Void) {
-        if isHung || isStalled { backlog.append(body) } else { body() }
+        if isHung || isStalled { return backlog.append(body) }
+        body()
+        // A slow flush holds the lock of the log.
+        if slowFlush == nil { log?.checkInvariants() }
     }
 
     /// The node has memory for everything.

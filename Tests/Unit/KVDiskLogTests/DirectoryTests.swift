@@ -38,7 +38,7 @@ import Testing
             disk.replace(name, with: Array("shardkv data format 7\nfruit apple\ncrc32c 39a6e46c\n".utf8))
         }
         #expect(refusal(identity: .test) == .otherFormat(7))
-        #expect("\(LogError.otherFormat(7))".contains("format 7; this release reads format 4"))
+        #expect("\(LogError.otherFormat(7))".contains("format 7; this release reads format 5"))
     }
 
     @Test func oneManifestIsEnough() throws {

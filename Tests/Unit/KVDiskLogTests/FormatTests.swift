@@ -46,23 +46,24 @@ import Testing
     @Test func bytesAreAsDocumented() throws {
         let log = try Loaded(disk).logReplay.start(now: 0)
         let appender = log.makeAppender()
-        appender.append(Row("color", "green", at: 0x1122, deadline: 77))
-        appender.append(Row(deleted: "a", at: 0x1123))
+        appender.append(Row("color", "green", at: 0x1122, deadline: 77), of: 3)
+        appender.append(Row(deleted: "a", at: 0x1123), of: 256 + 200)
         try log.close()
         let file = try #require(try disk.names().first { $0.hasPrefix("log") })
         let bytes = try #require(disk.contents(of: file))
         func number(_ offset: Int, _ count: Int) -> UInt64 {
             bytes[offset..<(offset + count)].reversed().reduce(0) { $0 << 8 | UInt64($1) }
         }
-        #expect(String(decoding: bytes[..<8], as: UTF8.self) == "ShardKV\n" && number(8, 4) == 4)
+        #expect(String(decoding: bytes[..<8], as: UTF8.self) == "ShardKV\n" && number(8, 4) == 5)
         #expect(number(32, 4) == 2 && number(36, 4) == 2 && String(decoding: bytes[40..<44], as: UTF8.self) == "c1n1")
         let frame = 4096
         #expect(number(frame + 4, 4) == 20 && number(frame + 8, 8) == 4096 && number(frame + 16, 8) == 4096)
-        #expect(number(frame + 24, 4) == UInt64(linux_crc32c(0, Array(bytes[(frame + 32)...]), 20)))
+        #expect(number(frame + 24, 4) == UInt64(linux_crc32c(0, Array(bytes[(frame + 64)...]), 20)))
+        #expect([28, 36, 44, 52].map { number(frame + $0, 8) } == [1 << 3, 0, 0, 1 << 8])
         let first: [UInt8] = [20, 5, 0xa2, 0x22, 77] + Array("colorgreen".utf8)
         let second: [UInt8] = [5, 0, 1, 77] + Array("a".utf8)
         let padding: [UInt8] = [0, 0, 0, 0]
-        #expect(Array(bytes[(frame + 32)...]) == first + second + padding)
+        #expect(Array(bytes[(frame + 64)...]) == first + second + padding)
     }
 
     @Test func controlRecordsAreAsDocumented() throws {
@@ -81,7 +82,7 @@ import Testing
             [7, 9, 5, 9, 107, 0, 2], [3, 9, 0, 9, 1, 7], [3, 9, 0, 0, 2, 7], [3, 9, 5, 0, 3, 7], [3, 9, 5, 0, 4, 7],
         ]
         let expected = starts.flatMap { $0 + [UInt8](repeating: 0, count: 7) }
-        #expect(disk.contents(of: file)?.dropFirst(4096 + 32).starts(with: expected) == true)
+        #expect(disk.contents(of: file)?.dropFirst(4096 + 64).starts(with: expected) == true)
         var found: [ShardEvent] = []
         let logReplay = try LogReplay(disk: disk, identity: nil)
         while logReplay.loadNext({ if case .shard(7, let event) = $0 { found.append(event) } }) {}
@@ -160,11 +161,11 @@ import Testing
     @Test func damageIsToldFromATornEnd() throws {
         try write()
         let file = try #require(try disk.names().first { $0.hasPrefix("log") })
-        let first = try damaged(file) { $0[SegmentHeader.size + 60] ^= 1 }
+        let first = try damaged(file) { $0[SegmentHeader.size + 90] ^= 1 }
         #expect(first.rows.count == 36)
-        #expect(first.faults == [.damaged(file: file, bytes: 4096..<(4096 + 32 + 64))])
+        #expect(first.faults == [.damaged(file: file, bytes: 4096..<(4096 + 64 + 64))])
         let last = try #require(disk.contents(of: file)?.lastIndex { $0 != 0 })
-        let torn = try damaged(file) { $0[last] ^= 1 }
+        let torn = try damaged(file) { $0[last] = 0 }
         #expect(torn.rows.count == 36 && torn.faults.isEmpty)
     }
 

@@ -135,6 +135,7 @@ struct LogHistory {
         case 84..<98: sweepOn()
         default: if scenario.hasFailures { changeDisk() }
         }
+        log.checkInvariants()
     }
 
     private mutating func passTime() {
@@ -180,15 +181,15 @@ struct LogHistory {
     private mutating func append(_ change: Change, of shard: Int) {
         let appender = appenders[scenario.mistake == .changesAppenders ? random.number(0...1) : shard % 2]
         switch change {
-        case .rows(let rows) where rows.count == 1: appender.append(rows[0])
+        case .rows(let rows) where rows.count == 1: appender.append(rows[0], of: shard)
         case .rows(let rows):
             rows[0].withRecord { first in
-                rows[1].withRecord { appender.append(together: [LogEntry.record(first), .record($0)]) }
+                rows[1].withRecord { appender.append(together: [LogEntry.record(first), .record($0)], of: shard) }
             }
         case .renewal(let row, let previous):
             row.withRecord {
                 let renewal = LogRenewal(key: $0.key, previous: previous, version: $0.version, deadline: $0.deadline)
-                appender.append(together: [LogEntry.renewal(renewal)])
+                appender.append(together: [LogEntry.renewal(renewal)], of: shard)
             }
         case .event(let event): appender.append(event, of: shard)
         }
@@ -210,7 +211,7 @@ struct LogHistory {
             return
         }
         for key in sweep.rest.prefix(3) {
-            if let row = shards[sweep.shard].copy.rows[key] { sweep.appender.append(row) }
+            if let row = shards[sweep.shard].copy.rows[key] { sweep.appender.append(row, of: sweep.shard) }
         }
         sweep.rest.removeFirst(min(3, sweep.rest.count))
         if sweep.rest.isEmpty {
@@ -257,16 +258,15 @@ struct LogHistory {
         recover(after: end, damaged: damaged)
     }
 
-    /// Flips a bit. Not in a file that was still being written: what was flushed last looks torn there, because no
-    /// later flush tells of it.
+    /// Flips a bit of any file.
     private mutating func damage() -> String? {
         let manifest = String(decoding: disk.contents(of: "manifest") ?? [], as: UTF8.self)
         let files: [[Substring]] = manifest.split(separator: "\n").map { $0.split(separator: " ") }
-        let sealed: [String] = files.compactMap { $0.count == 8 && $0[7] != "-" ? "\($0[0])-\($0[1])" : nil }
+        let listed: [String] = files.compactMap { $0.count >= 8 ? "\($0[0])-\($0[1])" : nil }
         let name =
             random.chance(0.5)
             ? ["manifest", "manifest.copy"].randomElement(using: &random)!
-            : sealed.randomElement(using: &random) ?? "manifest"
+            : listed.randomElement(using: &random) ?? "manifest"
         guard let bytes = disk.contents(of: name), !bytes.isEmpty else { return nil }
         disk.flipBit(random.number(0...(bytes.count * 8 - 1)), of: name)
         return name
@@ -318,12 +318,9 @@ struct LogHistory {
         let report = logReplay.report
         // One copy of the manifest is enough.
         if damaged?.hasPrefix("manifest") == false { isDamaged = true }
-        guard report.faults.isEmpty else {
-            if !isDamaged { violations.append("false alarm: \(report.faults)") }
-            return
-        }
+        if !report.faults.isEmpty, !isDamaged { violations.append("false alarm: \(report.faults)") }
         if end != .mayBeClosed, report.wasClosed != (end == .closed) { violations.append("ended by \(end)") }
-        for (index, shard) in shards.enumerated() {
+        for (index, shard) in shards.enumerated() where !report.damagedShards.contains(index) {
             let oldest = report.wasClosed ? shard.moments.count - 1 : shard.durable
             if shard.moments[oldest...].contains(found[index]) { continue }
             let what = shard.moments.contains(found[index]) ? "has lost durable writes" : "never was like this"

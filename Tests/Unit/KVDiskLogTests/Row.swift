@@ -42,5 +42,5 @@ struct Row: Hashable {
 }
 
 extension LogAppender {
-    func append(_ row: Row) { row.withRecord { append($0) } }
+    func append(_ row: Row, of shard: Int? = nil) { row.withRecord { append($0, of: shard) } }
 }

@@ -58,7 +58,7 @@ extension Knowledge {
         let process = roster.incarnation(of: name)
         var answer = HeartbeatResponse(process: process, wallMilliseconds: wall.milliseconds, hasRoom: true)
         answer.down = down
-        _ = links.heartbeatAnswered(name, sentAt: now, answer, wall: wall)
+        _ = links.heartbeatAnswered(name, sentAt: now, answer)
         _ = links.heartbeatReceived(HeartbeatRequest(node: name, process: process))
     }
 

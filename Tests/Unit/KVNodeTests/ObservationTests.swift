@@ -32,9 +32,9 @@ import Testing
 
     @Test func equalProblemsOfSeveralNodesAreNamedOnce() {
         let problems: [Problem] = [
-            .clockDiffers(["n2"], limitSeconds: 2), .registryFails(at: "n1", "no space"),
+            .clockDiffers("n2", limitSeconds: 2), .registryFails(at: "n1", "no space"),
             .shardsAwaitAbsent([4, 1], nodes: ["n3"], haveEnded: true), .registryFails(at: "n2", "no space"),
-            .shardsAwaitAbsent([2, 4], nodes: ["n3"], haveEnded: true), .clockDiffers(["n2"], limitSeconds: 2),
+            .shardsAwaitAbsent([2, 4], nodes: ["n3"], haveEnded: true), .clockDiffers("n2", limitSeconds: 2),
         ]
         let merged = problems.map { Problem($0.report) }.merged
         #expect(merged.map(\.kind) == [.shardsAwaitAbsent, .registryFails, .clockDiffers])

@@ -99,17 +99,20 @@ import Testing
         #expect(recordCount == 5 && !n3.node.advanceCheckpoint(), "it writes only what has changed")
     }
 
-    @Test func aDamagedDiskHasMixedCopiesOfAllShards() throws {
+    @Test func onlyADamagedCopyLosesItsPosition() throws {
         let replicas = Replicas(hasDisks: true)
         write(1, 1, to: replicas)
         try replicas.n1.node.log?.records.close()
         let disk = replicas.disks[0]
         #expect(try load(disk).wasClosed)
-        disk.flipBit(8 * 4140, of: try #require(disk.names().first { $0.hasPrefix("log") }))
+        let file = try #require(disk.names().first { $0.hasPrefix("log") })
+        let bytes = try #require(disk.contents(of: file))
+        disk.flipBit(8 * (bytes.count - 8), of: file)
         let found = try load(disk, shardCount: 2)
-        #expect(
-            !found.wasClosed && found.positions == [1: CopyPosition(isMixed: true), 2: CopyPosition(isMixed: true)]
-        )
+        #expect(!found.wasClosed && found.positions[1] == CopyPosition(isMixed: true) && found.positions[2] == nil)
+        try disk.remove(file)
+        let positions = try load(disk, shardCount: 2).positions
+        #expect(positions == [1: CopyPosition(isMixed: true), 2: CopyPosition(isMixed: true)])
     }
 
     @Test func aRenewalRevivesAValueWhoseDeadlineHasPassed() throws {

@@ -97,8 +97,8 @@ struct CertificateAuthority {
         let (signer, commonName) = (issuer?.certificate.pointer ?? new, String(subject.prefix(64)))
         guard X509_set_version(new, 2) == 1, X509_set_pubkey(new, key.pointer) == 1,
             ASN1_INTEGER_set_uint64(X509_get_serialNumber(new), .random(in: 1 ... .max)) == 1,
-            // Backdate the certificate by an hour, for hosts whose clocks are behind.
-            X509_time_adj_ex(X509_getm_notBefore(new), Int32(min(0, days)), -3600, nil) != nil,
+            // Backdate the certificate by a day, for hosts whose clocks are behind, as with one that is in local time.
+            X509_time_adj_ex(X509_getm_notBefore(new), Int32(min(0, days)), -86_400, nil) != nil,
             X509_time_adj_ex(X509_getm_notAfter(new), Int32(days), 0, nil) != nil,
             X509_NAME_add_entry_by_txt(X509_get_subject_name(new), "CN", V_ASN1_UTF8STRING, commonName, -1, -1, 0) == 1,
             X509_set_issuer_name(new, X509_get_subject_name(signer)) == 1

@@ -17,10 +17,6 @@ import Synchronization
 /// The catch-up starts once the replica has committed its opening entry, the first entry of a view (replica list) that
 /// includes it. The source is a member of that view, so it already has the correct record for every suspect's key.
 final class CatchUp: Sendable {
-    /// If the member's clock differs from this node's by more than this, the expiry times read from disk are not
-    /// trusted.
-    private static let clockToleranceMilliseconds: UInt64 = 250
-
     private let copier: ShardCopier
     private let mark: CopyMark
     /// The view of the opening entry.
@@ -34,7 +30,8 @@ final class CatchUp: Sendable {
     private let horizon = Mutex(Version.none)
     /// Whether the digests were compared. The replica may then also lack tombstones up to its mark.
     private let hasComparedDigests = Atomic(false)
-    private let hasWrongDeadlines = Atomic(false)
+    /// Whether the expiry times from the disk may be late, so that the member's replace them.
+    private let hasWrongDeadlines: Bool
 
     private var node: NodeContext { copier.replica.node }
 
@@ -42,6 +39,7 @@ final class CatchUp: Sendable {
         self.copier = copier
         self.mark = mark
         self.view = view
+        hasWrongDeadlines = mark.hasDiskDeadlines && copier.replica.replicas.deadlines.areUncertain
         suspects = ShardStore(pool: copier.replica.node.pool, stripeCount: 1, bucketCount: 16)
     }
 
@@ -76,15 +74,14 @@ final class CatchUp: Sendable {
         if mark.isExact && hasAllTombstones { return completion(.success(())) }
         // Digests cover only live records, so comparing them does not reveal missing tombstones.
         hasComparedDigests.store(true, ordering: .relaxed)
-        let askedAt = node.environment.now
-        copier.copy(ShardCopy(part: .digests, view: view), visit: { self.compare($0, askedAt: askedAt) }) {
+        copier.copy(ShardCopy(part: .digests, view: view), visit: { self.compare($0) }) {
             [self] result in
-            let (buckets, hasWrongDeadlines) = (buckets.withLock { $0 }, hasWrongDeadlines.load(ordering: .relaxed))
+            let buckets = buckets.withLock { $0 }
             guard case .success = result, !buckets.isEmpty || hasWrongDeadlines else { return completion(result) }
             guard let store = copier.replica.withStore({ $0 }) else { return completion(.failure(.replicaEnded)) }
             forEachSlice(
                 of: store,
-                where: { [copier] record in
+                where: { [copier, hasWrongDeadlines] record in
                     record.version.view < copier.view
                         && (hasWrongDeadlines && record.expiresAt != 0 || store.isInBuckets(record.key, buckets))
                 },
@@ -94,13 +91,7 @@ final class CatchUp: Sendable {
         }
     }
 
-    private func compare(_ page: GetShardContentsResponse, askedAt: MonotonicTime) {
-        // Allow for the whole round trip, so that a slow response is not mistaken for clock skew.
-        let (theirs, tolerance) = (page.wallMilliseconds, Self.clockToleranceMilliseconds)
-        let isClockOff =
-            theirs < askedAt.earlier(by: tolerance).milliseconds
-            || theirs > (node.environment.now + tolerance).milliseconds
-        hasWrongDeadlines.store(mark.hasDiskDeadlines && isClockOff, ordering: .relaxed)
+    private func compare(_ page: GetShardContentsResponse) {
         guard let differences = copier.replica.withStore({ $0.differences(from: page.digests) }) else { return }
         buckets.withLock { $0 = differences }
     }
@@ -135,7 +126,7 @@ final class CatchUp: Sendable {
     /// is either correct, or has prevented the merge of the member's record and must be replaced by it.
     @Sendable private func settle(_ page: GetShardContentsResponse) {
         horizon.withLock { $0 = max($0, page.horizon) }
-        let (context, hasWrongDeadlines) = (node.streamContext, hasWrongDeadlines.load(ordering: .relaxed))
+        let context = node.streamContext
         for value in page.values {
             guard let version = withStripe(of: value.key, in: suspects, { $0.remove($1, hash: $2) }) else { continue }
             _ = copier.replica.change { stream, store in

@@ -128,7 +128,7 @@ final class ContentsAnswer: LongAnswer {
         let token = cursor.map { PageToken(incarnation: loop.node.process, store: generation, cursor: $0) }
         var end = GetShardContentsResponse(nextPageToken: token?.bytes ?? [])
         if request.copy != nil {
-            (end.horizon, end.wallMilliseconds) = (store.horizon, loop.node.environment.wall.milliseconds)
+            (end.horizon, end.wallMilliseconds) = (store.horizon, loop.node.clock.wall.milliseconds)
         }
         end.append(to: output)
         loop.frames.endFrame(frame.requestID, from: start!, in: output)

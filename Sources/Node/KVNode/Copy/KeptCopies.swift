@@ -17,7 +17,7 @@ struct CopyMark: Sendable {
     /// The keys and versions of the writes that were undelivered when the replica was dropped. The shard may never have
     /// committed them.
     var suspects: [[UInt8]: Version] = [:]
-    /// Whether the expiry times came from disk, and have not been checked against another replica's clock.
+    /// Whether the copy has expiry times that came from the disk.
     var hasDiskDeadlines = false
     /// An upper bound on the start times of all calls applied to the copy, in wall-clock milliseconds, or nil if it is
     /// unknown. If the shard is recovered from the copy, a call (a client's write) that began later cannot be a retry
@@ -33,9 +33,6 @@ struct KeptCopy: Sendable {
     /// The version of the copy's newest record or entry.
     let newest: Version
     var mark: CopyMark
-    /// Whether the store's deadlines are still wall-clock times, as loaded from disk, because no replica of this
-    /// process has used it.
-    var isByWallClock = false
 
     var state: CopyState { CopyState(position: position, newest: newest) }
 }

@@ -126,7 +126,7 @@ final class AsideWriter: Sendable {
         var cursor: ScanCursor? = .start
         while let position = cursor {
             cursor = replicas.withStores {
-                appender.appendSlice(of: store, name.shard, in: replicas, from: position, log)
+                appender.appendSlice(of: store, name.shard, from: position, log)
             }
             guard cursor == nil || backup.backlog(now: 0).bytes >= Self.flushBytes else { continue }
             backup.flush(now: 0)

@@ -27,7 +27,6 @@ package struct CheckpointSlices: Sendable {
 final class Checkpointer: Sendable {
     /// A checkpoint in progress.
     private struct CheckpointRun {
-        let number: Int
         let files: Checkpoint
         let appender: LogAppender
         /// The shard that is being written, or 0 before the first.
@@ -79,7 +78,7 @@ final class Checkpointer: Sendable {
                 // lock waits until all of that write is in the log.
                 for shard in 1...node.shardCount { replicas.withStream(shard) { _ in } }
                 try run!.files.finish()
-                log.checkpointIsInstalled(run!.number)
+                log.clock.checkpointIsInstalled()
             } catch {
                 run!.files.cancel()
                 failed(error)
@@ -92,15 +91,15 @@ final class Checkpointer: Sendable {
     private func beginCheckpoint(isWanted: Bool) -> CheckpointRun? {
         let isWorthIt = log.records.wantsCheckpoint(liveBytes: node.pool.allocatedBytes)
         if let shortage = shortage.withLock({ $0 }), node.environment.now < shortage.retryAt { return nil }
-        guard isWanted || isWorthIt || log.needsCheckpoint else {
+        guard isWanted || isWorthIt || log.clock.needsCheckpoint else {
             shortage.withLock { $0 = nil }
             return nil
         }
-        let number = log.checkpointBegins()
+        log.clock.checkpointBegins()
         do throws(DiskError) {
             let files = try log.records.beginCheckpoint(bytes: checkpointBytes)
             shortage.withLock { $0 = nil }
-            return CheckpointRun(number: number, files: files, appender: files.makeAppender())
+            return CheckpointRun(files: files, appender: files.makeAppender())
         } catch {
             failed(error)
             return nil
@@ -151,7 +150,7 @@ final class Checkpointer: Sendable {
                     )
                 }
             }
-            return run.appender.appendSlice(of: store, run.shard, in: replicas, from: run.cursor, log)
+            return run.appender.appendSlice(of: store, run.shard, from: run.cursor, log)
         }
         run.cursor = next ?? .start
         guard next == nil else { return false }
@@ -162,6 +161,7 @@ final class Checkpointer: Sendable {
         if let copy = membership.copy(of: run.shard) {
             run.appender.append(ShardEvent(copy.loggedPosition), of: run.shard)
             run.appender.append(.horizon(copy.store.horizon), of: run.shard)
+            run.appender.endFrame()
         }
         return false
     }
@@ -177,17 +177,15 @@ extension LogAppender {
     func appendSlice(
         of store: ShardStore,
         _ shard: Int,
-        in replicas: LocalReplicas,
         from cursor: ScanCursor,
         _ log: NodeLog
     ) -> ScanCursor? {
         if store.isRetired.load(ordering: .sequentiallyConsistent) { return nil }
-        let isByWallClock = replicas.isByWallClock(store, of: shard)
         return store.scan(from: cursor, maxBytes: Self.sliceBytes, budget: Self.sliceBudget) {
-            let deadline =
-                isByWallClock ? $0.expiresAt : log.byWallClock(MonotonicTime(milliseconds: $0.expiresAt)).milliseconds
+            let deadline = log.clock.convert($0.expiresAt)
             append(
-                LogRecord(key: $0.key, value: $0.value, version: $0.version, deadline: deadline, kind: $0.kind)
+                LogRecord(key: $0.key, value: $0.value, version: $0.version, deadline: deadline, kind: $0.kind),
+                of: shard
             )
             return true
         }

@@ -14,8 +14,10 @@ package struct FoundRecords: Sendable {
         var position: CopyPosition?
         /// The greatest version of the copy's records and positions.
         var newest = Version.none
+        var hasDeadlines = false
 
-        mutating func noteRecord(_ version: Version) {
+        mutating func noteRecord(_ version: Version, deadline: UInt64) {
+            if deadline != 0 { hasDeadlines = true }
             newest = max(newest, version)
             // A checkpoint stores a shard's position after its records, so the copy counts as inconsistent until then.
             let known = position ?? CopyPosition(isMixed: true)
@@ -35,7 +37,7 @@ package struct FoundRecords: Sendable {
     /// memory.
     package let wasClosed: Bool
 
-    /// The position of each shard's copy. On a damaged disk, all copies are marked inconsistent and have no version.
+    /// The position of each shard's copy. A copy that damage can have touched is inconsistent, and has no version.
     package var positions: [Int: CopyPosition] { copies.mapValues(\.position) }
 
     /// Live records by shard.
@@ -63,7 +65,7 @@ package struct FoundRecords: Sendable {
                 switch entry {
                 case .record(let record):
                     let index = routing.shard(of: record.key) - 1
-                    traces[index].noteRecord(record.version)
+                    traces[index].noteRecord(record.version, deadline: record.deadline)
                     loader.add(
                         to: index,
                         key: record.key,
@@ -74,7 +76,7 @@ package struct FoundRecords: Sendable {
                     )
                 case .renewal(let renewal):
                     let index = routing.shard(of: renewal.key) - 1
-                    traces[index].noteRecord(renewal.version)
+                    traces[index].noteRecord(renewal.version, deadline: renewal.deadline)
                     loader.renew(
                         in: index,
                         key: renewal.key,
@@ -102,17 +104,21 @@ package struct FoundRecords: Sendable {
         let report = logReplay.report
         var copies: [Int: KeptCopy] = [:]
         for (index, trace) in traces.enumerated() {
-            guard let position = report.faults.isEmpty ? trace.position : CopyPosition(isMixed: true) else { continue }
-            let mark = CopyMark(version: position.isMixed ? trace.newest : position.version, hasDiskDeadlines: true)
+            let isDamaged = report.damagedShards.contains(index + 1)
+            guard let position = isDamaged ? CopyPosition(isMixed: true) : trace.position else { continue }
+            let mark = CopyMark(
+                version: position.isMixed ? trace.newest : position.version,
+                hasDiskDeadlines: trace.hasDeadlines
+            )
             copies[index + 1] = KeptCopy(
                 store: loader.stores[index],
                 position: position,
                 newest: trace.newest,
-                mark: mark,
-                isByWallClock: true
+                mark: mark
             )
         }
-        let stop = report.hasEverything ? CleanStop(logReplay.notes[NodeNote.cleanStop]) : nil
+        let stop =
+            report.wasClosed && report.damagedShards != .all ? CleanStop(logReplay.notes[NodeNote.cleanStop]) : nil
         for (shard, ceiling) in zip(1..., stop?.callCeilings ?? []) { copies[shard]?.mark.callCeiling = ceiling }
         self.copies = copies
         incarnation = DiskLabel(logReplay.notes[NodeNote.label])?.incarnation ?? 0

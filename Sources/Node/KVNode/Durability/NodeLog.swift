@@ -3,8 +3,7 @@ import KVDiskLog
 import KVSharding
 import Synchronization
 
-/// The node's write-ahead log, with the callbacks that wait for its flushes. It also converts expiry times (deadlines)
-/// to the wall clock for the disk.
+/// The node's write-ahead log, with the callbacks that wait for its flushes.
 final class NodeLog: Sendable {
     /// A callback that waits until all earlier records of the log are on the disk.
     private struct Barrier: Sendable {
@@ -27,41 +26,33 @@ final class NodeLog: Sendable {
         var isFlushWanted = false
         /// A moving average of the duration of flushes for durable writes, and when the last one ended.
         var flushTime = (milliseconds: 0.0, at: MonotonicTime.zero)
-        /// The number of checkpoints begun so far.
-        var checkpointCount = 0
-        /// After a jump of the wall clock, the number of the checkpoint that will rewrite all deadlines. Otherwise nil.
-        var clockCheckpoint: Int?
         var wakeUp: (@Sendable () -> Void)?
     }
 
     let records: RecordLog
     let label: DiskLabel
+    let clock: DiskClock
     private let appenders: [LogAppender]
     private let state = Mutex(State())
     /// Flushes are numbered from 1.
     private let begun = Atomic<UInt64>(0)
     private let succeeded = Atomic<UInt64>(0)
 
-    /// How far the wall clock is ahead of the monotonic clock, in milliseconds. Deadlines on disk use the wall clock,
-    /// because monotonic times mean nothing to the next process.
-    private let wallAhead = Atomic<Int64>(0)
-    /// The value of `wallAhead` that the deadlines on disk assume. If the two differ by more than
-    /// `wallToleranceMilliseconds`, a checkpoint rewrites the deadlines.
-    private let wallAheadOnDisk = Atomic<Int64>(0)
     /// The maximum number of appenders, which the shards share. Eight are enough to make contention between event loops
     /// rare. One for each shard would split the log into many small frames.
     private static let maxAppenders = 8
     /// The number of consecutive failed flushes after which the waiting callbacks are told of the failure.
     private static let maxFailures = 4
-    private static let wallToleranceMilliseconds: UInt64 = 1000
 
     init(
         _ records: RecordLog,
         process: UInt64,
-        routing: KeyRouting
+        routing: KeyRouting,
+        now: MonotonicTime
     ) {
         self.records = records
         appenders = (0..<min(routing.shardCount, Self.maxAppenders)).map { _ in records.makeAppender() }
+        clock = DiskClock(records, now: now)
         records.note(routing)
         label = DiskLabel(records.note(NodeNote.label)) ?? DiskLabel(id: process)
         records.setNote(NodeNote.label, to: label.bytes)
@@ -143,41 +134,5 @@ final class NodeLog: Sendable {
     /// The average duration of flushes for durable writes, or 0 if there was none in the last two seconds.
     func flushMilliseconds(now: MonotonicTime) -> UInt64 {
         state.withLock { now > $0.flushTime.at + 2000 ? 0 : UInt64($0.flushTime.milliseconds) }
-    }
-
-    // MARK: Deadlines
-
-    func noteClocks(now: MonotonicTime, wall: WallTime) {
-        let ahead = Int64(clamping: wall.milliseconds) - Int64(clamping: now.milliseconds)
-        wallAhead.store(ahead, ordering: .relaxed)
-        guard (ahead - wallAheadOnDisk.load(ordering: .relaxed)).magnitude > Self.wallToleranceMilliseconds else {
-            return
-        }
-        wallAheadOnDisk.store(ahead, ordering: .relaxed)
-        state.withLock { $0.clockCheckpoint = $0.checkpointCount + 1 }
-    }
-
-    /// Converts a deadline in memory to one for the disk. Zero means "never" in both.
-    func byWallClock(_ deadline: MonotonicTime) -> WallTime {
-        if deadline == .zero { return .zero }
-        let wall = Int64(min(deadline.milliseconds, TimeToLive.latest)) + wallAhead.load(ordering: .relaxed)
-        return WallTime(milliseconds: UInt64(max(1, wall)))
-    }
-
-    // MARK: Checkpoints
-
-    /// Whether a checkpoint must rewrite the deadlines on disk, because the wall clock has jumped.
-    var needsCheckpoint: Bool { state.withLock { $0.clockCheckpoint != nil } }
-
-    /// Counts a new checkpoint, and returns its number for `checkpointIsInstalled`.
-    func checkpointBegins() -> Int {
-        state.withLock { state in
-            state.checkpointCount += 1
-            return state.checkpointCount
-        }
-    }
-
-    func checkpointIsInstalled(_ number: Int) {
-        state.withLock { if let wanted = $0.clockCheckpoint, wanted <= number { $0.clockCheckpoint = nil } }
     }
 }

@@ -9,6 +9,8 @@ enum NodeNote {
     static let label = "label"
     /// See `CleanStop`.
     static let cleanStop = "clean-stop"
+    /// See `DiskClock`.
+    static let clock = "clock"
     /// The number of shards, and whether keys have hash tags.
     static let routing = "routing"
     /// About how many records each shard has.

@@ -19,8 +19,8 @@ struct ShardLog {
     @inline(__always)
     func append(_ record: StreamEntry.Record, _ version: Version) {
         appender._withUnsafeGuaranteedRef { appender in
-            if record.renewed.isNone { return appender.append(logged(record, version)) }
-            appender.append(entry: entry(record, version))
+            if record.renewed.isNone { return appender.append(logged(record, version), of: shard) }
+            appender.append(entry: entry(record, version), of: shard)
         }
     }
 
@@ -32,7 +32,7 @@ struct ShardLog {
     func appendRecords(of streamEntry: StreamEntry) {
         var entries: [LogEntry] = []
         streamEntry.forEachRecord { record, _ in entries.append(entry(record, streamEntry.header.version)) }
-        appender.takeUnretainedValue().append(together: entries)
+        appender.takeUnretainedValue().append(together: entries, of: shard)
     }
 
     func flushSoon() { log.takeUnretainedValue().flushSoon() }
@@ -47,12 +47,12 @@ struct ShardLog {
 
     @inline(__always)
     private func logged(_ record: StreamEntry.Record, _ version: Version) -> LogRecord {
-        let deadline = log._withUnsafeGuaranteedRef { $0.byWallClock(MonotonicTime(milliseconds: record.deadline)) }
+        let deadline = log._withUnsafeGuaranteedRef { $0.clock.convert(record.deadline) }
         return LogRecord(
             key: record.key,
             value: record.value,
             version: version,
-            deadline: deadline.milliseconds,
+            deadline: deadline,
             kind: record.kind
         )
     }

@@ -87,6 +87,18 @@ final class MembershipDriver: Sendable {
         step(.registry(entries))
     }
 
+    /// Counts the nodes' clocks again.
+    func updateClock() {
+        node.clock.update(voters: read { $0.registeredPeers })
+        replicas.deadlines.update(in: replicas)
+    }
+
+    /// Takes the time from a peer's answer, before the coordinator acts on that answer.
+    private func hearClock(_ answer: HeartbeatResponse, from peer: String, sentAt: MonotonicTime) {
+        node.clock.hear(WallTime(milliseconds: answer.wallMilliseconds), from: peer, sentAt: sentAt).map(node.report)
+        replicas.deadlines.update(in: replicas)
+    }
+
     /// Adopts the views that came with another node's request (S2, S7).
     func take(views: [HeartbeatResponse.ViewEntry]) {
         guard !views.isEmpty, read({ $0.isRegistered }) else { return }
@@ -105,6 +117,7 @@ final class MembershipDriver: Sendable {
     /// the primary of an earlier view cannot advance a position afterwards.
     func positions(_ request: GetPositionsRequest) -> GetPositionsResponse {
         take(views: request.shards.compactMap(\.entry))
+        if replicas.deadlines.awaitsClocks() { return GetPositionsResponse() }
         return outcome(of: .positionsWanted(request)).positions ?? GetPositionsResponse()
     }
 
@@ -126,7 +139,7 @@ final class MembershipDriver: Sendable {
     // MARK: Actions
 
     private func outcome(of input: ReplicationInput) -> Outcome {
-        let (now, wall) = (node.environment.now, node.environment.wall)
+        let (now, wall) = (node.environment.now, node.clock.wall)
         let (outcome, requests) = coordinator.withLock { coordinator in
             var outcome = Outcome()
             var requests: [ReplicationAction] = []
@@ -149,6 +162,7 @@ final class MembershipDriver: Sendable {
         case .lease(let shard, let until):
             replicas.table.gate(shard).pointee.readsUntil.store(until, ordering: .relaxed)
         case .answerHeartbeat(var response):
+            response.wallMilliseconds = node.environment.wall.milliseconds
             (response.hasRoom, response.callsCrowded) = (node.hasRoom, node.budget.hasCrowdedCalls)
             response.flushMilliseconds = Int(clamping: node.log?.flushMilliseconds(now: node.environment.now) ?? 0)
             outcome.heartbeat = response
@@ -167,6 +181,7 @@ final class MembershipDriver: Sendable {
         case .askForGrant(let name, let request):
             let sentAt = node.environment.now
             node.environment.send(request, to: name, timeoutMilliseconds: UInt32(node.times.silence)) { result in
+                if case .success(let answer) = result { self.hearClock(answer, from: name, sentAt: sentAt) }
                 self.step(.heartbeatEnded(node: name, sentAt: sentAt, result))
             }
         case .askForPositions(node.name, let request): step(.positions(node: node.name, request, positions(request)))

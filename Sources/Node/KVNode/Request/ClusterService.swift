@@ -136,7 +136,7 @@ struct ClusterService {
         guard isPrimary else { throw Refusal.wrongView(shard: request.shard).error(method: .raiseVersions, node: node) }
         if view > request.above.view { return RaiseVersionsResponse() }
         let limit = Version(
-            view: min(1 << 31, ShardView.firstNumber(wallMilliseconds: node.environment.wall.milliseconds) + 1 << 28),
+            view: min(1 << 31, ShardView.firstNumber(wallMilliseconds: node.clock.wall.milliseconds) + 1 << 28),
             count: 0
         )
         guard request.above < limit else {

@@ -27,6 +27,7 @@ final class Forwarder: Sendable {
 
     private let directory: ShardDirectory
     private let environment: any NodeEnvironment
+    private let clock: ClusterClock
     private let times: ReplicationTimes
     private let budget: MemoryBudget
     private let ablations: Ablations
@@ -46,6 +47,7 @@ final class Forwarder: Sendable {
     init(
         directory: ShardDirectory,
         environment: any NodeEnvironment,
+        clock: ClusterClock,
         times: ReplicationTimes,
         client: UInt64,
         callers: Callers,
@@ -54,6 +56,7 @@ final class Forwarder: Sendable {
     ) {
         self.directory = directory
         self.environment = environment
+        self.clock = clock
         self.times = times
         self.client = client
         self.callers = callers
@@ -194,7 +197,7 @@ final class Forwarder: Sendable {
     }
 
     private func beginCall(of shard: Int, after refusal: RPCError? = nil) -> CallID {
-        let wall = environment.wall.milliseconds
+        let wall = clock.wall.milliseconds
         return series.withLock { series in
             if let refusal {
                 let (time, floor) = (refusal.serverTimeMilliseconds, refusal.callFloorMilliseconds)

@@ -168,7 +168,7 @@ enum Refusal: Error {
     }
 
     private static func tooOld(floor: UInt64, _ node: Node) -> RPCError {
-        let time = node.environment.wall.milliseconds
+        let time = node.clock.wall.milliseconds
         var error = RPCError(
             .failedPrecondition,
             "the call is closed, or its began_ms is not above \(floor), or ahead of the server's clock, \(time): "
@@ -181,7 +181,7 @@ enum Refusal: Error {
     }
 
     private static func forgotten(idTime: UInt64, _ node: Node) -> RPCError {
-        let time = node.environment.wall.milliseconds
+        let time = node.clock.wall.milliseconds
         let age = time - min(time, idTime)
         let cause =
             age < CallTimes.ahead
@@ -198,7 +198,7 @@ enum Refusal: Error {
     }
 
     private static func clockAhead(idTime: UInt64, _ node: Node) -> RPCError {
-        let time = node.environment.wall.milliseconds
+        let time = node.clock.wall.milliseconds
         return RPCError(
             .failedPrecondition,
             "the time in request_id is \((idTime - min(idTime, time)) / 1000) s ahead of the clock of \(node.name), so "

@@ -17,6 +17,7 @@ final class LocalReplicas: Sendable {
     let directory: ShardDirectory
     let inboxes = LoopInboxes()
     let reclamation = EpochReclamation()
+    let deadlines: LoadedDeadlines
 
     private let node: NodeContext
     /// The number of buckets in each store's digests.
@@ -27,10 +28,11 @@ final class LocalReplicas: Sendable {
     private let housekeepingAt = Atomic(MonotonicTime.zero)
 
     /// - Parameter copies: the copies that were recovered from the disk, by shard.
-    init(_ node: NodeContext, copies: [Int: KeptCopy], bucketCount: Int, now: MonotonicTime) {
+    init(_ node: NodeContext, copies: [Int: KeptCopy], bucketCount: Int) {
         self.node = node
         self.bucketCount = bucketCount
         kept = KeptCopies(copies)
+        deadlines = LoadedDeadlines(node, copies: copies)
         directory = ShardDirectory(node: node.name, shardCount: node.shardCount)
         readSection = Mutex(reclamation.makeReadSection())
         let streams = StreamSettings(
@@ -41,9 +43,9 @@ final class LocalReplicas: Sendable {
             seed: node.secretNumber(for: "call tables"),
             routing: node.cluster.routing,
             cluster: node.settings,
+            clock: node.clock,
             observer: node.environment.streamObserver
         )
-        streams.clockOffset.set(wall: node.environment.wall, at: now)
         table = ShardTable(shardCount: node.shardCount, settings: streams)
     }
 
@@ -73,6 +75,7 @@ final class LocalReplicas: Sendable {
 
     /// Creates a replica of the shard, from the kept copy if there is one, and otherwise empty.
     func host(_ shard: Int) {
+        deadlines.update(in: self, isNeeded: true)
         let copy = kept[shard]
         let store = copy?.store ?? ShardStore(pool: node.pool, shardCount: node.shardCount, bucketCount: bucketCount)
         let old = replace(shard, with: store, from: copy)
@@ -136,11 +139,6 @@ final class LocalReplicas: Sendable {
     /// How up to date the shard's replica or kept copy is, or nil if the node has neither.
     func copyState(of shard: Int) -> CopyState? { kept[shard]?.state ?? withStream(shard) { $0.copyState } }
 
-    /// Whether the store's deadlines are wall-clock times, as on the disk, instead of monotonic ones.
-    func isByWallClock(_ store: ShardStore, of shard: Int) -> Bool {
-        kept[shard].map { $0.store === store && $0.isByWallClock } ?? false
-    }
-
     /// Erases a kept copy. `LoopMaintenance` frees its records later, in slices.
     func eraseCopy(_ shard: Int) {
         guard let copy = kept[shard] else { return }
@@ -154,7 +152,6 @@ final class LocalReplicas: Sendable {
     /// Runs the timers of all streams, and calls `step` when a shard needs a new view.
     func tick(notifying step: (ReplicationInput) -> Void) {
         let context = node.streamContext
-        table.settings.clockOffset.set(wall: node.environment.wall, at: context.now)
         guard beginHousekeeping(now: context.now) else { return }
         table.settings.interests.forgetUnused(now: context.now)
         for shard in 1...node.shardCount where table.store(shard) != nil {

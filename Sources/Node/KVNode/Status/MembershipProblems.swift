@@ -14,10 +14,10 @@ struct MembershipProblems {
     /// Returns the problems of this node's shards and peers.
     /// - Parameter plannerProblems: included only if this node is the one that plans.
     func find(in membership: MembershipDriver, plannerProblems: [Problem]) -> [Problem] {
-        let wall = node.environment.wall
+        let wall = node.clock.wall
         return membership.withCoordinator { coordinator in
             let status = coordinator.status
-            var problems = lossProblems(status, wall: wall) + waitProblems(status) + clockProblems(status)
+            var problems = lossProblems(status, wall: wall) + waitProblems(status)
             problems += Self.grouped(status.belowMinimum.map { ($0.shard, [$0.reason] + $0.missing) }).map {
                 .tooFewMembers($0[0], shards: $1, missing: Array($0.dropFirst()), isPlanned: status.policy != nil)
             }
@@ -52,21 +52,6 @@ struct MembershipProblems {
             case .disks(let others): .disksMissing(of: others, shards: shards)
             }
         }
-    }
-
-    /// Reports the nodes whose wall clocks differ from the median. With only two nodes either may be wrong, so it names
-    /// both.
-    private func clockProblems(_ status: MembershipStatus) -> [Problem] {
-        var clocks = [(node: node.name, ahead: Int64(0))]
-        for other in status.map?.nodeNames ?? [] where !status.isLost(other) {
-            if let ahead = status.clockAhead(of: other) { clocks.append((other, ahead)) }
-        }
-        clocks.sort { $0.ahead < $1.ahead }
-        let (usual, tolerance) = (clocks[clocks.count / 2].ahead, MembershipStatus.clockTolerance)
-        let wrong = clocks.filter { ($0.ahead &- usual).magnitude > tolerance }.map(\.node)
-        if wrong.isEmpty { return [] }
-        let groups = clocks.count == 2 ? [clocks.map(\.node).sorted()] : wrong.sorted().map { [$0] }
-        return groups.map { .clockDiffers($0, limitSeconds: Int64(tolerance / 1000)) }
     }
 
     /// Groups shards by equal findings, in the order in which the findings first occur.

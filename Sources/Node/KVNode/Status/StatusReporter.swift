@@ -28,6 +28,7 @@ final class StatusReporter: Sendable {
     private let membership: MembershipDriver
     private let copies: Copies
     private let disk: NodeDisk
+    private let damage: DamageWatch
     private let aside: AsideWriter
     private let probe: ReadinessProbe
     private let inputs = Mutex(Inputs())
@@ -41,10 +42,12 @@ final class StatusReporter: Sendable {
         membership: MembershipDriver,
         copies: Copies,
         disk: NodeDisk,
+        damage: DamageWatch,
         aside: AsideWriter
     ) {
         (self.node, self.info, self.replicas, self.membership) = (node, info, replicas, membership)
         (self.copies, self.disk, self.aside, self.redis) = (copies, disk, aside, redis)
+        self.damage = damage
         probe = ReadinessProbe(node, membership: membership)
     }
 
@@ -110,7 +113,7 @@ final class StatusReporter: Sendable {
     func status(of shard: Int, now: MonotonicTime) -> ShardStatus? {
         guard var status = membership.read({ $0.status(of: shard) }) else { return nil }
         let floor = WallTime(milliseconds: replicas.withStream(shard) { $0.calls.floor })
-        status.idsRefusedMilliseconds = floor.milliseconds(since: node.environment.wall)
+        status.idsRefusedMilliseconds = floor.milliseconds(since: node.clock.wall)
         if let copy = copies.progress(of: shard) {
             status.copiedKeys = UInt64(copy.keys)
             status.copiedBytes = UInt64(copy.bytes)
@@ -137,7 +140,7 @@ final class StatusReporter: Sendable {
             for other in status.map?.nodeNames ?? [] where other != node.name {
                 gauges.peers[other] = .init(
                     isUp: !status.isLost(other),
-                    clockAheadMilliseconds: status.clockAhead(of: other) ?? 0
+                    clockAheadMilliseconds: node.clock.vote.lead(of: other) ?? 0
                 )
             }
         }
@@ -151,6 +154,7 @@ final class StatusReporter: Sendable {
         let inputs = inputs.withLock { $0 }
         var problems = inputs.problems.sorted { $0.key < $1.key }.flatMap(\.value)
         problems += [disk.problem, memoryProblem, probe.problem, redis.problem].compactMap(\.self) + aside.problems
+        problems += [damage.problem, replicas.deadlines.problem].compactMap(\.self) + node.clock.problems
         if node.budget.hasLastingRefusals, let largest = node.budget.parts.dropFirst(2).max(by: { $0.bytes < $1.bytes })
         {
             problems.append(.overloaded(at: node.name, largestPart: largest.name))

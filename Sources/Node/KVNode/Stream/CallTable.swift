@@ -251,6 +251,14 @@ struct CallTable: ~Copyable {
         shared.trim()
     }
 
+    /// Lowers a floor that only a wrong clock explains to where it would be after a loss of the table. The forgotten
+    /// calls stay refused: those with a right time by the new floor, and the others as too far ahead.
+    mutating func correctFloor(at agreed: WallTime) {
+        if floor > (agreed + 3 * CallTimes.afterLoss).milliseconds {
+            floor = (agreed + CallTimes.afterLoss).milliseconds
+        }
+    }
+
     /// Resets the floor, which breaks deduplication. Only the mutation test `Ablation.floor` calls it.
     mutating func forgetFloor() { floor = 0 }
 

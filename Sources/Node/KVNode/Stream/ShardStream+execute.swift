@@ -302,7 +302,7 @@ extension ShardStream {
         // the floor to reject every call that may still be in flight.
         let hasLostCalls = replicaState.hasEarlierStream && last.count == 0 && keeps(.lossFloor)
         showCopy(stream: replicaState.streamStart, now: context.now)
-        var floor = hasLostCalls ? (settings.wall(at: context.now) + CallTimes.afterLoss).milliseconds : 0
+        var floor = hasLostCalls ? (settings.clock.latest(at: context.now) + CallTimes.afterLoss).milliseconds : 0
         // If the shard was recovered from a copy with all earlier writes, no call that began after that copy's newest
         // one has taken effect, so the floor need not be higher.
         if let ceiling = inheritedCallCeiling, !replicaState.isAfterGap { floor = min(floor, ceiling) }

@@ -83,6 +83,7 @@ extension ShardStream {
         calls.forgetLargeResponses { [settings] lane, began, _ in settings.lanes.isOver(lane: lane, began: began) }
         snapshots.removeAll { context.now > $0.readAt + ShardSnapshot.idleMilliseconds }
         housekeeping.forgetPasses(now: context.now)
+        if settings.clock.vote.hasMajority { calls.correctFloor(at: settings.clock.latest(at: context.now)) }
         let earlier = exchange(&housekeeping.last, with: last)
         guard role.isPrimary else { return }
         // Raise the floor, the start time up to which calls are forgotten. That is always safe: a late retry then gets

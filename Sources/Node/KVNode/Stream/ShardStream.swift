@@ -23,8 +23,7 @@ final class StreamSettings: Sendable {
     let cluster: NodeSettings
     /// The number of snapshots begun so far, from which their ids are made.
     let snapshotCount = Atomic<UInt64>(0)
-    /// Converts monotonic time to wall time. It is updated at each timer tick.
-    let clockOffset = ClockOffset()
+    let clock: ClusterClock
     let interests: Interests
     let lanes = Lanes()
     let observer: (any StreamObserver)?
@@ -39,6 +38,7 @@ final class StreamSettings: Sendable {
         seed: UInt64,
         routing: KeyRouting,
         cluster: NodeSettings,
+        clock: ClusterClock,
         observer: (any StreamObserver)? = nil
     ) {
         (self.observer, isObserved) = (observer, observer != nil)
@@ -50,6 +50,7 @@ final class StreamSettings: Sendable {
         self.seed = seed
         self.budget = budget
         self.cluster = cluster
+        self.clock = clock
     }
 
     /// The size of the largest entry that fits into a message. It is large enough to resend any stored value, as a
@@ -66,8 +67,8 @@ final class StreamSettings: Sendable {
         budget.snapshots.load(ordering: .relaxed) < budget.maxSnapshotBytes + maxEntryBytes
     }
 
-    /// The wall clock at a moment of the monotonic one.
-    func wall(at now: MonotonicTime) -> WallTime { clockOffset.wall(at: now) }
+    /// The cluster's wall clock at a moment of the monotonic one.
+    func wall(at now: MonotonicTime) -> WallTime { clock.wall(at: now) }
 }
 
 /// One node's replica of one shard, as a state machine without I/O. It implements the S rules of docs/replication.md.

@@ -216,6 +216,18 @@ extension NodeReading {
             "Time since the last flush to the disk that succeeded.",
             Double(log.backlog.milliseconds) / 1000
         )
+        text.add(
+            "shardkv_log_damage_total",
+            "Damaged places found in the data directory.",
+            Double(log.damage.count),
+            kind: .counter
+        )
+        text.add(
+            "shardkv_log_scrubbed_bytes_total",
+            "Bytes of the data directory that were read again and verified.",
+            Double(log.damage.scrubbedBytes),
+            kind: .counter
+        )
         let slices = log.slices
         text.add(
             "shardkv_checkpoint_slices_total",

@@ -37,6 +37,7 @@ struct NodeReading: Sendable {
         var state: LogState
         var backlog: RecordLog.Backlog
         var slices: CheckpointSlices
+        var damage: DamageReport
     }
 
     /// The problems that `shardkv status --node` would list. No other node is queried.

@@ -11,12 +11,6 @@ package struct KnownFailure: Sendable {
     }
 
     package static let all: [KnownFailure] = [
-        .init("a read error counts as the end of the log", losses + [.needlessWait], after: [.readErrors]),
-        .init(
-            "a node trusts its own wall clock",
-            [.earlyExpiry, .refusedRequestID],
-            after: [.clockJump, .wrongClockAtBoot, .clockSkew]
-        ),
         .init(
             "a short stall erases the silence that a node has measured",
             [.lateCall, .droppedHealthyNode],
@@ -24,8 +18,6 @@ package struct KnownFailure: Sendable {
         ),
         .init("all tokens share one call table", [.stolenCallID], after: [.hostileToken]),
     ]
-
-    private static var losses: [Finding.Symptom] { [.lostWrite, .unaskedLoss, .unreportedLoss, .avoidableLoss] }
 
     package static func matching(_ finding: Finding) -> KnownFailure? {
         all.first { known in

@@ -34,7 +34,7 @@ struct LockTickets {
 extension Node {
     /// Returns a Lock's ticket and the time that it stands for. A missing or invalid ticket is replaced by a new one.
     func lockTicket(_ given: UInt64, for key: [UInt8], of caller: Caller) -> (ticket: UInt64, time: UInt64) {
-        let (tickets, wall) = (LockTickets(secret: context.secret, caller: caller.id, key: key), environment.wall)
+        let (tickets, wall) = (LockTickets(secret: context.secret, caller: caller.id, key: key), clock.wall)
         if let time = tickets.time(of: given, wall: wall) { return (given, time) }
         let time = lockQueues.nextTicket(wall: wall)
         return (tickets.ticket(for: time), time)

@@ -1,0 +1,82 @@
+import KVCore
+import KVNode
+import KVSharding
+import KVStatus
+import KVWire
+import Simulation
+import Testing
+
+/// Three nodes with disks. The wall clock of n1, the preferred primary, is two hours off.
+@Suite struct ClockStoryTests {
+    private static let errors: [Int64] = [-7_200_000, 7_200_000]
+    private let names = ["n1", "n2", "n3"]
+    private let cluster: SimulatedCluster
+    private let map: ShardMap
+
+    init() throws {
+        (cluster, map) = try makeCluster([names]) { ($0.hasDisks, $0.unaskedCheckpoints) = (true, []) }
+    }
+
+    /// Sets a key, and returns when it should expire.
+    private func set(_ key: String, seconds: UInt64) -> UInt64 {
+        #expect(cluster.set(key, "value", ttlMilliseconds: 1000 * Int64(seconds), on: "n1") == "done")
+        return cluster.now + 1000 * seconds
+    }
+
+    private func cutPower(thenOffset offset: Int64, starting: [String]) {
+        cluster.cutPower(names)
+        cluster.run(milliseconds: 10_000)
+        cluster.setClock(of: "n1", offset: offset)
+        for name in starting { cluster.start(name) }
+        #expect(cluster.run(atMost: 45_000) { starting.allSatisfy { cluster.get("none", on: $0) == "nothing" } })
+    }
+
+    private func expectExpiry(of key: String, at end: UInt64, sourceLocation: SourceLocation = #_sourceLocation) {
+        cluster.run(milliseconds: end - 500 - cluster.now)
+        #expect(cluster.get(key, on: "n1") == "value", sourceLocation: sourceLocation)
+        cluster.run(milliseconds: 1000)
+        #expect(cluster.get(key, on: "n1") == "nothing", sourceLocation: sourceLocation)
+    }
+
+    /// A write whose id has the right time.
+    private func newCall() -> SetRequest {
+        SetRequest(key: [1], value: [1], call: CallID(client: cluster.now, number: 1, firstOpen: 1, began: cluster.now))
+    }
+
+    private var problems: [Problem.Kind] { cluster.processes["n2"]?.node.problems.map(\.kind) ?? [] }
+
+    @Test(arguments: errors) func aWrongClockAtBootChangesNothing(error: Int64) {
+        let end = set("lock", seconds: 30)
+        cutPower(thenOffset: error, starting: names)
+        expectExpiry(of: "lock", at: end)
+        #expect(cluster.write(newCall(), on: "n1") == "done" && problems.contains(.clockDiffers))
+    }
+
+    @Test(arguments: errors) func aClockThatJumpsDoesNotReachTheDisk(error: Int64) {
+        cluster.setClock(of: "n1", offset: error)
+        cluster.run(milliseconds: 1000)
+        #expect(cluster.write(newCall(), on: "n1") == "done")
+        let end = set("lock", seconds: 25)
+        cutPower(thenOffset: 0, starting: names)
+        expectExpiry(of: "lock", at: end)
+    }
+
+    @Test(arguments: errors, [false, true]) func twoClocksThatDisagreeEndNothingAndHeal(error: Int64, reboots: Bool) {
+        let (old, call) = (set("old", seconds: 80), newCall())
+        #expect(cluster.write(call, on: "n1") == "done")
+        cutPower(thenOffset: error, starting: ["n1", "n2"])
+        cluster.run(milliseconds: 2000)
+        #expect(cluster.get("old", on: "n1") == "value" && problems.contains(.noAgreedTime))
+        let new = set("new", seconds: 65)
+        if reboots { cluster.crash("n1") }
+        cluster.setClock(of: "n1", offset: 0)
+        cluster.start("n3")
+        cluster.run(milliseconds: 5000)
+        if reboots { cluster.start("n1") }
+        expectExpiry(of: "old", at: old)
+        #expect(cluster.isSettled(map) && !problems.contains(.noAgreedTime))
+        #expect(cluster.write(newCall(), on: "n1") == "done" && cluster.write(call, on: "n1") != "done")
+        cutPower(thenOffset: 0, starting: names)
+        expectExpiry(of: "new", at: new)
+    }
+}
