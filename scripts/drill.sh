@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# The drill: loads the reference cluster, and puts it through crashes, power cuts, a failed disk, a rolling restart, a
-# lost machine, an exchange of all machines and a restore, while hundreds of clients work. It fails if an acknowledged
-# write is missing.
+# The drill: loads the reference cluster, and puts it through crashes, power cuts, slow, damaged and lost disks, wrong
+# clocks, a rolling restart, a lost machine, an exchange of all machines and a restore, while hundreds of clients work.
+# It fails if an acknowledged write, or a value that was read, is missing.
 #
 #   scripts/drill.sh [--small] [--size 2GiB] [--threads N] [--result docs/results/drill.md]
 #
-#   --small              32 MiB, 100 clients and short pauses, as in CI
+#   --small              32 MiB, 100 clients, short pauses and three steps fewer, as in CI
 #   --size SIZE          how much data is loaded first (2GiB). It needs 4 times that in memory, and 15 times on disk
 #   --threads N          the event loops of each server
 #   --result PAGE        also write the report to this file

@@ -138,7 +138,7 @@ TARGETS = {
     "placement": [Target("Shards lost with one host or zone", "", "shards that one host or zone takes away", 0)],
     "experiments": [Target("Failed calls", "", "failed", 0)],
     "drill": [
-        Target("Lost writes", "^lost writes", "result", 0),
+        Target("Lost writes", "^(lost writes|undone reads)", "result", 0),
         Target("Torn transactions, shared locks and doubled increments", "^(torn|locks|increments)", "result", 0),
         Target("Steps that needed `recover`", "^steps", "result", 0),
         Target("Data written or copied by a full restart, %", "bytes written", "result", 10, place=-1),

@@ -6,7 +6,7 @@ The package needs Python 3.9 and its standard library only. Put Tests/Support on
 
 from .cluster import Cluster, Node, in_a_ring
 from .credentials import Credentials, make_certificates
-from .disks import SimulatedDisk, preload
+from .disks import SimulatedDisk, flip_bits, preload
 from .etcd import Etcd
 from .machines import Machine
 from .network import Network
@@ -30,6 +30,7 @@ __all__ = [
     "eventually",
     "fetch",
     "flags",
+    "flip_bits",
     "free_port",
     "in_a_ring",
     "install",

@@ -1,8 +1,11 @@
-"""Disks that can lose power or fail, by a library that is preloaded into the server."""
+"""Disks that can lose power, fail, slow down or rot, and wrong clocks, by a library preloaded into the server."""
 
 from __future__ import annotations
 
+import mmap
 import os
+import random
+import shutil
 import struct
 from pathlib import Path
 
@@ -12,8 +15,8 @@ from .programs import ROOT, call
 PAGE_BYTES = 4096
 UNDO_RECORD = struct.Struct(f"<qq{PAGE_BYTES}s")
 """`struct undo` of machine.c: the file's size, a page's position, and that page's contents before a write."""
-SETTINGS = struct.Struct("<qq")
-"""`struct settings` of machine.c: the clock's offset, and whether the disk is full."""
+SETTINGS = ("clock_offset_seconds", "is_full", "flush_delay_milliseconds")
+"""The fields of `struct settings` of machine.c, each of 8 bytes."""
 
 
 def preload(node: Node, source: Path, *compiler_options: str) -> None:
@@ -21,6 +24,18 @@ def preload(node: Node, source: Path, *compiler_options: str) -> None:
     library = node.folder / f"{source.stem}.so"
     call("cc", "-shared", "-fPIC", "-O1", *compiler_options, "-o", library, source)
     node.environment["LD_PRELOAD"] = str(library)
+
+
+def flip_bits(node: Node, text: bytes) -> int:
+    """Flips a bit in each of the node's valid files that has this text, at a random place. Returns their number."""
+    count = 0
+    listed = [line.split() for line in (node.data / "manifest").read_text().splitlines()]
+    for name in (f"{words[0]}-{words[1]}" for words in listed if words[0] in ("checkpoint", "log")):
+        with (node.data / name).open("r+b") as file, mmap.mmap(file.fileno(), 0) as contents:
+            if (last := contents.rfind(text)) >= 0:
+                contents[contents.find(text, random.randint(0, last))] ^= 1
+                count += 1
+    return count
 
 
 class SimulatedDisk:
@@ -31,7 +46,7 @@ class SimulatedDisk:
         self._data, self._journal, self._settings = node.data, node.folder / "journal", node.folder / "settings"
         self._data.mkdir(exist_ok=True)
         self._journal.mkdir()
-        self._settings.write_bytes(SETTINGS.pack(0, 0))
+        self._settings.write_bytes(bytes(8 * len(SETTINGS)))
         with (self._journal / "names").open("w") as names:
             for file in self._files():
                 os.link(file, self._journal / str(file.stat().st_ino))
@@ -41,8 +56,25 @@ class SimulatedDisk:
 
     def set_failing(self, is_failing: bool) -> None:
         """A failing disk refuses every write with ENOSPC."""
+        self._set("is_full", is_failing)
+
+    def set_flush_delay(self, seconds: float) -> None:
+        self._set("flush_delay_milliseconds", round(1000 * seconds))
+
+    def set_clock_offset(self, seconds: int) -> None:
+        """Sets the wall clock of the disk's host so far ahead."""
+        self._set("clock_offset_seconds", seconds)
+
+    def _set(self, name: str, value: int) -> None:
         with self._settings.open("r+b") as settings:  # in place, because the server has mapped the file
-            settings.write(SETTINGS.pack(0, is_failing))
+            os.pwrite(settings.fileno(), struct.pack("<q", value), 8 * SETTINGS.index(name))
+
+    def replace(self) -> None:
+        """Puts an empty disk in its place. The server must have been killed."""
+        for folder in (self._data, self._journal):
+            shutil.rmtree(folder)
+            folder.mkdir()
+        (self._journal / "names").touch()
 
     def discard_unflushed(self) -> None:
         """Restores the names and contents of the last flush. The server must have been killed."""

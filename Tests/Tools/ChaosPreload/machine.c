@@ -36,6 +36,7 @@ enum { page_bytes = 4096, name_bytes = 64, longest_flush_microseconds = 6000 };
 struct settings {
     int64_t clock_offset_seconds;
     int64_t is_full;
+    int64_t flush_delay_milliseconds;
 };
 
 struct undo {
@@ -199,7 +200,7 @@ int posix_fallocate(int file, off_t position, off_t length) {
 static int flush(int file) {
     struct timespec now;
     real_clock(CLOCK_MONOTONIC, &now);
-    usleep(now.tv_nsec % longest_flush_microseconds);
+    usleep(1000 * settings->flush_delay_milliseconds + now.tv_nsec % longest_flush_microseconds);
     pthread_mutex_lock(&lock);
     if (S_ISDIR(status_of(file).st_mode)) {
         save_names();

@@ -76,7 +76,8 @@ def run(drill: Drill) -> None:
             access = Access.to(drill.cluster)
             drill.data_bytes = drill.bulk.load(access)
             drill.load = first_cluster.enter_context(Load(access, drill.options.clients, drill.options.rate))
-        actions = steps.WITHOUT_DISKS if drill.options.without_disks else steps.UNDER_LOAD
+        with_disks = steps.SMALL if drill.options.small else steps.UNDER_LOAD
+        actions = steps.WITHOUT_DISKS if drill.options.without_disks else with_disks
         for action in actions:
             with step(drill, action.__doc__):
                 drill.load.resume(drill.cluster)

@@ -115,6 +115,12 @@ class Drill:
                     raise ShardsWaitError(f"{len(keys)} shards take no writes; status says: {problems[:1500]}")
                 time.sleep(0.1)
 
+    def wait_for_problem(self, kind: str, node: str) -> None:
+        def is_reported() -> bool:
+            return any(node in problem["nodes"] for problem in self.cluster.problems(kind))
+
+        eventually(f"status reports {kind} of {node}", is_reported, self.options.wait_seconds, pause=0.5)
+
     def wait_until_loaded(self, node: Node) -> float:
         """A server opens its port when it has read its disk. Returns that time."""
         address = (node.host, node.port)

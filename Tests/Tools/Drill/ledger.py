@@ -32,6 +32,14 @@ class Write(NamedTuple):
     acknowledged_at: float
 
 
+class Read(NamedTuple):
+    """A Get that has returned the value of a Set, perhaps before that Set was acknowledged."""
+
+    key: bytes
+    value_number: int
+    returned_at: float
+
+
 class Increment(NamedTuple):
     """Adds 1 to a counter."""
 
@@ -58,12 +66,14 @@ class Audit(NamedTuple):
     balances: Sequence[int]
 
 
-Event = Write | Increment | Tenure | Audit
+Event = Write | Read | Increment | Tenure | Audit
 
 
 class Kind(enum.Enum):
     LOST_WRITE = "lost writes"
     """An acknowledged Set, Delete, increment or lock is missing."""
+    UNDONE_READ = "undone reads"
+    """A value that a Get has returned is missing, though its Set was never acknowledged."""
     TORN_TRANSACTION = "torn transactions"
     LOCK_VIOLATION = "locks with two holders, or with tokens out of order"
     PHANTOM = "increments that counted twice"
@@ -80,6 +90,7 @@ class Ledger:
         self._writes: defaultdict[bytes, list[Write]] = defaultdict(list)
         self._increments: defaultdict[bytes, list[Increment]] = defaultdict(list)
         self._tenures: defaultdict[bytes, list[Tenure]] = defaultdict(list)
+        self._returned_at: dict[tuple[bytes, int | None], float] = {}
         self._audits: list[Audit] = []
         self.counts: Counter[str] = Counter()
         """The acknowledged events by kind, and the writes in doubt."""
@@ -91,6 +102,9 @@ class Ledger:
                     self._writes[event.key].append(event)
                     name = "session deletes" if event.value_number is None else "session writes"
                     name = REDIS_WRITES if event.key.startswith(b"{db") else name
+                case Read():
+                    self._returned_at[event.key, event.value_number] = event.returned_at
+                    name = "reads of new values"
                 case Increment():
                     self._increments[event.key].append(event)
                     name = "increments and transfers"
@@ -135,7 +149,17 @@ class Ledger:
 
     def _check_writes(self, key: bytes, value: bytes | None, read_at: float, as_of: float) -> Violation | None:
         writes = self._writes[key]
-        last = max((index for index, write in enumerate(writes) if write.acknowledged_at < as_of), default=None)
+        acknowledged = [write.acknowledged_at for write in writes]
+        returned = [self._returned_at.get((key, write.value_number), math.inf) for write in writes]
+        for kind, times in ((Kind.LOST_WRITE, acknowledged), (Kind.UNDONE_READ, returned)):
+            last = max((index for index, time in enumerate(times) if time < as_of), default=None)
+            if detail := self._compare(writes, last, value, read_at):
+                return Violation(kind, key, detail)
+        return None
+
+    @staticmethod
+    def _compare(writes: Sequence[Write], last: int | None, value: bytes | None, read_at: float) -> str | None:
+        """Describes the difference, unless the write at the index `last` or a later one explains the value."""
         if last is None and value is None:
             return None
         for write in writes[last or 0 :]:
@@ -149,7 +173,7 @@ class Ledger:
                 return None
         expected = writes[last or 0].value_number
         wanted = "no value" if expected is None else values.describe(values.value(expected))
-        return Violation(Kind.LOST_WRITE, key, f"expected {wanted}, found {values.describe(value)}")
+        return f"expected {wanted}, found {values.describe(value)}"
 
     def _check_counter(self, key: bytes, value: int, as_of: float) -> Violation | None:
         increments = self._increments[key]

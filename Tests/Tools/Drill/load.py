@@ -18,7 +18,7 @@ from typing import Any
 import values
 from access import LONG_TTL_SECONDS, Access
 from harness import Cluster, HarnessError
-from ledger import IN_DOUBT, Audit, Event, Increment, Tenure, Write
+from ledger import IN_DOUBT, Audit, Event, Increment, Read, Tenure, Write
 from redis_user import DATABASE, RedisUser
 
 from shardkv import AsyncClient, Do, LockLostError, ShardKVError
@@ -121,7 +121,7 @@ def _work(connection: Connection, access: Access, numbers: range, mean_pause: fl
 
 
 class User:
-    """One client, with its own connections. It makes one call at a time, and records each outcome."""
+    """One client, with its own connections. It makes one write at a time, and records each outcome."""
 
     def __init__(self, number: int, client: AsyncClient, events: list[Event]) -> None:
         self._number, self._client, self._events = number, client, events
@@ -131,7 +131,8 @@ class User:
 
     async def run(self, is_paused: asyncio.Event, mean_pause: float) -> None:
         weights = {
-            self._log_in: 5,
+            self._log_in: 3,
+            self._log_in_and_read: 2,
             self._update: 3,
             self._log_out: 2,
             self._count: 4,
@@ -152,6 +153,20 @@ class User:
     async def _log_in(self) -> None:
         """Most sessions are never written again, so that no later write hides a loss."""
         await self._write_session(b"session:%d" % next(self._value_numbers), next(self._value_numbers))
+
+    async def _log_in_and_read(self) -> None:
+        """Reads a session while it is being written. A value that was returned must stay, whatever the Set's fate."""
+        number = next(self._value_numbers)
+        key = b"session:%d" % number
+        write = asyncio.create_task(self._write_session(key, number))
+        try:
+            for pause in (0.001, 0.01, 0.1):
+                await asyncio.sleep(pause)
+                if await self._client.get(key) == values.value(number):
+                    self._events.append(Read(key, number, monotonic()))
+                    break
+        finally:
+            await write
 
     async def _update(self) -> None:
         if self._sessions:

@@ -10,13 +10,16 @@ import signal
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
-from time import monotonic
+from time import monotonic, sleep
 
+from access import LONG_TTL_SECONDS
 from drill import Drill
-from harness import Node, SimulatedDisk, eventually, fetch
+from harness import Node, SimulatedDisk, eventually, fetch, flip_bits
 
 Step = Callable[[Drill], None]
 MIB = 1 << 20
+CLOCK_ERROR_SECONDS = 2 * LONG_TTL_SECONDS
+"""A clock that is so far ahead would end every session."""
 
 
 def kill_one(drill: Drill) -> None:
@@ -96,6 +99,49 @@ def cut_power_and_lose_a_host(drill: Drill) -> None:
     drill.power_on("n1")
 
 
+def slow_a_disk(drill: Drill) -> None:
+    """one disk takes 50 ms, 1 s and 10 s for a flush"""
+    for seconds in (0.05, 1, 10):
+        drill.disks["n1"].set_flush_delay(seconds)
+        sleep(seconds)
+        drill.run_load()
+    drill.disks["n1"].set_flush_delay(0)
+
+
+def cut_power_and_destroy_a_disk(drill: Drill) -> None:
+    """one disk takes 1 s for a flush, and a power cut of all hosts destroys another"""
+    drill.disks["n3"].set_flush_delay(1)
+    drill.run_load()
+    drill.cut_power()
+    drill.disks["n3"].set_flush_delay(0)
+    drill.disks["n1"].replace()
+    drill.power_on(*drill.cluster.nodes)
+
+
+def boot_with_flipped_bits_and_a_wrong_clock(drill: Drill) -> None:
+    """a power cut of all hosts; one returns with flipped bits, and another with its clock two days ahead"""
+    drill.cut_power()
+    flip_bits(drill.cluster.nodes["n2"], b"session:")
+    drill.disks["n1"].set_clock_offset(CLOCK_ERROR_SECONDS)
+    drill.power_on(*drill.cluster.nodes)
+    drill.wait_until_shards_take_writes()
+    drill.wait_for_problem("disk_damaged", "n2")
+    drill.wait_for_problem("clock_differs", "n1")
+    drill.run_load()
+    drill.disks["n1"].set_clock_offset(0)
+
+
+def let_a_clock_jump(drill: Drill) -> None:
+    """one clock jumps two days ahead, and then two hours behind; it is right again after a power cut of all hosts"""
+    for offset in (CLOCK_ERROR_SECONDS, -7200):
+        drill.disks["n2"].set_clock_offset(offset)
+        drill.wait_for_problem("clock_differs", "n2")
+        drill.run_load()
+    drill.cut_power()
+    drill.disks["n2"].set_clock_offset(0)
+    drill.power_on(*drill.cluster.nodes)
+
+
 def fail_a_disk(drill: Drill) -> None:
     """a disk fails; later all nodes are stopped, and start with that disk repaired"""
     cluster = drill.cluster
@@ -156,11 +202,17 @@ UNDER_LOAD: list[Step] = [
     restart_in_turn,
     cut_power,
     cut_power_and_lose_a_host,
+    slow_a_disk,
+    cut_power_and_destroy_a_disk,
+    boot_with_flipped_bits_and_a_wrong_clock,
+    let_a_clock_jump,
     fail_a_disk,
     replace_a_machine,
     exchange_all_machines,
     back_up,
 ]
+SMALL: list[Step] = [step for step in UNDER_LOAD if step not in (cut_power, slow_a_disk, let_a_clock_jump)]
+"""The small drill meets these three faults only as parts of other steps."""
 WITHOUT_DISKS: list[Step] = [exchange_all_machines, back_up]
 """These take the place of UNDER_LOAD in a cluster that keeps its records in memory only."""
 AFTERWARDS: list[Step] = [restore]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from ledger import IN_DOUBT, Audit, Event, Increment, Kind, Ledger, Tenure, Write
+from ledger import IN_DOUBT, Audit, Event, Increment, Kind, Ledger, Read, Tenure, Write
 from values import LEAST_BYTES, MOST_BYTES, value
 
 KEY, NOW = b"key", 100.0
@@ -41,6 +41,12 @@ def test_a_key_has_its_last_acknowledged_value_or_one_in_doubt(writes: list[Even
         assert violations_in(writes, None if number is None else value(number)) == (
             [] if number in allowed else LOST
         ), number
+
+
+def test_a_value_in_doubt_must_stay_once_it_was_read() -> None:
+    events: list[Event] = [Read(KEY, 1, returned_at=5), write(1, at=0, is_in_doubt=True)]
+    assert violations_in(events, None) == [Kind.UNDONE_READ]
+    assert violations_in(events, value(1)) == violations_in(events, None, as_of=3) == []
 
 
 def test_a_damaged_value_is_noticed() -> None:
