@@ -68,14 +68,14 @@ struct Replica: Sendable {
 
     enum Duty: Sendable {
         case follower
-        /// This node was the primary from the given view on, and its successor has not yet fetched its uncommitted
+        /// This node was the primary from the given view on, and its successor has not yet fetched its undelivered
         /// entries (S7).
         case handingOver(primarySince: UInt64)
         case takingOver(Takeover)
         case primary(Primary)
     }
 
-    /// The state of a new primary while it collects the other replicas' tails, their uncommitted entries (S7).
+    /// The state of a new primary while it collects the other replicas' tails, their undelivered entries (S7).
     struct Takeover: Sendable {
         /// The view in which this node became the first member.
         let since: UInt64
@@ -218,7 +218,7 @@ struct Replica: Sendable {
             primary.mayHandOver = false
             return .primary(primary)
         }
-        // A new primary must collect the others' uncommitted entries before it orders writes (S7). A new or just
+        // A new primary must collect the others' undelivered entries before it orders writes (S7). A new or just
         // recovered shard has no such entries.
         let needsTails = view.streamStart != view.number && !beginsStream && known.keeps(.gather)
         return needsTails ? .takingOver(Takeover(since: view.number)) : .primary(Primary(since: view.number))
@@ -239,13 +239,13 @@ struct Replica: Sendable {
         (role, joined) = (.outside(next), 0)
     }
 
-    /// Makes this node the active primary, once it has the uncommitted entries of all other replicas (S7).
+    /// Makes this node the active primary, once it has the undelivered entries of all other replicas (S7).
     mutating func completeTakeover() {
         guard let takeover else { preconditionFailure("only a first member becomes the primary") }
         member?.duty = .primary(Primary(since: takeover.since))
     }
 
-    /// Records that the primary of `view` has fetched all of this replica's uncommitted entries. `view` may be older
+    /// Records that the primary of `view` has fetched all of this replica's undelivered entries. `view` may be older
     /// than the current view.
     mutating func completeHandover(in view: UInt64) {
         if case .handingOver(let since)? = member?.duty, view > since { member?.duty = .follower }

@@ -319,7 +319,7 @@ struct ViewRules {
         let order = owners.filter { !links.slowNodes.contains($0) } + owners.filter(links.slowNodes.contains)
         let members = order.compactMap(view.member)
         guard members.count == view.members.count, members[0].node != node else { return nil }
-        // Hand over only if all replicas are healthy, because the next primary must collect their uncommitted writes.
+        // Hand over only if all replicas are healthy, because the next primary must collect their undelivered writes.
         let areWell = replica.others(than: node).allSatisfy { other in
             let condition = links.condition(of: other.node)
             return links.isInContact(other.node) && !roster.hasExitedOrRestarted(other) && !condition.isLeaving

@@ -6,7 +6,7 @@ import KVMembership
 /// A view is a shard's replica list, and its members are the in-sync replicas. A member's read lease needs a grant from
 /// every other replica. The call table deduplicates retries.
 ///
-/// An entry is one write in a shard's replication log, and is committed once all replicas have it. A recovery restarts
+/// An entry is one write in a shard's replication log, and is committed by rule S3. A recovery restarts
 /// a shard that has lost all members from one node's copy; a copy's position is its last version.
 package enum Ablation: String, Sendable, CaseIterable {
     /// R1: any connection may call the methods that are reserved for servers.

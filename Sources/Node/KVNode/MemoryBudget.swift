@@ -21,7 +21,7 @@ package final class MemoryBudget: Sendable {
     private let pool: MemoryPool
     private let reserveBytes: Atomic<Int>
 
-    /// The bytes of uncommitted writes, of responses that wait for a commit, and of replication requests in flight.
+    /// The bytes of undelivered writes, of responses that wait for a commit, and of replication requests in flight.
     let streams = Atomic(0)
     let snapshots = Atomic(0)
     let calls = Atomic(0)
@@ -76,7 +76,7 @@ package final class MemoryBudget: Sendable {
 
     // MARK: What may grow
 
-    /// Whether a shard's uncommitted entries, or one of its queues, may reach this size.
+    /// Whether a shard's undelivered entries, or one of its queues, may reach this size.
     @inline(__always)
     func admits(shardBytes: Int) -> Bool { shardBytes <= Self.leastShardBytes || shardBytes <= freeBytes / 2 }
 

@@ -196,7 +196,7 @@ extension ShardStream {
         return settings.pool.allocatedBytes <= room ? nil : .memoryFull
     }
 
-    /// Whether there is memory for another uncommitted entry, and a version number for it in the current view.
+    /// Whether there is memory for another undelivered entry, and a version number for it in the current view.
     @inline(__always)
     var hasRoom: Bool {
         settings.budget.admits(shardBytes: tail.byteCount) && (last.count < .max - 1 << 24 || last.view < view)
