@@ -1,5 +1,4 @@
 import CLinux
-import Dispatch
 import Glibc
 import KVCore
 import KVDiskLog
@@ -70,9 +69,11 @@ struct DataDirectory: Sendable {
                 await withTaskCancellationHandler {
                     _ = try? await threads.runIfActive {
                         linux_set_time_slice(Self.timeSliceMicroseconds)
-                        var next = DispatchTime.now()
+                        var next = SteadyClock.stopwatch.nanoseconds(since: .zero)
                         while wakeup.wait(until: next) {
-                            next = .now() + .milliseconds(Self.flushMilliseconds)
+                            next =
+                                SteadyClock.stopwatch.nanoseconds(since: .zero) + UInt64(Self.flushMilliseconds)
+                                * 1_000_000
                             node.flushLog()
                         }
                         node.flushLog()
@@ -118,25 +119,50 @@ struct DataDirectory: Sendable {
 }
 
 /// Wakes the flushing thread: immediately when a write waits for the disk, and otherwise periodically.
-private final class FlushWakeup: Sendable {
-    private let semaphore = DispatchSemaphore(value: 0)
+///
+/// A `DispatchSemaphore` waits by the wall clock, so setting that clock back would suspend the periodic flushes.
+private final class FlushWakeup: @unchecked Sendable {
+    private let mutex = UnsafeMutablePointer<pthread_mutex_t>.allocate(capacity: 1)
+    private let condition = UnsafeMutablePointer<pthread_cond_t>.allocate(capacity: 1)
     private let isRinging = Atomic(false)
     private let stopped = Atomic(false)
+
+    init() {
+        var attributes = pthread_condattr_t()
+        pthread_condattr_init(&attributes)
+        pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC)
+        pthread_cond_init(condition, &attributes)
+        pthread_mutex_init(mutex, nil)
+    }
+
+    deinit {
+        condition.deallocate()
+        mutex.deallocate()
+    }
 
     var isStopped: Bool { stopped.load(ordering: .sequentiallyConsistent) }
 
     func ring() {
-        if !isRinging.exchange(true, ordering: .sequentiallyConsistent) { semaphore.signal() }
+        if isRinging.exchange(true, ordering: .sequentiallyConsistent) { return }
+        // After this, the thread either has yet to read the flag, or is waiting for the signal.
+        pthread_mutex_lock(mutex)
+        pthread_mutex_unlock(mutex)
+        pthread_cond_signal(condition)
     }
 
     func stop() {
         stopped.store(true, ordering: .sequentiallyConsistent)
-        semaphore.signal()
+        ring()
     }
 
-    /// Blocks until `ring`, `stop` or the deadline. Returns false once `stop` has been called.
-    func wait(until deadline: DispatchTime) -> Bool {
-        _ = semaphore.wait(timeout: deadline)
+    /// Blocks until `ring`, `stop` or that time of `SteadyClock.stopwatch`. Returns false once `stop` has been called.
+    func wait(until nanoseconds: UInt64) -> Bool {
+        var deadline = timespec(tv_sec: Int(nanoseconds / 1_000_000_000), tv_nsec: Int(nanoseconds % 1_000_000_000))
+        pthread_mutex_lock(mutex)
+        while !isRinging.load(ordering: .sequentiallyConsistent) {
+            if pthread_cond_timedwait(condition, mutex, &deadline) != 0 { break }
+        }
+        pthread_mutex_unlock(mutex)
         isRinging.store(false, ordering: .sequentiallyConsistent)
         return !isStopped
     }

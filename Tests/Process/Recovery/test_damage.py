@@ -1,9 +1,11 @@
-"""Bits that flip in the files of running nodes."""
+"""Bits that flip in the files of running nodes, and a wrong clock beside a disk."""
 
 from __future__ import annotations
 
-from direct import ALL, keys_of, one_shard, read_all, wait_settled, write_all
-from harness import eventually, flip_bits
+from direct import ALL, attempt, keys_of, one_shard, read_all, wait_settled, write_all
+from harness import SimulatedDisk, eventually, flip_bits
+
+from shardkv.kv_pb2 import SetRequest
 
 
 def test_the_scrubber_repairs_all_disks_from_memory() -> None:
@@ -24,3 +26,15 @@ def test_the_scrubber_repairs_all_disks_from_memory() -> None:
         cluster.start()
         assert read_all(cluster, "n1", keys) == [b"precious"] * len(keys)
         assert not cluster.problems("disk_damaged")
+
+
+def test_periodic_flushes_do_not_wait_by_the_wall_clock() -> None:
+    with one_shard("logged", start=False) as cluster:
+        node = cluster.nodes["n1"]
+        # The kernel's clock is then behind that of the process, as if it had been set back during each wait.
+        SimulatedDisk(node).set_clock_offset(7200)
+        cluster.start()
+        eventually("n1 takes writes", lambda: attempt(cluster, "n1", SetRequest(key=b"first")), 60)
+        for value in (b"value one", b"value two", b"value three"):
+            write_all(cluster, "n1", [b"key"], value)
+            eventually("the disk has it", lambda v=value: any(v in f.read_bytes() for f in node.data.glob("log-*")))

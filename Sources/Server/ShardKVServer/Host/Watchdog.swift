@@ -1,3 +1,4 @@
+import CLinux
 import Dispatch
 import Glibc
 import Logging
@@ -42,8 +43,9 @@ final class Watchdog: Sendable {
                     logger.critical("an event loop has stood still for \(seconds) s; if that lasts, \(outcome)")
                 }
                 if mayExit, seconds >= Self.exitSeconds { _exit(EX_SOFTWARE) }
-                // Unlike `sleep`, this does not return early after a signal.
-                _ = DispatchSemaphore(value: 0).wait(timeout: .now() + 1)
+                // Neither a signal nor a step of the wall clock may change the length of this pause.
+                var (pause, rest) = (timespec(tv_sec: 1, tv_nsec: 0), timespec())
+                while nanosleep(&pause, &rest) != 0 { pause = rest }
             }
         }
     }
