@@ -1,5 +1,6 @@
 import Foundation
 import ShardKV
+import KVWire
 import TestCluster
 import Testing
 
@@ -178,6 +179,11 @@ extension ProcessTests {
             #expect(try await cluster.set("k", "v").exitCode == 0)
             try cluster.writeMap([[2]])
             try await eventually("n1 has left") { cluster.server("n1").errors.contains("shard 1: left") }
+            // n1 keeps its copy until the next view, which says that n2's disk has everything.
+            try await eventually("n1 is no longer a holder") {
+                let view = try RawConnection.toServer(at: cluster.port("n1")).call([GetViewRequest(shard: 1)])[0]
+                return !cluster.server("n1").errors.contains("view=\(view.number) [ShardKVServer] shard 1: left")
+            }
             try await cluster.stopAll(SIGTERM)
             try cluster.start("n2")
             try await eventually("n2 serves") { try await cluster.get("k").text == "v" }

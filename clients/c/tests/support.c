@@ -126,7 +126,7 @@ Kv__GetRequest get_request(const char *key) {
 shardkv_client *open_client(uint16_t port) {
     char url[32];
     snprintf(url, sizeof(url), "shardkv://127.0.0.1:%u", (unsigned)port);
-    shardkv_client *client = shardkv_open(&(shardkv_options){url, "", "", "", ""}, NULL, 0);
+    shardkv_client *client = shardkv_open(&(shardkv_options){url, "", "", "", "", ""}, NULL, 0);
     CHECK(client != NULL);
     shardkv_set_timeout(client, 60000);
     shardkv_set_attempt_timeout(client, 60000);

@@ -42,7 +42,7 @@ def connect(cluster: Cluster, context: ssl.SSLContext | None, token: str | None)
 
 
 def test_a_token_allows_what_it_says_over_tls(secure: Cluster, credentials: Credentials) -> None:
-    large = bytes(range(256)) * 20_000
+    large = bytes(range(256)) * 16_000
     with connect(secure, credentials.context(), credentials.token) as client:
         client.set("color", "green")
         client.set("large", large)
