@@ -55,7 +55,10 @@ struct BackupCommand: AsyncParsableCommand {
                 var count = 0
                 for shard in map.shards where !map.members(of: shard).isEmpty {
                     do throws(CommandFailure) { count += try await copy(shard, client, backup, transfer) } catch {
-                        let advice = stale ? "" : ", with --stale if the shard has too few members or disks"
+                        let advice =
+                            stale
+                            ? ". If the shard has no member, stop a node and copy its data directory instead"
+                            : ", with --stale if the shard has too few members or disks"
                         throw CommandFailure("\(error.message); the backup is unfinished: run it again\(advice)")
                     }
                     transfer.reach(Double(shard) / Double(map.numShards))
