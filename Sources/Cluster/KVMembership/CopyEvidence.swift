@@ -30,7 +30,9 @@ struct CopyEvidence {
             let isDamaged = copy.position.isMixed && copy.position.version.isNone
             // A replica flushes before it becomes a member, so a disk with less was erased or restored from a snapshot.
             let floor = view.holder(replica.node)?.floor ?? Version(view: replica.joined, count: 0)
-            return isDamaged || copy.position.version < floor ? nil : copy.position.version
+            guard isDamaged || copy.position.version < floor else { return copy.position.version }
+            (isDamaged ? RareBranch.damagedHolder : .holderBelowFloor).reach()
+            return nil
         }
         self.view = view
         countsHolders = known.keeps(.missingHolders)

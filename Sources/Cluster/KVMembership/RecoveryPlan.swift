@@ -93,6 +93,7 @@ struct RecoveryPlan: Sendable {
         missingDisks = Set(missing.map(\.node)).subtracting(writeOffs.nodes).sorted()
 
         if let winner, isDurable, needsDisks, winner != writeOffs.accepted {
+            if awaited.isEmpty { RareBranch.lossNeedsOperator.reach() }
             let ahead = evidence.missingHolders(beyond: winner.position)
             incompleteDisks = Set(winner.loss == .mixedCopy || ahead.isEmpty ? ahead + [winner.node] : ahead).sorted()
         } else {

@@ -116,6 +116,13 @@ struct ViewRules {
         let running = view.holder(winner.node).flatMap { $0.replica.process == member.process ? $0 : nil }
         let position = plan.leavesGap ? winner.position : running?.floor ?? winner.position
         var next = view.restarted(by: member, at: position, leavesGap: plan.leavesGap)
+        let branches: [(RareBranch, isReached: Bool)] = [
+            (.recoveryWithoutSilentNode, !plan.awaited.isEmpty), (.formerReplicaWins, view.member(winner.node) == nil),
+            (.runningHolderWins, running != nil), (.winnerPauses, plan.leavesOutReader),
+            (.recoveryFromOlderCopy, winner.loss == .olderCopy), (.recoveryFromMixedCopy, winner.loss == .mixedCopy),
+            (.copyAheadOfRegistry, plan.newestView > view.number),
+        ]
+        for (branch, isReached) in branches where isReached { branch.reach() }
         guard let kind = winner.loss else { return .change(next) }
         let nodes = view.members.map(\.node).sorted()
         var loss = ShardView.Loss(kind: kind, view: number, nodes: nodes, source: winner.node, wallMilliseconds: 0)
@@ -137,7 +144,11 @@ struct ViewRules {
         // A winner sends no entries during its pause, so joining now would only mix this node's copy.
         let isPaused = view.needsPause && replica.view?.number == view.streamStart && known.keeps(.winnerPause)
         let start = replica.learnedAt + (isPaused ? known.times.winnerPause : 0)
-        guard known.now >= start, !keepsSpareCopy(in: view, since: start) else { return .wait }
+        guard known.now >= start else { return .wait }
+        if keepsSpareCopy(in: view, since: start) {
+            RareBranch.spareCopyKept.reach()
+            return .wait
+        }
         // Shorten the backoff if the shard already refuses writes, because another failed join cannot make that worse.
         let earliest = view.hasTooFewMembers ? replica.learnedAt + known.times.rejoin.lowerBound : .max
         guard !outsider.isSettingAside, known.now >= min(earliest, outsider.joinAt) else { return .wait }
@@ -157,6 +168,7 @@ struct ViewRules {
         // The earlier replica becomes a former holder, which may have to wait for its turn.
         if view.copies > 0, next.members != view.members { return .change(next) }
         next.joining.removeAll { $0.node == node }
+        if isNeeded { RareBranch.diskOnProbationJoins.reach() }
         next.joining.append(mine)
         return .change(next)
     }
@@ -204,6 +216,7 @@ struct ViewRules {
         var waits = dropFaultyReplicas(from: &next)
         if replica.primary?.mayHandOver == true, let members = preferredOrder { next.members = members }
         if !known.wants(replica.shard) && isReplaced(in: next) || leavesForDisk(next) {
+            if known.disk == .failed { RareBranch.failedDiskLeaves.reach() }
             if next.members[0].node == node {
                 // A primary hands over in one view, and leaves in the next (S7).
                 next.members.append(next.members.removeFirst())
@@ -216,6 +229,7 @@ struct ViewRules {
         if awaitsSuccessor(in: next) { waits = true }
         // If a proposal's outcome is unknown, write a new view even with the same replicas, to supersede it.
         var isDue = isInDoubt
+        if isInDoubt { RareBranch.proposalInDoubt.reach() }
         if let primary = replica.primary {
             if primary.raiseAbove >= view.number { (next.number, isDue) = (primary.raiseAbove + 1, true) }
             if let loss = view.loss, loss.view <= primary.acknowledgedThrough { next.loss = nil }
@@ -269,6 +283,7 @@ struct ViewRules {
     /// would expire during a registry outage, and an arbitrary group would win.
     private func hasWaited(leases: Int, since: MonotonicTime) -> Bool {
         if leases == 0 { return true }
+        RareBranch.waitForBetterGroup.reach()
         guard let contact = known.keeps(.registryWait) ? known.registry.since(now: known.now) : since else {
             return false
         }

@@ -201,6 +201,7 @@ package final class SimulatedProcess {
     func whenAwake(_ body: @escaping () -> Void) {
         if isHung || isStalled { return backlog.append(body) }
         body()
+        node.checkStreamInvariants()
         // A slow flush holds the lock of the log.
         if slowFlush == nil { log?.checkInvariants() }
     }

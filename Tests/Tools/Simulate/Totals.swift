@@ -1,3 +1,4 @@
+internal import KVMembership
 internal import Simulation
 
 /// Counts of all histories.
@@ -57,6 +58,10 @@ struct Totals {
             let (count, histories) = checks[promise] ?? (0, 0)
             lines.append("checked \(promise.rawValue) \(count) times, in \(histories) histories")
         }
+        let branches = Dictionary(uniqueKeysWithValues: RareBranch.allCases.map { ("\($0)", $0.count) })
+        let missed = branches.filter { $0.value == 0 }.keys.sorted()
+        lines.append("rare branches reached: \(Self.list(branches.filter { $0.value > 0 }))")
+        lines.append("rare branches not reached: \(missed.isEmpty ? "none" : missed.joined(separator: ", "))")
         for failure in KnownFailure.all {
             let seeds = known[failure.cause, default: []].sorted()
             lines.append("known failure in \(seeds.count) histories \(seeds.prefix(3)): \(failure.cause)")

@@ -1,4 +1,5 @@
 import KVCore
+import KVMembership
 import KVStorage
 import KVWire
 import Synchronization
@@ -72,6 +73,9 @@ final class CatchUp: Sendable {
     private func findSuspects(_ completion: @escaping ShardCopier.Completion) {
         let hasAllTombstones = horizon.withLock { $0 <= mark.version } || node.ablations.contains(.markHorizon)
         if mark.isExact && hasAllTombstones { return completion(.success(())) }
+        RareBranch.digestsCompared.reach()
+        if mark.isExact { RareBranch.markBelowHorizon.reach() }
+        if hasWrongDeadlines { RareBranch.uncertainDeadlines.reach() }
         // Digests cover only live records, so comparing them does not reveal missing tombstones.
         hasComparedDigests.store(true, ordering: .relaxed)
         copier.copy(ShardCopy(part: .digests, view: view), visit: { self.compare($0) }) {
@@ -97,6 +101,7 @@ final class CatchUp: Sendable {
     }
 
     private func suspect(_ key: [UInt8], _ version: Version) {
+        RareBranch.suspectRecord.reach()
         let outcome = withStripe(of: key, in: suspects) { stripe, key, hash in
             stripe.merge(
                 key: key,

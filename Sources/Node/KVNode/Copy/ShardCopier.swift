@@ -98,6 +98,7 @@ struct ShardCopier: Sendable {
         guard isCurrent else { return completion(.failure(.replicaEnded)) }
         if let log = node.log, log.records.isBusy {
             guard replica.exists else { return completion(.failure(.replicaEnded)) }
+            RareBranch.copyWaitsForDisk.reach()
             log.flushSoon()
             return node.environment.after(milliseconds: Self.busyDiskMilliseconds) {
                 copy(part, from: token, visit: visit, completion)
@@ -178,6 +179,7 @@ struct ShardCopier: Sendable {
                 throw .replicaEnded
             }
             if isStored { continue }
+            RareBranch.noMemoryForCopy.reach()
             let message = "the memory limit of \(pool.limitBytes) bytes is reached: raise --max-memory"
             throw RPCError(.resourceExhausted, message, reason: .memoryFull)
         }

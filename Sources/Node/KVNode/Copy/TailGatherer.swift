@@ -46,6 +46,7 @@ struct TailGatherer: Sendable {
                 guard isLarge else { return fetch(isLarge: true) }
                 // Report a source that keeps timing out, so that it is dropped even if it answers heartbeats (R8).
                 if error.code == .deadlineExceeded, replica.replicas.withStream(replica.shard, { $0.view == view }) {
+                    RareBranch.gatherTimesOut.reach()
                     step(.unanswered(node: source))
                 }
                 return end(isDone: false)
@@ -57,6 +58,7 @@ struct TailGatherer: Sendable {
                 return response.entries.withUnsafeBytes { entries in
                     guard StreamEntry.check(entries) else { return false }
                     stream.extend(entries, shift: ClockShift(theirs: response.now, ours: context.now), context)
+                    if stream.last > after { RareBranch.entriesGathered.reach() }
                     return entries.isEmpty || stream.last > after
                 }
             }

@@ -1,4 +1,5 @@
 import KVCore
+import KVMembership
 
 /// How far a shard's stream has come at all of its replicas (rule S3 of docs/replication.md).
 struct StreamMarks: BitwiseCopyable, Equatable {
@@ -81,6 +82,7 @@ struct Follower {
         }
         guard run.round == round else { return false }
         if !isAnswered || answer.last < run.sent {
+            RareBranch.followerAskedAgain.reach()
             (state, round, sent) = (.unknown, round + 1, .none)
             return true
         }

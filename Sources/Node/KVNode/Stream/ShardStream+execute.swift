@@ -144,6 +144,7 @@ extension ShardStream {
         switch keeps(.callTable) ? calls.find(write.call, digest: write.digest) : .new {
         case .known(let version, let kept):
             guard let response = kept.whole(in: store) else { return .refused(tooOld(write)) }
+            if version > commit { RareBranch.retryOfUncommittedCall.reach() }
             // Check the budget, because each retry holds its own copy of a response that has to wait.
             if version > commit, response.count > 1024,
                 !settings.budget.admits(shardBytes: write.heldBytes + response.count)
@@ -179,7 +180,8 @@ extension ShardStream {
 
     @inline(__always)
     private func tooOld(_ write: Write) -> Refusal {
-        write.hasRequestID ? .forgotten(idTime: write.call.began) : .tooOld(floor: calls.floor)
+        RareBranch.callTooOld.reach()
+        return write.hasRequestID ? .forgotten(idTime: write.call.began) : .tooOld(floor: calls.floor)
     }
 
     /// Returns a refusal if the call's writes exceed a size or memory limit. The store checks a single record's memory

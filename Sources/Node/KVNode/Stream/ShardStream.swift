@@ -258,6 +258,7 @@ struct ShardStream: ~Copyable {
         hasEnoughMembers = next.tooFewMembers == nil || !keeps(.minMembers)
         let wasBlocked = isBlocked
         isBlocked = isDurable && (!hasEnoughMembers || next.lackOfDisks != nil)
+        if isBlocked, hasEnoughMembers { RareBranch.viewLacksDisks.reach() }
         if next.role.isMember || next.isFirstMember {
             if last.view < next.streamStart { begin(in: next.streamStart) }
             mark = nil
@@ -276,6 +277,7 @@ struct ShardStream: ~Copyable {
     private mutating func begin(in view: UInt64) {
         calls = CallTable(seed: settings.seed)
         inheritedCallCeiling = phase == .unchanged && !startPosition.isMixed ? mark?.callCeiling : nil
+        if inheritedCallCeiling != nil { RareBranch.callCeilingInherited.reach() }
         snapshots = []
         opening = .none
         tail.skip(to: Version(view: view, count: 0))
@@ -299,11 +301,16 @@ struct ShardStream: ~Copyable {
     ) -> Bool {
         guard store != nil, view > 0, !role.isPrimary, run.view == view || !keeps(.oneView),
             run.marks.delivered.view <= view
-        else { return false }
+        else {
+            RareBranch.runOfOtherView.reach()
+            return false
+        }
         // A joining replica skips ahead to the delivered version, because the pages that it copies cover the earlier
         // entries (S8). A complete replica never needs to skip: nothing is delivered without it.
         if !isExact, last.isNone || run.marks.delivered > last && keeps(.skipAhead) {
+            if !last.isNone { RareBranch.joinerSkipsAhead.reach() }
             tail.skip(to: run.marks.delivered)
+            publishMarks()
         }
         extend(entries, shift: shift, context)
         // Without a flush to wait for, the receipts for the new entries are due now (S10).
@@ -380,6 +387,7 @@ struct ShardStream: ~Copyable {
         }
         guard isStored else {
             if !header.call.isNone { calls.remove(header.call) }
+            RareBranch.noMemoryForEntry.reach()
             tail.giveBack(entry.bytes)
             return false
         }
