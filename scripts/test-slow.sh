@@ -5,9 +5,9 @@
 #
 #   scripts/test-slow.sh [--short]
 #
-# --short is the form for .ci/run. It makes one release build instead of two, so it leaves the simulation and the
-# rules' mutations to the scripted Swift tests. It also leaves out the long tests of recovery, valgrind and most of
-# the chaos.
+# --short is the form for .ci/run. It makes one release build instead of two, so it runs only 300 random histories,
+# and leaves the rules' mutations to the scripted Swift tests. It also leaves out the long tests of recovery, valgrind
+# and most of the chaos.
 # docs/testing.md has the commands for still longer runs.
 set -euo pipefail
 # shellcheck source=scripts/requirements.sh
@@ -45,6 +45,7 @@ fi
 # It comes last, so that the program in the build folder is the one for users.
 step "release build"
 SHARDKV_ABLATIONS=0 swift build -c release --product shardkv
+SHARDKV_ABLATIONS=0 swift build -c release --product Simulate
 
 # The fuzzer and chaos come from the debug build. It takes the CPU that the next steps leave.
 beside .build/debug-build.log nice -n 19 swift build --build-tests "${debug_options[@]}"
@@ -55,6 +56,11 @@ check python3 Benchmarks/measure instructions
 
 step "measuring tool"
 check python3 Benchmarks/measure test
+
+step "random histories"
+# The seeds follow from the commit, so each commit tries new ones, and a second run the same.
+commit=$(git rev-parse HEAD 2>/dev/null || echo 00000001)
+"$release/Simulate" --histories 300 --seed $((16#${commit:0:8}))
 
 step "C client under sanitizers"
 SHARDKV_FUZZ_ITERATIONS=2000 check make -C clients/c --silent check-sanitizers

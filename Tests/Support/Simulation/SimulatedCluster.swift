@@ -178,6 +178,8 @@ package final class SimulatedCluster: @unchecked Sendable {
         (checkers, onMoment, onClientWrite) = (nil, nil, nil)
         processes = [:]
         twins = [:]
+        // A call that is under way may keep the cluster itself alive.
+        (disks, volumes, unmounted, asideFolders, reports) = ([:], [:], [:], [:], [])
     }
 
     /// Microseconds, different and greater with each call: a total order of what happens.
@@ -206,6 +208,7 @@ package final class SimulatedCluster: @unchecked Sendable {
     /// A shard that has lost its memory takes the calls that began over 10 s after its primary's time. Before, it took
     /// those that began up to 5 s after a primary's time, or just above its floor. Wrong clocks let the two overlap.
     private func mayRepeatCalls(of shard: Int) -> Bool {
+        if checkers?.ledger.hasCorrectClocks == true { return false }
         noteClocks()
         let floor = (processes.keys.map(wall).min() ?? now) + 10_000
         return floor < latestClock + 5000 || floor <= toldFloors[shard] ?? 0

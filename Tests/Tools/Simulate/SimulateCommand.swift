@@ -86,7 +86,7 @@ struct SimulateCommand: AsyncParsableCommand {
 
     /// Random histories often need these. Tests/Unit/SimulationTests has a story for each other rule.
     private static let commonRules: [Ablation] = [
-        .membership, .holdWrite, .holdRead, .callTable, .gather, .inOrder,
+        .membership, .holdWrite, .holdRead, .callTable, .gather, .inOrder, .flushed, .holders, .receiptFlush,
     ]
 
     /// The checker is checked: it has to notice servers that break a rule.

@@ -3,7 +3,7 @@ import Testing
 
 /// Random histories with fixed seeds. `scripts/simulate.sh` runs many more.
 @Suite struct RandomHistoryTests {
-    @Test(arguments: 2...13 as ClosedRange<UInt64>) func aHistoryKeepsThePromises(seed: UInt64) {
+    @Test(arguments: 1...8 as ClosedRange<UInt64>) func aHistoryKeepsThePromises(seed: UInt64) {
         let violations = SimulatedHistory(Scenario(seed: seed)).run().violations
         #expect(violations.isEmpty, "\(violations)")
     }

@@ -18,10 +18,12 @@ final class SmallestClient: StoreClient {
 
     func get(_ key: [UInt8], timeoutMilliseconds: UInt64, _ done: @escaping (GetResponse?) -> Void) {
         let deadline = cluster.now + timeoutMilliseconds
+        var turn = Int.random(in: nodes.indices, using: &cluster.random)
         func ask() {
+            turn += 1
             let left = deadline - min(deadline, cluster.now)
             if left == 0 { return done(nil) }
-            send(GetRequest(key: key, withMetadata: true), min(left, timeoutMilliseconds / 4)) { [self] result in
+            send(GetRequest(key: key, withMetadata: true), turn, min(left, timeoutMilliseconds / 4)) { [self] result in
                 if case .success(let response) = result { return done(response) }
                 cluster.after(pause(until: deadline, of: timeoutMilliseconds), ask)
             }
@@ -37,12 +39,14 @@ final class SmallestClient: StoreClient {
         var isInDoubt = false
         if kind.ids == .callIDs { request.call = newCall(began: cluster.wall(name)) }
         if kind.ids == .requestIDs { request.requestID = cluster.newRequestID(on: name) }
+        var turn = Int.random(in: nodes.indices, using: &cluster.random)
         func ask() {
+            turn += 1
             let left = deadline - min(deadline, cluster.now)
             if left == 0 { return done(isInDoubt ? .unknown : .failed) }
             let wait = kind.ids != .withoutIDs ? min(left, timeoutMilliseconds / 4) : left
-            guard isDelete else { return send(request, wait, ended) }
-            send(DeleteRequest(like: request), wait, ended)
+            guard isDelete else { return send(request, turn, wait, ended) }
+            send(DeleteRequest(like: request), turn, wait, ended)
         }
         func ended(_ result: Result<MutationResponse, RPCError>) {
             switch result {
@@ -76,10 +80,11 @@ final class SmallestClient: StoreClient {
 
     private func send<Request: RequestMessage>(
         _ request: Request,
+        _ turn: Int,
         _ timeoutMilliseconds: UInt64,
         _ done: @escaping (Result<Request.Response, RPCError>) -> Void
     ) {
-        let node = nodes.randomElement(using: &cluster.random)!
+        let node = nodes[turn % nodes.count]
         cluster.send(
             request,
             from: name,

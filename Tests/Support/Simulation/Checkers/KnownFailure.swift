@@ -10,14 +10,7 @@ package struct KnownFailure: Sendable {
         (self.cause, self.symptoms, self.triggers) = (cause, symptoms, triggers)
     }
 
-    package static let all: [KnownFailure] = [
-        .init(
-            "a short stall erases the silence that a node has measured",
-            [.lateCall, .droppedHealthyNode],
-            after: [.shortStalls, .costlyRequests]
-        ),
-        .init("all tokens share one call table", [.stolenCallID], after: [.hostileToken]),
-    ]
+    package static let all: [KnownFailure] = []
 
     package static func matching(_ finding: Finding) -> KnownFailure? {
         all.first { known in

@@ -34,7 +34,8 @@ final class Faults {
 
     private func plan(_ fault: Fault, in range: ClosedRange<Int>) {
         schedule.later(range) { [self] in
-            if schedule.random.chance(scenario.aimedShare) {
+            // A suspension makes all timers due, so one that came after the next was planned would bring on that one.
+            if fault != .suspension, schedule.random.chance(scenario.aimedShare) {
                 schedule.aim { self.inject(fault) }
             } else {
                 inject(fault)
