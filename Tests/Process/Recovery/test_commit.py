@@ -9,7 +9,7 @@ import contextlib
 import signal
 
 import pytest
-from direct import attempt, call, keys_of, members_at
+from direct import attempt, keys_of, members_at
 from harness import Cluster, HarnessError, eventually, fetch
 
 from shardkv import Client, Options, ShardKVError
@@ -38,7 +38,7 @@ def test_a_lone_survivor_hides_its_tail_from_all_but_a_stale_backup() -> None:
 
         assert cluster.run("get", "committed", "--timeout", "20s") == "value"
         with pytest.raises(HarnessError, match="they need 2 members"):
-            call(cluster, survivor, kv.GetRequest(key=b"in doubt"), 20)
+            cluster.run("get", "in doubt", "--timeout", "5s")
         with pytest.raises(HarnessError, match="--stale"):
             cluster.run("backup", cluster.folder / "backup", "--give-up-after", "2s")
         assert cluster.run("backup", cluster.folder / "backup", "--stale").startswith("2 records")

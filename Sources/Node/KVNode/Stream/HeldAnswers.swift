@@ -77,7 +77,7 @@ struct HeldAnswers: ~Copyable {
     private let budget: MemoryBudget
 
     private static var needCount: Int { 3 }
-    /// How long a read waits for a shard that cannot commit. It is short, so that its caller learns the cause.
+    /// Once a shard has been unable to commit for this long, reads stop waiting, so that their callers learn the cause.
     private static var blockedMilliseconds: UInt64 { 500 }
 
     /// - Parameter client: a random number from which the loop derives three client ids, for writes that arrive without
@@ -194,7 +194,7 @@ struct HeldAnswers: ~Copyable {
     {
         guard held.generation == progress.generation else { return .abandoned }
         if held.version <= progress.reached(need) { return .ready }
-        let isFutile = need == .read && progress.isBlocked && now >= held.heldAt + blockedMilliseconds
+        let isFutile = need == .read && now.milliseconds(since: progress.blockedSince ?? now) >= blockedMilliseconds
         return isFutile || now >= held.deadline ? .abandoned : nil
     }
 

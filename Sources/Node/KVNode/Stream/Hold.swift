@@ -23,8 +23,8 @@ struct StreamProgress {
     let generation: UInt64
     let marks: StreamMarks
     let isDurable: Bool
-    /// Whether the shard is durable, and lacks the members or the working disks for a commit.
-    let isBlocked: Bool
+    /// Since when a durable shard has lacked the members or the working disks for a commit, or nil if it has them.
+    let blockedSince: MonotonicTime?
 
     /// The version up to which answers with this need may be sent.
     @inline(__always)

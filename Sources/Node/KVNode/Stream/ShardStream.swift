@@ -111,7 +111,8 @@ struct ShardStream: ~Copyable {
     /// How many members must flush an entry for its commit. It is 0 unless the view is durable.
     private var flushQuorum = 0
     /// Whether the view is durable, and lacks the members or the working disks for a commit.
-    private(set) var isBlocked = false
+    @inline(__always) var isBlocked: Bool { blockedSince != nil }
+    private var blockedSince: MonotonicTime?
     /// Whether a replica is still copying the shard, and so may lack stored values.
     private(set) var hasJoiningReplica = false
 
@@ -199,7 +200,7 @@ struct ShardStream: ~Copyable {
 
     @inline(__always)
     var progress: StreamProgress {
-        StreamProgress(generation: generation, marks: marks, isDurable: isDurable, isBlocked: isBlocked)
+        StreamProgress(generation: generation, marks: marks, isDurable: isDurable, blockedSince: blockedSince)
     }
 
     @inline(__always) private var marks: StreamMarks { StreamMarks(delivered: delivered, commit: commit) }
@@ -257,7 +258,8 @@ struct ShardStream: ~Copyable {
         hasJoiningReplica = !next.redirect.joining.isEmpty
         hasEnoughMembers = next.tooFewMembers == nil || !keeps(.minMembers)
         let wasBlocked = isBlocked
-        isBlocked = isDurable && (!hasEnoughMembers || next.lackOfDisks != nil)
+        let canCommit = !isDurable || hasEnoughMembers && next.lackOfDisks == nil
+        blockedSince = canCommit ? nil : blockedSince ?? context.now
         if isBlocked, hasEnoughMembers { RareBranch.viewLacksDisks.reach() }
         if next.role.isMember || next.isFirstMember {
             if last.view < next.streamStart { begin(in: next.streamStart) }
