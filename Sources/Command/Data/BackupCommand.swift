@@ -51,7 +51,8 @@ struct BackupCommand: AsyncParsableCommand {
                     let reader = try await ShardReader(client, options)
                     return (reader.map, try await clusterName(reader))
                 }
-                let backup = try BackupWriter(directory, cluster: cluster, routing: map.routing)
+                let time = await ClusterTime(client, options)
+                let backup = try BackupWriter(directory, cluster: cluster, routing: map.routing, time: time)
                 var count = 0
                 for shard in map.shards where !map.members(of: shard).isEmpty {
                     do throws(CommandFailure) { count += try await copy(shard, client, backup, transfer) } catch {
@@ -122,12 +123,14 @@ struct BackupCommand: AsyncParsableCommand {
 private final class BackupWriter {
     private static let flushBytes = 4 << 20
 
+    private let time: ClusterTime
     private let disk: FileDisk
     private let log: RecordLog
     private let appender: LogAppender
     private(set) var hasFailed = false
 
-    init(_ directory: String, cluster: String, routing: KeyRouting) throws(CommandFailure) {
+    init(_ directory: String, cluster: String, routing: KeyRouting, time: ClusterTime) throws(CommandFailure) {
+        self.time = time
         do {
             disk = try FileDisk(path: directory, creates: true)
             var configuration = RecordLog.Configuration()
@@ -157,7 +160,7 @@ private final class BackupWriter {
     }
 
     func append(_ records: [ShardValue]) throws(CommandFailure) {
-        let now = SteadyClock.wall.milliseconds
+        let now = time.milliseconds
         for record in records {
             record.key.withUnsafeBytes { key in
                 record.value.withUnsafeBytes { value in

@@ -91,6 +91,7 @@ struct RestoreCommand: AsyncParsableCommand {
         _ client: ShardKVClient,
         _ transfer: Transfer
     ) async throws(CommandFailure) -> (set: Int, left: Int) {
+        let time = await ClusterTime(client, options)
         do {
             return try await withThrowingTaskGroup(of: Outcome.self) { group in
                 var batches = batches
@@ -112,7 +113,7 @@ struct RestoreCommand: AsyncParsableCommand {
                             note(outcome)
                         }
                         inFlight = (inFlight.calls + 1, inFlight.bytes + record.bytes)
-                        group.addTask { try await set(record, client, transfer) }
+                        group.addTask { try await set(record, time, client, transfer) }
                     }
                     transfer.reach(batch.fraction)
                 }
@@ -124,6 +125,7 @@ struct RestoreCommand: AsyncParsableCommand {
 
     private func set(
         _ record: RecordArchive.Record,
+        _ time: ClusterTime,
         _ client: ShardKVClient,
         _ transfer: Transfer
     ) async throws(CommandFailure) -> Outcome {
@@ -132,7 +134,7 @@ struct RestoreCommand: AsyncParsableCommand {
             var options = options
             options.timeout = options.writeTimeout(valueBytes: record.value.count) * factor
             do throws(ShardKVError) {
-                return try await Self.set(record, KeyValueAccess(client, options), if: ifAbsent ? .absent : .none)
+                return try await Self.set(record, time, KeyValueAccess(client, options), if: ifAbsent ? .absent : .none)
             } catch  where error.code == .invalidArgument {
                 let key = String(decoding: Quoting.quoted(Array(record.key.prefix(100))), as: UTF8.self)
                 throw CommandFailure("key \(key): \(error.message); shardkv settings shows and raises the size limits")
@@ -145,11 +147,12 @@ struct RestoreCommand: AsyncParsableCommand {
     /// Writes a record with its remaining TTL. Returns false if it has expired, or if the condition did not hold.
     private static func set(
         _ record: RecordArchive.Record,
+        _ time: ClusterTime,
         _ access: KeyValueAccess,
         if condition: WriteOptions.Condition
     ) async throws(ShardKVError) -> Bool {
         // Compute the TTL only now, because time has passed while earlier records were restored.
-        let now = SteadyClock.wall.milliseconds
+        let now = time.milliseconds
         if record.deadline > 0, record.deadline <= now { return false }
         let left = min(record.deadline - min(record.deadline, now), UInt64(Int64.max))
         let ttl = record.deadline == 0 ? nil : Duration.milliseconds(left)

@@ -69,9 +69,10 @@ struct LogWriter: Sendable {
     }
 
     /// Adds an empty frame to a log that has fallen idle. It says that the last records were flushed, so that damage to
-    /// them cannot be mistaken for a torn write.
+    /// them cannot be mistaken for a torn write. It goes into the next page, which a bad sector of theirs spares.
     private mutating func confirmLastFlush() {
-        guard pending.isEmpty, let segment, segment.endsWithRecords else { return }
+        guard pending.isEmpty, let segment, let page = segment.unconfirmedEnd else { return }
+        if segment.end < page { pending.append(ShardIndex.padding(bytes: page - segment.end)) }
         pending.append(Frame(capacity: FrameHeader.size, owner: nil))
     }
 

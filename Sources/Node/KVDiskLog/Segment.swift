@@ -6,8 +6,8 @@ struct Segment: Sendable {
     let room: Int
     /// The number of bytes that are flushed to disk, which is also the offset of the next frame.
     private(set) var end = SegmentHeader.size
-    /// Whether the last write had records. If so, no frame says yet that they were flushed.
-    private(set) var endsWithRecords = false
+    /// The end of the last page with records, until a frame beyond that page says that they were flushed.
+    private(set) var unconfirmedEnd: Int?
     private var index = ShardIndex()
 
     /// Writes the file's header, followed by the frame of metadata notes if there is one.
@@ -59,7 +59,11 @@ struct Segment: Sendable {
         try file.write(parts, at: end)
         do { try file.flush() } catch { if trustsFailures { try file.flush() } else { throw error } }
         end = position
-        endsWithRecords = frames.contains { $0.shards != .empty }
+        if frames.contains(where: { $0.shards != .empty }) {
+            unconfirmedEnd = (end + FileWindow.pageBytes - 1) & ~(FileWindow.pageBytes - 1)
+        } else if let limit = unconfirmedEnd, end - (parts.last?.count ?? 0) >= limit {
+            unconfirmedEnd = nil
+        }
     }
 }
 

@@ -49,6 +49,19 @@ extension ProcessTests {
             #expect(try await target.shell(["get key1", "get key2"]) == ["value1", "other"])
         }
 
+        @Test func expiryTimesIgnoreTheClockOfTheCommandsHost() async throws {
+            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]])
+            try await cluster.waitReady()
+            _ = try await cluster.shell(["set session value 1800000"])
+            let backup = cluster.directory.appendingPathComponent("backup").path
+            for (command, error) in [("backup", -7_200_000), ("restore", 7_200_000)] {
+                let library = try await cluster.clockLibrary(aheadMilliseconds: error)
+                let words = [command, backup, "--shardmap", cluster.mapPath]
+                let ended = try await RunningProcess(words, environment: ["LD_PRELOAD": library]).finish()
+                #expect(ended.text.hasPrefix("1 records"), "\(ended)")
+            }
+        }
+
         /// A fencing token from before the restore must not win against one from after it.
         @Test func versionsGrowAcrossARestore() async throws {
             func setVersion(of key: String, in cluster: Cluster) throws -> Version {

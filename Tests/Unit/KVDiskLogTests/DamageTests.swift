@@ -86,11 +86,15 @@ import Testing
     }
 
     @Test func anIdleLogConfirmsItsLastFlushOnce() throws {
+        log.setNote("in the same page", to: [1])
+        log.flush(now: 200)
         log.flush(now: 500)
         let (written, last) = (disk.writtenBytes, try place(of: 40))
         log.flush(now: 1000)
         try overwrite(last..<last + 600)
         #expect(try damagedShards() == [40] && disk.writtenBytes == written)
+        try overwrite((last - 100) / 4096 * 4096..<((last + 1007) / 4096 + 1) * 4096)
+        #expect(try damagedShards().contains(40), "the confirmation is in another page")
     }
 
     @Test(arguments: [false, true]) func theScrubberHasDamageRewritten(isUnreadable: Bool) throws {

@@ -31,6 +31,8 @@ import Testing
     @Test mutating func aMinorityAgreesOnNothing() {
         count(0, 9000, nil)
         #expect(vote.agreed == nil && vote.latest == 9010 && vote.suspects == ["n1", "n2"])
+        count(9000, 0, nil)
+        #expect(vote.earliest == -10)
         count(0, 0, nil, nil, nil)
         #expect(vote.agreed == nil && vote.suspects.isEmpty)
     }

@@ -33,6 +33,9 @@ struct ClockVote: Sendable {
     /// The best guess: this node's clock, unless the agreed time rules that out.
     var estimate: ClockOffset { agreed.map { min(max(own, $0.lowerBound), $0.upperBound) } ?? own }
 
+    /// The earliest time that may be the right one.
+    var earliest: ClockOffset { agreed?.lowerBound ?? clocks.reduce(own) { min($0, $1.bounds.lowerBound) } }
+
     /// The latest time that may be the right one.
     var latest: ClockOffset { agreed?.upperBound ?? clocks.reduce(own) { max($0, $1.bounds.upperBound) } }
 

@@ -17,6 +17,7 @@ final class ClusterClock: Sendable {
     private let state: Mutex<State>
     /// `ClockVote.estimate`, for requests, which take no lock.
     private let estimate: Atomic<ClockOffset>
+    private let earliestOffset: Atomic<ClockOffset>
     private let lead = Atomic<Int64>(0)
     /// The time that the disk shows to have passed, if there is one.
     private let passed: ClockOffset?
@@ -26,12 +27,16 @@ final class ClusterClock: Sendable {
         (self.environment, self.passed) = (environment, passed)
         state = Mutex(State(vote: ClockVote(node: node, own: own, lifetime: times.isolation)))
         estimate = Atomic(own)
+        earliestOffset = Atomic(own)
     }
 
     var wall: WallTime { wall(at: environment.now) }
 
     @inline(__always)
     func wall(at now: MonotonicTime) -> WallTime { WallTime(now, estimate.load(ordering: .relaxed)) }
+
+    /// The earliest time that may be the right one. An absolute deadline that is converted by it is never early.
+    func earliest(at now: MonotonicTime) -> WallTime { WallTime(now, earliestOffset.load(ordering: .relaxed)) }
 
     /// The latest time that may be the right one.
     func latest(at now: MonotonicTime) -> WallTime {
@@ -66,6 +71,7 @@ final class ClusterClock: Sendable {
             change(&state, now)
             state.vote.count(own: wall.offset(at: now), voters: state.voters, now: now)
             lead.store(state.vote.estimate - wall.offset(at: now), ordering: .relaxed)
+            earliestOffset.store(state.vote.earliest, ordering: .relaxed)
             estimate.store(state.vote.estimate, ordering: .relaxed)
         }
     }

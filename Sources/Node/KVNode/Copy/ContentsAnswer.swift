@@ -127,8 +127,10 @@ final class ContentsAnswer: LongAnswer {
         guard isStillThere else { throw .stalePage(of: request.shard) }
         let token = cursor.map { PageToken(incarnation: loop.node.process, store: generation, cursor: $0) }
         var end = GetShardContentsResponse(nextPageToken: token?.bytes ?? [])
-        if request.copy != nil {
-            (end.horizon, end.wallMilliseconds) = (store.horizon, loop.node.clock.wall.milliseconds)
+        if request.copy != nil { end.horizon = store.horizon }
+        // `backup` and `restore` learn the cluster's time from such a page.
+        if request.staleAllowed, loop.node.clock.vote.agreed != nil {
+            end.wallMilliseconds = loop.node.clock.wall.milliseconds
         }
         end.append(to: output)
         loop.frames.endFrame(frame.requestID, from: start!, in: output)

@@ -134,7 +134,6 @@ struct ContentsService {
         _ output: OutputBuffer
     ) {
         var response = GetShardContentsResponse()
-        response.wallMilliseconds = node.clock.wall.milliseconds
         let last = loop.withStream(request.shard) { stream in
             if request.copy?.part == .digests {
                 response.digests = stream.store?.allDigests ?? []

@@ -57,7 +57,7 @@ final class DraftKeyspace: Keyspace {
         on draft: Draft
     ) {
         budget.reset()
-        let offset = settings.wall(at: draft.now).milliseconds &- draft.now.milliseconds
+        let offset = settings.clock.earliest(at: draft.now).milliseconds &- draft.now.milliseconds
         if Int64(bitPattern: offset &- wallOffset).magnitude > 1 { wallOffset = offset }
         let (limits, now) = (settings.cluster.limits, Int64(clamping: draft.now.milliseconds &+ wallOffset))
         state.initialize(
