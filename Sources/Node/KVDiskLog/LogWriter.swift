@@ -40,7 +40,7 @@ struct LogWriter: Sendable {
     // MARK: Writing
 
     /// Writes and flushes all appended records as one group commit.
-    /// - Parameter confirms: whether to confirm the last flush if there is nothing else to write.
+    /// - Parameter confirms: whether to record the earlier flushes in the file's header.
     /// - Throws: if the disk fails. Unwritten records are kept for the next attempt, unless they exceed the buffer
     ///   limit.
     mutating func flush(_ appenders: [LogAppender], confirms: Bool = false) throws(DiskError) {
@@ -68,11 +68,11 @@ struct LogWriter: Sendable {
         }
     }
 
-    /// Adds an empty frame to a log that has fallen idle. It says that the last records were flushed, so that damage to
-    /// them cannot be mistaken for a torn write. It goes into the next page, which a bad sector of theirs spares.
+    /// Records that the last records were flushed, so that damage to them cannot be mistaken for a torn write. An idle
+    /// log needs an empty frame for that.
     private mutating func confirmLastFlush() {
-        guard pending.isEmpty, let segment, let page = segment.unconfirmedEnd else { return }
-        if segment.end < page { pending.append(ShardIndex.padding(bytes: page - segment.end)) }
+        segment?.updatesFlushMark = true
+        guard pending.isEmpty, let segment, segment.hasUnconfirmedRecords else { return }
         pending.append(Frame(capacity: FrameHeader.size, owner: nil))
     }
 

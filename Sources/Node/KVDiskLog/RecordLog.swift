@@ -48,13 +48,14 @@ package final class RecordLog: Sendable {
     private let lastLogBytes = Atomic(0)
     private let lastCheckpointBytes = Atomic(0)
     private let flushedAt: Atomic<UInt64>
+    private let confirmedAt: Atomic<UInt64>
     private let lastDamage: Mutex<DamageReport>
     private let scrubber: Mutex<Scrubber>
     private let disk: any Disk
     private let identity: LogIdentity
 
-    /// After this long without a flush the log counts as idle, so an extra write is unlikely to delay a record.
-    private static let idleMilliseconds: UInt64 = 100
+    /// The least time between two updates of the flush mark in a file's header, each of which costs an extra write.
+    private static let confirmationMilliseconds: UInt64 = 400
 
     init(writer: consuming LogWriter, notes: LogNotes, now: UInt64) {
         segmentBytes = writer.catalog.segmentBytes
@@ -63,6 +64,7 @@ package final class RecordLog: Sendable {
         self.notes = notes
         lastState = Mutex(writer.state)
         flushedAt = Atomic(now)
+        confirmedAt = Atomic(now)
         lastDamage = Mutex(writer.damage)
         scrubber = Mutex(Scrubber(now: now))
         disk = writer.catalog.disk
@@ -112,9 +114,10 @@ package final class RecordLog: Sendable {
     /// - Returns: false if the disk failed (`state` has the reason). The next call tries again.
     @discardableResult
     package func flush(now: UInt64) -> Bool {
-        let isIdle = backlog(now: now).milliseconds >= Self.idleMilliseconds
+        let confirms = now >= confirmedAt.load(ordering: .relaxed) + Self.confirmationMilliseconds
+        if confirms { confirmedAt.store(now, ordering: .relaxed) }
         do {
-            try write { (writer, appenders) throws(DiskError) in try writer.flush(appenders, confirms: isIdle) }
+            try write { (writer, appenders) throws(DiskError) in try writer.flush(appenders, confirms: confirms) }
             flushedAt.store(now, ordering: .relaxed)
             return true
         } catch {

@@ -6,8 +6,10 @@ struct Segment: Sendable {
     let room: Int
     /// The number of bytes that are flushed to disk, which is also the offset of the next frame.
     private(set) var end = SegmentHeader.size
-    /// The end of the last page with records, until a frame beyond that page says that they were flushed.
-    private(set) var unconfirmedEnd: Int?
+    /// Whether there are records beyond the flush mark in the file's header.
+    private(set) var hasUnconfirmedRecords = false
+    /// Whether the next write also updates the flush mark in the file's header.
+    var updatesFlushMark = false
     private var index = ShardIndex()
 
     /// Writes the file's header, followed by the frame of metadata notes if there is one.
@@ -57,13 +59,17 @@ struct Segment: Sendable {
         if let indexFrame, position + indexFrame.size <= room { place(indexFrame) }
         precondition(position <= room, "frames stay within the preallocated space")
         try file.write(parts, at: end)
+        if updatesFlushMark { try writeFlushMark() }
         do { try file.flush() } catch { if trustsFailures { try file.flush() } else { throw error } }
         end = position
-        if frames.contains(where: { $0.shards != .empty }) {
-            unconfirmedEnd = (end + FileWindow.pageBytes - 1) & ~(FileWindow.pageBytes - 1)
-        } else if let limit = unconfirmedEnd, end - (parts.last?.count ?? 0) >= limit {
-            unconfirmedEnd = nil
-        }
+        if exchange(&updatesFlushMark, with: false) { hasUnconfirmedRecords = false }
+        hasUnconfirmedRecords = hasUnconfirmedRecords || frames.contains { $0.shards != .empty }
+    }
+
+    private func writeFlushMark() throws(DiskError) {
+        let (frame, offset) = (Frame(capacity: FrameHeader.size, owner: nil), SegmentHeader.flushMarkOffset)
+        defer { withExtendedLifetime(frame) {} }
+        try file.write([frame.placed(at: offset, flushed: end, in: header.id)], at: offset)
     }
 }
 

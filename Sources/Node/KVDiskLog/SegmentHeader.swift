@@ -34,6 +34,10 @@ struct SegmentHeader: Hashable {
     var identity: LogIdentity
 
     static let size = 4096
+    /// Where the header's last sector begins. It is rewritten while the file grows, and holds a `FrameHeader` that says
+    /// how much is flushed. Damage to the file's end cannot erase that.
+    static let flushMarkOffset = size - 512
+    private static let checksumOffset = flushMarkOffset - 4
     static let format = UInt32(Manifest.format)
     private static let magic: UInt64 = 0x0a56_4b64_7261_6853  // "ShardKV\n"
 
@@ -51,7 +55,7 @@ struct SegmentHeader: Hashable {
             start.set(UInt32(cluster.count), at: 32)
             start.set(UInt32(node.count), at: 36)
             UnsafeMutableRawBufferPointer(rebasing: buffer[40...]).copyBytes(from: cluster + node)
-            start.set(linux_crc32c(0, start, Self.size - 4), at: Self.size - 4)
+            start.set(linux_crc32c(0, start, Self.checksumOffset), at: Self.checksumOffset)
         }
         return bytes
     }
@@ -59,12 +63,13 @@ struct SegmentHeader: Hashable {
     /// Parses a header. Returns nil if the bytes are not a header or are damaged.
     init?(_ bytes: UnsafeRawBufferPointer) {
         guard bytes.count >= Self.size, let start = bytes.baseAddress, start.word(at: 0) == Self.magic,
-            start.half(at: 8) == Self.format, start.half(at: Self.size - 4) == linux_crc32c(0, start, Self.size - 4),
+            start.half(at: 8) == Self.format,
+            start.half(at: Self.checksumOffset) == linux_crc32c(0, start, Self.checksumOffset),
             let kind = SegmentKind(rawValue: start.half(at: 12))
         else { return nil }
         let cluster = Int(start.half(at: 32))
         let node = Int(start.half(at: 36))
-        guard cluster + node <= Self.size - 44 else { return nil }
+        guard cluster + node <= Self.checksumOffset - 40 else { return nil }
         self.kind = kind
         number = start.word(at: 16)
         id = start.word(at: 24)

@@ -167,9 +167,9 @@ struct SegmentReader: ~Copyable {
         return nil
     }
 
-    /// The greatest flushed position that a frame from `position` on has recorded.
+    /// The greatest flushed position that the file's header or a frame from `position` on has recorded.
     private mutating func greatestFlushedMark(from position: Int) -> Int {
-        var greatest = 0
+        var greatest = min(window.size, frame(at: SegmentHeader.flushMarkOffset)?.flushed ?? 0)
         var position = position
         while let next = nextFrame(from: position, before: window.size) {
             greatest = max(greatest, min(next, frame(at: next)!.flushed))

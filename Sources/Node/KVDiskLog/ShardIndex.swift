@@ -40,16 +40,6 @@ struct ShardIndex: Sendable {
         return frame
     }
 
-    /// Returns a frame of at least this size whose spans are all empty.
-    static func padding(bytes: Int) -> Frame {
-        let header = RecordHeader(kind: .note, valueBytes: max(0, bytes - FrameHeader.size))
-        let frame = Frame(capacity: FrameHeader.size + header.maxRecordBytes, owner: nil)
-        [UInt8](repeating: 0, count: header.valueBytes).withUnsafeBytes {
-            _ = frame.append(header, key: .init(start: nil, count: 0), value: $0)
-        }
-        return frame
-    }
-
     // MARK: Reading
 
     mutating func load(_ value: UnsafeRawBufferPointer) {

@@ -93,8 +93,9 @@ import Testing
         log.flush(now: 1000)
         try overwrite(last..<last + 600)
         #expect(try damagedShards() == [40] && disk.writtenBytes == written)
-        try overwrite((last - 100) / 4096 * 4096..<((last + 1007) / 4096 + 1) * 4096)
-        #expect(try damagedShards().contains(40), "the confirmation is in another page")
+        let size = try #require(disk.contents(of: file)).count
+        try overwrite(place(of: 20)..<size)
+        #expect(Set(try damagedShards()).isSuperset(of: 20...40), "the header outlasts the loss of all later frames")
     }
 
     @Test(arguments: [false, true]) func theScrubberHasDamageRewritten(isUnreadable: Bool) throws {
