@@ -1,5 +1,5 @@
 import KVCore
-import KVWire
+package import KVWire
 
 /// The payload of a request that a node sends on behalf of a caller. Only members of the cluster may send one.
 ///
@@ -36,6 +36,15 @@ struct Enveloped<Request: RequestMessage> {
     let request: Request
     let encodedGrant: [UInt8]
     let hasNodeCall: Bool
+}
+
+/// Lets the simulation's checkers look into an envelope.
+package protocol EnvelopedRequest {
+    var original: any RequestMessage { get }
+}
+
+extension Enveloped: EnvelopedRequest {
+    var original: any RequestMessage { request }
 }
 
 extension Enveloped: RequestMessage {

@@ -44,6 +44,7 @@ final class Checkers {
     /// A process has answered a request with success. That is a promise, even if the answer does not arrive.
     func note<Request: RequestMessage>(_ response: Request.Response, to request: Request, by process: SimulatedProcess)
     {
+        let request: any RequestMessage = (request as? any EnvelopedRequest)?.original ?? request
         if let get = request as? GetRequest, let response = response as? GetResponse {
             return self[cluster.shard(of: get.key)].noteAnswer(with: response.version, isRead: true)
         }

@@ -10,7 +10,13 @@ package struct KnownFailure: Sendable {
         (self.cause, self.symptoms, self.triggers) = (cause, symptoms, triggers)
     }
 
-    package static let all: [KnownFailure] = []
+    package static let all: [KnownFailure] = [
+        .init(
+            "random packet loss at one node can take down only one of its links, and either end of that is dropped",
+            [.droppedHealthyNode],
+            after: [.retransmissions, .messageLoss]
+        )
+    ]
 
     package static func matching(_ finding: Finding) -> KnownFailure? {
         all.first { known in

@@ -17,6 +17,8 @@ final class ProgressChecker {
     private var random: SeededRandom
     private var isStopped = false
     private lazy var keys = cluster.keyOfEachShard(prefix: "health")
+    /// The open calls whose nodes have been healthy members since they began, by their deadlines.
+    private var promised: [UInt64: (node: String, shard: Int)] = [:]
     /// For each shard, when a map last did not want a node. The node may act on that map a little later.
     private var unwantedAt: [Int: [String: UInt64]] = [:]
 
@@ -54,10 +56,13 @@ final class ProgressChecker {
     func start() {
         cluster.after(UInt64.random(in: 1...lease / 2, using: &random)) { [self] in
             if isStopped { return }
+            promised = promised.filter { ledger.availableMembers(of: $1.shard).contains($1.node) }
             ledger.refresh()
             let shard = random.number(1...keys.count)
             if let node = ledger.availableMembers(of: shard).randomElement(using: &random) {
-                call(node, for: shard, isWrite: random.chance(0.7), deadline: cluster.now + Self.callLeases * lease)
+                let deadline = cluster.now + Self.callLeases * lease
+                promised[deadline] = (node, shard)
+                call(node, for: shard, isWrite: random.chance(0.7), deadline: deadline)
             }
             start()
         }
@@ -68,7 +73,8 @@ final class ProgressChecker {
         let hasRecovered = cluster.losses.contains { $0.span.end / 1000 + Self.floorMilliseconds > cluster.now }
         let hasID = isWrite && ledger.hasCorrectClocks && !hasRecovered
         func ended(_ error: RPCError?) {
-            guard ledger.availableMembers(of: shard).contains(node) else { return }
+            guard promised.removeValue(forKey: deadline) != nil, ledger.availableMembers(of: shard).contains(node)
+            else { return }
             if hasID, !ledger.wrongClocks.isEmpty { verdict.count(.clocks) }
             guard let error else { return verdict.count(.progress) }
             let text = "a \(isWrite ? "Set" : "Get") of shard \(shard) at \(node) fails with \(error)"
@@ -76,6 +82,7 @@ final class ProgressChecker {
             guard cluster.now + lease / 10 < deadline else {
                 return verdict.report(.lateCall, "\(text); faulty: \(ledger.faultyNodes)")
             }
+            promised[deadline] = (node, shard)
             cluster.after(lease / 10) { self.call(node, for: shard, isWrite: isWrite, deadline: deadline) }
         }
         func send(_ request: some RequestMessage) {
