@@ -169,7 +169,12 @@ package struct SimulatedHistory: Sendable {
         let found = violations(visible)
         verdict.count(.linearizability, times: history.operations.count)
         if found.isEmpty { return }
-        // This second check only names the cause.
-        verdict.report(violations(cluster.losses).isEmpty ? .undoneRead : .wrongAnswer, found)
+        // The further checks only name the symptom.
+        if violations(cluster.losses).isEmpty { return verdict.report(.undoneRead, found) }
+        let lastRecovery = scenario.hasDisks ? cluster.losses.map(\.span.end).max() ?? 0 : 0
+        for operation in load.operations where operation.span.begin < lastRecovery {
+            if case .write(let value?, _) = operation.action { history.expiryTolerance.lateValues[value] = 1 << 40 }
+        }
+        verdict.report(violations(visible).isEmpty ? .lateExpiryAfterRecovery : .wrongAnswer, found)
     }
 }

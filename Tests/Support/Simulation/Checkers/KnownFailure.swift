@@ -15,7 +15,11 @@ package struct KnownFailure: Sendable {
             "random packet loss at one node can take down only one of its links, and either end of that is dropped",
             [.droppedHealthyNode],
             after: [.retransmissions, .messageLoss]
-        )
+        ),
+        .init(
+            "a node that has run without a majority of clocks does not count its downtime",
+            [.lateExpiryAfterRecovery]
+        ),
     ]
 
     package static func matching(_ finding: Finding) -> KnownFailure? {

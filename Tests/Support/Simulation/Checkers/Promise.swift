@@ -11,7 +11,7 @@ package struct Finding: Sendable, CustomStringConvertible {
         case wrongAnswer, wrongCopy
         case tooFewHolders, writeOnTooFewDisks, readOnTooFewDisks, lostWrite, undoneRead
         case needlessWait
-        case earlyExpiry, refusedRequestID
+        case earlyExpiry, lateExpiryAfterRecovery, refusedRequestID
         case lateCall, droppedHealthyNode
         case exceededPermissions, stolenCallID
         case unhealed
@@ -22,7 +22,7 @@ package struct Finding: Sendable, CustomStringConvertible {
             case .wrongAnswer, .wrongCopy: .linearizability
             case .tooFewHolders, .writeOnTooFewDisks, .readOnTooFewDisks, .lostWrite, .undoneRead: .durability
             case .needlessWait: .recovery
-            case .earlyExpiry, .refusedRequestID: .clocks
+            case .earlyExpiry, .lateExpiryAfterRecovery, .refusedRequestID: .clocks
             case .lateCall: .progress
             case .droppedHealthyNode: .membership
             case .exceededPermissions, .stolenCallID: .isolation
