@@ -60,7 +60,7 @@ check python3 Benchmarks/measure test
 step "random histories"
 # The seeds follow from the commit, so each commit tries new ones, and a second run the same.
 commit=$(git rev-parse HEAD 2>/dev/null || echo 00000001)
-"$release/Simulate" --histories 300 --seed $((16#${commit:0:8}))
+check "$release/Simulate" --histories 300 --seed $((16#${commit:0:8}))
 
 step "C client under sanitizers"
 SHARDKV_FUZZ_ITERATIONS=2000 check make -C clients/c --silent check-sanitizers
@@ -92,6 +92,9 @@ tail -n 3 .build/grpc.log
 
 step "mutation tests of the Python client"
 SHARDKV_FAKE_CLUSTER=$PWD/.build/debug/shardkv-fake-cluster check scripts/test-python.sh --rest
+
+step "reference cluster"
+check "${swift_tests[@]}" --filter ReferenceClusterTests
 
 step "small drill"
 check scripts/drill.sh --small

@@ -31,7 +31,8 @@ check python3 proto/conformance/generator --check
 
 step "build"
 swift build --build-tests "${debug_options[@]}"
-tests=("${swift_tests[@]}" --skip "$(slow_test_patterns | paste -sd '|')")
+# A debug server on a busy machine cannot carry the reference cluster's 256 shards, so test-slow.sh runs that test.
+tests=("${swift_tests[@]}" --skip "ReferenceClusterTests|$(slow_test_patterns | paste -sd '|')")
 with_processes='IntegrationTests|KVRegistryTests'
 if [ -n "$quick" ]; then
     step "tests without processes"
