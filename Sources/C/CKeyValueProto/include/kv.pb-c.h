@@ -904,7 +904,7 @@ struct  Kv__GetShardContentsResponse
    */
   ProtobufCBinaryData calls;
   /*
-   * The sender's wall clock, in milliseconds since 1970.
+   * With stale_allowed: the time on which the nodes agree, in milliseconds since 1970, or 0 if there is none.
    */
   uint64_t wall_ms;
 };

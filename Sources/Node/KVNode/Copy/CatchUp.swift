@@ -15,7 +15,7 @@ import Synchronization
 /// 3. Copy the buckets of the suspects. The member's record replaces a suspect, whatever its version.
 /// 4. Remove the suspects that the member lacks. The log gets a tombstone for each.
 ///
-/// The catch-up starts once the replica has committed its opening entry, the first entry of a view (replica list) that
+/// The catch-up starts once the replica's opening entry is delivered, the first entry of a view (replica list) that
 /// includes it. The source is a member of that view, so it already has the correct record for every suspect's key.
 final class CatchUp: Sendable {
     private let copier: ShardCopier

@@ -1641,7 +1641,7 @@ package struct GetShardContentsResponse: GeneratedMessage, Hashable {
     package var digests: [UInt64]
     /// A part of the shard's call table, which holds the results of recent writes to deduplicate retries.
     package var calls: [UInt8]
-    /// The sender's wall clock, in milliseconds since 1970.
+    /// With stale_allowed: the time on which the nodes agree, in milliseconds since 1970, or 0 if there is none.
     package var wallMilliseconds: UInt64
 
     package init(
