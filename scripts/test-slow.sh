@@ -45,7 +45,6 @@ fi
 # It comes last, so that the program in the build folder is the one for users.
 step "release build"
 SHARDKV_ABLATIONS=0 swift build -c release --product shardkv
-SHARDKV_ABLATIONS=0 swift build -c release --product Simulate
 
 # The fuzzer and chaos come from the debug build. It takes the CPU that the next steps leave.
 beside .build/debug-build.log nice -n 19 swift build --build-tests "${debug_options[@]}"
@@ -56,11 +55,6 @@ check python3 Benchmarks/measure instructions
 
 step "measuring tool"
 check python3 Benchmarks/measure test
-
-step "random histories"
-# The seeds follow from the commit, so each commit tries new ones, and a second run the same.
-commit=$(git rev-parse HEAD 2>/dev/null || echo 00000001)
-check "$release/Simulate" --histories 300 --seed $((16#${commit:0:8}))
 
 step "C client under sanitizers"
 SHARDKV_FUZZ_ITERATIONS=2000 check make -C clients/c --silent check-sanitizers
@@ -96,6 +90,16 @@ SHARDKV_FAKE_CLUSTER=$PWD/.build/debug/shardkv-fake-cluster check scripts/test-p
 step "reference cluster"
 check "${swift_tests[@]}" --filter ReferenceClusterTests
 
+random_histories() {
+    # The seeds follow from the commit, so each commit tries new ones, and a second run the same.
+    commit=$(git rev-parse HEAD 2>/dev/null || echo 00000001)
+    SHARDKV_ABLATIONS=0 nice -n 19 swift build -c release --product Simulate &&
+        nice -n 19 "$release/Simulate" --histories 300 --seed $((16#${commit:0:8}))
+}
+
+# They take the CPU that the next steps leave.
+beside .build/histories.log random_histories
+
 step "small drill"
 check scripts/drill.sh --small
 
@@ -104,4 +108,8 @@ check .build/debug/Fuzz --binary "$SHARDKV_BINARY" --seconds "$fuzz_seconds" --s
 
 step "chaos"
 SHARDKV_CHAOS=1 SHARDKV_BINARY=$chaos_server check "${swift_tests[@]}" --filter "$chaos_tests"
+
+step "rest of the random histories"
+check wait "$job"
+cat .build/histories.log
 finish
