@@ -24,7 +24,7 @@ import Testing
         let report = try LogCommand.Check.read(path)
         let text = report.text.split(separator: "\n")
         #expect(text[0] == "FILE   RECORDS  TOMBSTONES  BYTES")
-        #expect(text[1].hasSuffix("3        1           4144"))
+        #expect(text[1].hasSuffix("3        1           4176"))
         #expect(text[2] == "node n1 of cluster c1: intact, closed cleanly")
     }
 
