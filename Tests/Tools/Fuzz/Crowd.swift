@@ -7,8 +7,8 @@ internal import TestCluster
 /// More visitors than a cluster has room for, beside honest clients whose connections must last. After each minute the
 /// visitors leave, and the servers must give back all that they held for them.
 final class Crowd: Sendable {
-    /// The files that a server may open later than at its start: connections to other nodes, and segments of its log.
-    private static let laterFiles = 32
+    /// The files that a server may open later than at its start: pipes to script workers, and segments of its log.
+    private static let laterFiles = 20
 
     private let cluster: FuzzCluster
     private let security: FuzzSecurity
@@ -18,7 +18,7 @@ final class Crowd: Sendable {
     init(at cluster: FuzzCluster, _ security: FuzzSecurity) {
         self.cluster = cluster
         self.security = security
-        filesAtStart = cluster.servers.map(Self.openFiles)
+        filesAtStart = Self.openFiles(of: cluster.servers)
     }
 
     func visit(until end: Date) -> FuzzWork {
@@ -76,8 +76,9 @@ final class Crowd: Sendable {
     private func leftovers() -> [String] {
         var faults: [String] = []
         for _ in 0..<600 {
+            let files = Self.openFiles(of: cluster.servers)
             faults = cluster.servers.indices.compactMap { node in
-                if Self.openFiles(of: cluster.servers[node]) > filesAtStart[node] + Self.laterFiles {
+                if files[node] > filesAtStart[node] + Self.laterFiles {
                     return "sockets stay open"
                 }
                 let isEmpty = metrics(of: node).contains("\nshardkv_connection_memory_bytes 0\n")
@@ -98,8 +99,21 @@ final class Crowd: Sendable {
         return String(decoding: answer, as: UTF8.self)
     }
 
-    private static func openFiles(of server: RunningProcess) -> Int {
-        (try? FileManager.default.contentsOfDirectory(atPath: "/proc/\(server.identifier)/fd").count) ?? 0
+    /// Counts each server's open files, except its connections to the other servers, which each loop opens on demand.
+    private static func openFiles(of servers: [RunningProcess]) -> [Int] {
+        let targets = servers.map { server in
+            let folder = "/proc/\(server.identifier)/fd"
+            let names = (try? FileManager.default.contentsOfDirectory(atPath: folder)) ?? []
+            return names.compactMap { try? FileManager.default.destinationOfSymbolicLink(atPath: "\(folder)/\($0)") }
+        }
+        let table = FileHandle(forReadingAtPath: "/proc/net/tcp")?.readDataToEndOfFile() ?? Data()
+        let all = Set(targets.joined())
+        // A row has the local address, the remote one and the inode in its columns 1, 2 and 9.
+        let rows = String(decoding: table, as: UTF8.self).split(separator: "\n").map { $0.split(separator: " ") }
+            .filter { $0.count > 9 && all.contains("socket:[\($0[9])]") }
+        let ends = Set(rows.map { [$0[1], $0[2]] })
+        let betweenServers = Set(rows.filter { ends.contains([$0[2], $0[1]]) }.map { "socket:[\($0[9])]" })
+        return targets.map { $0.count { !betweenServers.contains($0) } }
     }
 }
 
