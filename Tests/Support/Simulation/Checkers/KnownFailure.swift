@@ -5,9 +5,16 @@ package struct KnownFailure: Sendable {
     private let symptoms: [Finding.Symptom]
     /// The defect shows only after one of these faults. Empty = it needs none.
     private let triggers: [Fault]
+    /// It also needs all of these faults.
+    private let conditions: Set<Fault>
 
-    private init(_ cause: String, _ symptoms: [Finding.Symptom], after triggers: [Fault] = []) {
-        (self.cause, self.symptoms, self.triggers) = (cause, symptoms, triggers)
+    private init(
+        _ cause: String,
+        _ symptoms: [Finding.Symptom],
+        after triggers: [Fault] = [],
+        with conditions: Set<Fault> = []
+    ) {
+        (self.cause, self.symptoms, self.triggers, self.conditions) = (cause, symptoms, triggers, conditions)
     }
 
     package static let all: [KnownFailure] = [
@@ -17,6 +24,12 @@ package struct KnownFailure: Sendable {
             after: [.retransmissions, .messageLoss]
         ),
         .init(
+            "a node that stalls notices an unreachable peer too late, so the node that has noticed it is dropped",
+            [.droppedHealthyNode],
+            after: [.cannotBeDialled],
+            with: [.shortStalls]
+        ),
+        .init(
             "a node that has run without a majority of clocks does not count its downtime",
             [.lateExpiryAfterRecovery]
         ),
@@ -24,7 +37,7 @@ package struct KnownFailure: Sendable {
 
     package static func matching(_ finding: Finding) -> KnownFailure? {
         all.first { known in
-            known.symptoms.contains(finding.symptom)
+            known.symptoms.contains(finding.symptom) && known.conditions.isSubset(of: finding.faults)
                 && (known.triggers.isEmpty || !finding.faults.isDisjoint(with: known.triggers))
         }
     }
