@@ -1,7 +1,7 @@
 /// The states of the links between a cluster's nodes, as one node knows them. A link has the worse state of its two
 /// directions. A link that is not known to be down or late counts as good.
 ///
-/// A link is down if requests over it go unanswered, and late if it was recently down or slow to answer.
+/// A link is down if requests over it go unanswered, and late if one has recently failed or been held up.
 struct LinkMatrix: Sendable, Equatable {
     /// The two ends of a link, in either order.
     struct Link: Sendable, Hashable {
@@ -17,6 +17,9 @@ struct LinkMatrix: Sendable, Equatable {
         var kept: Set<String>
         /// The number of lease periods to wait so that a better group can act first, or 0 if there is no better group.
         var waitLeases: Int
+        /// Whether an equally good group shares a member with this one. Only that member's links can decide between
+        /// the two, and a fault may not have shown on them yet.
+        var hasRival = false
     }
 
     /// The sort key of a group: the members that it omits, its down links and its late links. Smaller is better.
@@ -50,7 +53,14 @@ struct LinkMatrix: Sendable, Equatable {
         guard let best = ranked.min(by: { $0.rank < $1.rank }),
             let own = ranked.filter({ $0.group.contains(node) }).min(by: { $0.rank < $1.rank })
         else { preconditionFailure("each member is in some group") }
-        return Choice(kept: Set(own.group), waitLeases: own.rank == best.rank ? 0 : 1 + own.rank.missing)
+        let kept = Set(own.group)
+        return Choice(
+            kept: kept,
+            waitLeases: own.rank == best.rank ? 0 : 1 + own.rank.missing,
+            hasRival: ranked.contains {
+                $0.rank == own.rank && $0.group != own.group && !kept.isDisjoint(with: $0.group)
+            }
+        )
     }
 
     /// Returns all maximal groups, and perhaps some smaller ones. It picks a node with a down link, and recurses once

@@ -31,7 +31,8 @@ struct LinkMonitor: Sendable {
         /// The nodes to which a heartbeat or a Store has gone unanswered for half a lease, with no success of that kind
         /// since.
         var down: [String] = []
-        /// The nodes that were down, or took a fifth of a lease to answer a heartbeat, in the last three leases.
+        /// The nodes to which a request has failed in the last three leases, or that took longer to answer a heartbeat
+        /// than the stall of a healthy node explains.
         var late: [String] = []
         /// The nodes that answer much more slowly than the others.
         var slow: [String] = []
@@ -188,7 +189,7 @@ struct LinkMonitor: Sendable {
             let name = links[index].node
             if isDown(links[index]) {
                 links[index].downSince = links[index].downSince ?? now
-                links[index].lateUntil = now + times.isolation
+                if now < links[index].storesFailUntil { links[index].lateUntil = now + times.isolation }
                 row.down.append(name)
             } else {
                 links[index].downSince = nil
@@ -242,7 +243,8 @@ struct LinkMonitor: Sendable {
         let index = add(node)
         let isOutage = !hasPaused(since: sentAt) && links[index].contactAt > .zero
         links[index].quality.noteFailedHeartbeat(isRefused: isRefused, isOutage: isOutage, now: now)
-        if !hasPaused(since: sentAt) { links[index].lateUntil = now + times.isolation }
+        // A pause of this process that makes a request time out is no healthy one, so it counts against its links too.
+        links[index].lateUntil = now + times.isolation
         // After a timeout the next heartbeat is due at once, because the peer may only have paused briefly.
         links[index].nextHeartbeatAt = sentAt + times.heartbeat / 2
         return links[index].process
@@ -259,7 +261,7 @@ struct LinkMonitor: Sendable {
         if !hasPaused(since: sentAt) {
             link.quality.noteDelay(roundTrip: now.milliseconds(since: sentAt), flush: UInt64(answer.flushMilliseconds))
         }
-        if isLate { link.lateUntil = now + times.isolation }
+        if now >= sentAt + times.lateness, clock.paused(since: sentAt) == 0 { link.lateUntil = now + times.isolation }
         news.isFirstContact = link.contactAt == .zero
         news.isReturn = sentAt > link.contactAt + times.silence
         link.contactAt = max(link.contactAt, sentAt)
@@ -314,7 +316,7 @@ struct LinkMonitor: Sendable {
         if let earlier = links[index].unansweredStores, clock.running(since: earlier.upperBound) < 2 * times.lease {
             since = earlier.lowerBound
         }
-        links[index].unansweredStores = since...now
+        (links[index].unansweredStores, links[index].lateUntil) = (since...now, now + times.isolation)
         guard clock.running(since: since) >= times.silence else { return }
         links[index].storesFailUntil = now + 2 * times.lease
         links[index].quality.noteOutage(now: now)

@@ -9,8 +9,12 @@ package struct ReplicationTimes: Sendable {
     package var heartbeat: UInt64 { lease / 5 }
     /// How long a request may go unanswered before its link counts as down.
     package var silence: UInt64 { lease / 2 }
-    /// When one fault breaks several links, all of them are detected within this time of the first.
+    /// An answer that takes this long is late. A healthy node may stall for a quarter of a lease.
+    package var lateness: UInt64 { 3 * lease / 10 }
+    /// When one fault breaks several links, all of them are usually detected within this time of the first.
     package var spread: UInt64 { 2 * heartbeat }
+    /// The same for nodes that stall, and for a fault that loses only some messages.
+    package var longestSpread: UInt64 { 3 * lease / 2 }
     /// The time within which a partitioned node is dropped from its shards. It is also how long a link counts as
     /// unreliable ("late") after a failed or delayed heartbeat.
     package var isolation: UInt64 { 3 * lease }

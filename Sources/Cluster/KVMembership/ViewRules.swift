@@ -244,9 +244,10 @@ struct ViewRules {
         return isDue || next != unchanged ? .change(next) : waits ? .wait : .stay
     }
 
-    /// In a partition, the replicas outside this member's best group, and the number of lease periods to wait for a
-    /// better group to act first (R8). It is nil if no replica has to be left out.
-    var split: (leftOut: Set<String>, waitLeases: Int)? {
+    /// In a partition, the replicas outside this member's best group, the number of lease periods to wait for a
+    /// better group to act first, and the milliseconds to wait for more of the fault to show (R8). It is nil if no
+    /// replica has to be left out.
+    var split: (leftOut: Set<String>, waitLeases: Int, spread: UInt64)? {
         guard !links.matrix.down.isEmpty, replica.member != nil, let view = replica.view else { return nil }
         let isRunning = { (other: ShardView.Replica) in other.node == node || !roster.hasExitedOrRestarted(other) }
         let members = view.members.filter(isRunning).map(\.node)
@@ -256,7 +257,8 @@ struct ViewRules {
         // Wait longer if the better group's heartbeats arrive: it is alive, and may only be unable to reach the
         // registry.
         let waitFactor = !known.keeps(.betterGroup) ? 0 : leftOut.contains(where: links.isHeard) ? 10 : 1
-        return leftOut.isEmpty ? nil : (leftOut, waitFactor * choice.waitLeases)
+        let spread = !known.keeps(.wait) ? 0 : choice.hasRival ? known.times.longestSpread : known.times.spread
+        return leftOut.isEmpty ? nil : (leftOut, waitFactor * choice.waitLeases, spread)
     }
 
     /// Drops the replicas whose processes have exited, and those that this member's group leaves out.
@@ -265,10 +267,9 @@ struct ViewRules {
         let isOver = { (other: ShardView.Replica) in other.node != node && roster.hasExitedOrRestarted(other) }
         next.members.removeAll { isOver($0) && !mayRead($0) }
         next.joining.removeAll(where: isOver)
-        guard let (leftOut, waitLeases) = split else { return next.members.contains(where: isOver) }
+        guard let (leftOut, waitLeases, spread) = split else { return next.members.contains(where: isOver) }
         guard let since = replica.member?.splitSince, hasWaited(leases: waitLeases, since: since) else { return true }
         // Wait for fresh link reports from the remaining members, because older ones may show only a part of the fault.
-        let spread = known.keeps(.wait) ? known.times.spread : 0
         let isInformed = next.members.allSatisfy { member in
             if leftOut.contains(member.node) { return !mayRead(member) }
             return member.node == node || isOver(member) || links.hasAnswered(member.node, since: since + spread)

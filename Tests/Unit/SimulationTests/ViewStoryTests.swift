@@ -71,6 +71,36 @@ import Testing
         #expect(cluster.run(atMost: 5000) { cluster.isSettled(map) })
     }
 
+    /// R8: n2 notices the fault a lease later than n1, as it may if it stalls or if the losses are random.
+    @Test func aFaultThatShowsLateOnItsSecondLinkDropsNoHealthyNode() throws {
+        let (cluster, _) = try makeCluster([["n1", "n2", "n3"]]) { $0.network.conditions.delayMilliseconds = 1...2 }
+        cluster.run(milliseconds: 4000)
+        cluster.registry.cutOff = ["n1", "n2"]
+        cluster.network.refused = [Link("n1", "n3")]
+        cluster.run(milliseconds: 1400)
+        cluster.network.refused.insert(Link("n2", "n3"))
+        cluster.registry.cutOff = []
+        cluster.run(milliseconds: 3000)
+        #expect(members(cluster) == ["n1", "n2"])
+    }
+
+    /// R8: only one link of n3 is down, but its other one has lost a heartbeat. The link between n1 and n2 is as slow
+    /// as stalls may make it.
+    @Test func stallsDoNotOutweighALostHeartbeat() throws {
+        let (cluster, _) = try makeCluster([["n1", "n2", "n3"]]) { $0.network.conditions.delayMilliseconds = 1...2 }
+        cluster.run(milliseconds: 4000)
+        cluster.network.slow[Link("n1", "n2")] = 220...220
+        cluster.network.refused = [Link("n2", "n3")]
+        cluster.run(milliseconds: 250)
+        cluster.network.refused = [Link("n3", "n1")]
+        // So n3 would win a race of equal groups.
+        cluster.registry.cutOff = ["n1", "n2"]
+        cluster.run(milliseconds: 2600)
+        cluster.registry.cutOff = []
+        cluster.run(milliseconds: 1000)
+        #expect(members(cluster) == ["n1", "n2"])
+    }
+
     /// R8: the healthy nodes cannot change the view for a long time.
     @Test(arguments: [["n1", "n2"], ["n1", "n2", "n3"]])
     func aNodeThatCannotDialOutDropsNobody(nodes: [String]) throws {
