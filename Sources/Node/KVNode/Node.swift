@@ -268,12 +268,11 @@ package final class Node: Sendable {
     package func flushLog() -> Bool { disk.flushLog() }
 
     /// Does one step of the disk's background work, and blocks meanwhile. It scrubs the files at their pace. Then it
-    /// corrects deadlines, saves a copy with writes that its shard lost in a recovery, or advances a checkpoint.
+    /// saves a copy with writes that its shard lost in a recovery, or advances a checkpoint.
     /// - Parameter isWanted: start a checkpoint however short the log is.
     /// - Returns: whether there is more to do now.
     package func advanceCheckpoint(isWanted: Bool = false) -> Bool {
         damage.scrub()
-        if replicas.deadlines.correctSlice(in: replicas) { return true }
         guard let shard = aside.writeNext() else { return checkpointer?.advance(isWanted: isWanted) ?? false }
         membership.step(.setAside(shard: shard))
         return true

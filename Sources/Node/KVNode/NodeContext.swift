@@ -43,7 +43,8 @@ final class NodeContext: Sendable {
         secret = ClusterSecret(cluster.secret)
         callers = Callers(secret: secret)
         self.environment = environment
-        clock = ClusterClock(node: name, times: times, passed: log?.clock.inherited?.offset, environment: environment)
+        let passed = log.flatMap { $0.clock.inherited.absolute ?? $0.clock.inherited.relative }
+        clock = ClusterClock(node: name, times: times, passed: passed, environment: environment)
         self.report = report
     }
 

@@ -79,4 +79,29 @@ import Testing
         cutPower(thenOffset: 0, starting: names)
         expectExpiry(of: "new", at: new)
     }
+
+    /// The checkpoint rewrites the old deadline while the nodes cannot tell the time.
+    @Test(arguments: zip(errors, [false, true]))
+    func stopsCountForValuesThatWereWrittenWithAnAgreedTime(error: Int64, checkpoints: Bool) {
+        let old = set("old", seconds: 65)
+        cutPower(thenOffset: error, starting: ["n1", "n2"])
+        let new = set("new", seconds: 30)
+        for process in cluster.processes.values where checkpoints {
+            _ = process.node.advanceCheckpoint(isWanted: true)
+            while process.node.advanceCheckpoint() {}
+        }
+        cluster.run(milliseconds: 1000)
+        cutPower(thenOffset: 0, starting: names)
+        expectExpiry(of: "old", at: old)
+        cluster.run(milliseconds: new - 500 - cluster.now)
+        #expect(cluster.get("new", on: "n1") == "value")
+    }
+
+    @Test func aStalledDiskDoesNotDelayTheCorrection() {
+        let end = set("lock", seconds: 60)
+        cutPower(thenOffset: 7_200_000, starting: ["n1", "n2"])
+        cluster.start("n3")
+        cluster.hungDisks = ["n1"]
+        expectExpiry(of: "lock", at: end)
+    }
 }

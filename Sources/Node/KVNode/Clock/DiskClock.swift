@@ -4,79 +4,148 @@ import Synchronization
 
 /// The clock by which deadlines are written to the disk, because monotonic times mean nothing to the next process.
 ///
-/// It shows the time on which most nodes agree. Until this process knows that time, it runs on from where the last
-/// process left it, as if the node had never been stopped. A note in the log has its reading, and says which is the
-/// case.
+/// A deadline on disk is *absolute*, by the time on which most nodes agree. Only while this process does not know that
+/// time, it writes *relative* deadlines, by a clock that stands still while the node is stopped. Absolute deadlines are
+/// even numbers of milliseconds, and relative ones are odd, so each keeps its meaning through any number of restarts. A
+/// note in the log has the readings of both clocks.
 final class DiskClock: Sendable {
+    /// The clocks of the last process, continued from its last note as if the node had never been stopped.
+    struct Inherited {
+        /// The earliest clock by which absolute deadlines were written, or nil if there are none.
+        var absolute: ClockOffset?
+        /// How far the agreed time has jumped ahead of that clock, in milliseconds.
+        var jump: Int64 = 0
+        /// Whether all absolute deadlines go by one clock.
+        var isUniform = true
+        /// The clock of the relative deadlines. If it is nil, odd deadlines are absolute too.
+        var relative: ClockOffset?
+
+        fileprivate init(note: [UInt64], now: MonotonicTime) {
+            guard note.count == 4 else { return }
+            func offset(_ reading: UInt64) -> ClockOffset? {
+                reading == 0 ? nil : WallTime(milliseconds: reading).offset(at: now)
+            }
+            (absolute, relative) = (offset(note[0]), offset(note[1]))
+            (jump, isUniform) = (Int64(min(note[2], TimeToLive.latest)), note[3] != 0)
+        }
+    }
+
     private struct State {
-        /// The offsets with which the deadlines on disk were written. It is nil until the clock is started.
+        /// The offsets with which the absolute deadlines on disk were written, or nil if there are none.
         var used: ClosedRange<ClockOffset>?
-        /// The offsets since the newest checkpoint began.
+        /// The offsets since the newest checkpoint began, if it began with an agreed time.
         var usedByCheckpoint: ClosedRange<ClockOffset>?
-        var noted: (at: MonotonicTime, isAgreed: Bool)?
+        var agreed: ClockOffset?
+        var relative: ClockOffset?
+        var noted: (at: MonotonicTime, shape: [Bool], jump: Int64)?
 
         var isUniform: Bool { used.map { $0.upperBound - $0.lowerBound <= DiskClock.tolerance } ?? true }
     }
 
     /// If the deadlines on disk go by clocks that differ by more milliseconds than this, a checkpoint rewrites them.
     private static let tolerance: Int64 = 1000
+    /// A relative clock that is so many milliseconds ahead of the agreed time has been right all along.
+    private static let rightLeads: ClosedRange<Int64> = -2...50
     private static let noteMilliseconds: UInt64 = 5000
+    private static let notStarted = Int64.min
 
-    /// The clock of the last process, continued from its last note, and whether it showed the agreed time.
-    let inherited: (offset: ClockOffset, wasAgreed: Bool)?
+    let inherited: Inherited
     private let records: RecordLog
     private let state = Mutex(State())
-    /// It is 0 until the clock is started, because the deadlines in memory are then still those of the disk.
-    private let offset = Atomic<ClockOffset>(0)
+    /// Twice the offset of new deadlines, plus 1 if they are relative. One number lets both change together.
+    private let scale = Atomic<Int64>(DiskClock.notStarted)
 
     init(_ records: RecordLog, now: MonotonicTime) {
         self.records = records
-        let numbers = NodeNote.numbers(records.note(NodeNote.clock) ?? [])
-        inherited = numbers.count == 2 ? (WallTime(milliseconds: numbers[0]).offset(at: now), numbers[1] != 0) : nil
+        inherited = Inherited(note: NodeNote.numbers(records.note(NodeNote.clock) ?? []), now: now)
     }
 
-    /// Converts a deadline in memory to one for the disk. Zero means "never" in both.
+    // MARK: Deadlines
+
+    /// Converts a deadline in memory to one for the disk. Zero means "never" in both. Until the clock is started, the
+    /// deadlines in memory are still those of the disk.
     @inline(__always)
     func convert(_ deadline: UInt64) -> UInt64 {
-        deadline == 0
-            ? 0 : WallTime(MonotonicTime(milliseconds: deadline), offset.load(ordering: .relaxed)).milliseconds
+        let scale = scale.load(ordering: .relaxed)
+        if deadline == 0 || scale == Self.notStarted { return deadline }
+        return Self.convert(deadline, by: scale >> 1, isRelative: scale & 1 == 1)
     }
 
-    /// Starts the clock with the offset by which the deadlines from the disk were converted.
-    func start(_ first: ClockOffset) {
-        state.withLock { $0.used = first...first }
-        offset.store(first, ordering: .relaxed)
+    @inline(__always)
+    static func convert(_ deadline: UInt64, by offset: ClockOffset, isRelative: Bool) -> UInt64 {
+        let time = WallTime(MonotonicTime(milliseconds: deadline), offset).milliseconds
+        return Self.isRelative(time) == isRelative ? time : time &+ 1
+    }
+
+    @inline(__always)
+    static func isRelative(_ diskDeadline: UInt64) -> Bool { diskDeadline & 1 == 1 }
+
+    // MARK: Following the agreed time
+
+    /// Starts the clock. Call `follow` next.
+    /// - Parameters:
+    ///   - absolute: the offset by which the absolute deadlines from the disk were converted, or nil if it had none.
+    ///   - relative: the offset of the relative deadlines. It is nil only if there are none, and the time is agreed.
+    func start(absolute: ClockOffset?, relative: ClockOffset?) {
+        state.withLock { ($0.used, $0.relative) = (absolute.map { $0...$0 }, relative) }
     }
 
     /// Sets a started clock to the agreed time if that is known, and renews the note when it is due.
-    func follow(_ agreed: ClockOffset?, now: MonotonicTime) {
+    func follow(_ agreed: ClockVote.Bounds?, now: MonotonicTime) {
         state.withLock { state in
-            let next = agreed ?? offset.load(ordering: .relaxed)
-            let widen = { (range: ClosedRange<ClockOffset>) in min(range.lowerBound, next)...max(range.upperBound, next)
-            }
-            guard let used = state.used.map(widen) else { return }
-            (state.used, state.usedByCheckpoint) = (used, state.usedByCheckpoint.map(widen))
+            if let agreed { take(agreed, &state) }
+            guard let offset = state.agreed ?? state.relative else { return }
             // The note must precede the first deadline that goes by the new offset.
-            defer { offset.store(next, ordering: .relaxed) }
-            let isAgreed = agreed != nil && state.isUniform
-            if let noted = state.noted, noted.isAgreed == isAgreed, now < noted.at + Self.noteMilliseconds { return }
-            state.noted = (now, isAgreed)
-            let time = WallTime(now, used.lowerBound).milliseconds
-            records.setNote(NodeNote.clock, to: NodeNote.bytes([time, isAgreed ? 1 : 0]))
+            renewNote(&state, now: now)
+            scale.store(offset << 1 | (state.agreed == nil ? 1 : 0), ordering: .relaxed)
         }
+    }
+
+    private func take(_ bounds: ClockVote.Bounds, _ state: inout State) {
+        let agreed = bounds.upperBound
+        if state.agreed == nil, let provisional = state.used?.lowerBound {
+            // The time for which the node was stopped is known now. It is no jump of the clock.
+            let exact = max(provisional, bounds.lowerBound - inherited.jump)
+            state.used = exact...exact
+        }
+        func widen(_ range: ClosedRange<ClockOffset>) -> ClosedRange<ClockOffset> {
+            min(range.lowerBound, agreed)...max(range.upperBound, agreed)
+        }
+        state.used = widen(state.used ?? agreed...agreed)
+        state.usedByCheckpoint = state.usedByCheckpoint.map(widen)
+        if state.agreed == nil, let relative = state.relative, Self.rightLeads.contains(relative - agreed) {
+            state.relative = nil
+        }
+        state.agreed = agreed
+    }
+
+    private func renewNote(_ state: inout State, now: MonotonicTime) {
+        var (jump, isUniform) = (inherited.jump, inherited.isUniform)
+        if let agreed = state.agreed, let used = state.used {
+            (jump, isUniform) = (state.isUniform ? 0 : agreed - used.lowerBound, state.isUniform)
+        }
+        let offsets = [state.used?.lowerBound, state.relative]
+        let shape = offsets.map { $0 == nil } + [state.agreed == nil, isUniform]
+        if let noted = state.noted, noted.shape == shape, jump <= noted.jump + Self.tolerance,
+            now < noted.at + Self.noteMilliseconds
+        {
+            return
+        }
+        state.noted = (now, shape, jump)
+        let readings = offsets.map { $0.map { WallTime(now, $0).milliseconds } ?? 0 }
+        records.setNote(NodeNote.clock, to: NodeNote.bytes(readings + [UInt64(jump), isUniform ? 1 : 0]))
     }
 
     // MARK: Checkpoints
 
-    /// Whether a checkpoint must rewrite the deadlines on disk, because this clock has jumped.
-    var needsCheckpoint: Bool { state.withLock { !$0.isUniform } }
+    /// Whether a checkpoint must rewrite the deadlines on disk, because they do not all go by the agreed time.
+    var needsCheckpoint: Bool { state.withLock { $0.agreed != nil && ($0.relative != nil || !$0.isUniform) } }
 
-    func checkpointBegins() {
+    func checkpointBegins() { state.withLock { state in state.usedByCheckpoint = state.agreed.map { $0...$0 } } }
+
+    func checkpointIsInstalled() {
         state.withLock { state in
-            let current = offset.load(ordering: .relaxed)
-            state.usedByCheckpoint = state.used == nil ? nil : current...current
+            if let used = state.usedByCheckpoint { (state.used, state.relative) = (used, nil) }
         }
     }
-
-    func checkpointIsInstalled() { state.withLock { $0.used = $0.usedByCheckpoint ?? $0.used } }
 }

@@ -8,28 +8,43 @@ import Synchronization
 /// Converts the deadlines that a node has loaded from its disk to its monotonic clock, before any replica uses them.
 ///
 /// That needs the time for which the node was stopped. If no majority agrees on the time yet, the stop counts as no
-/// time at all, so that nothing expires early. The deadlines are corrected once a majority agrees.
+/// time at all, so that nothing expires early. The absolute deadlines (see `DiskClock`) are then provisional, and are
+/// corrected once a majority agrees.
 final class LoadedDeadlines: Sendable {
-    /// Identifies a converted deadline. A later write of its key has another version.
-    private struct Stamp: Hashable {
-        let version: Version
-        let deadline: UInt64
+    /// The absolute deadlines of one shard that were converted before the time was agreed.
+    struct Provisional: Sendable {
+        /// Identifies a converted deadline. A later write of its key has another version.
+        fileprivate struct Stamp: Hashable {
+            let version: Version
+            let deadline: UInt64
+        }
+
+        fileprivate var stamps: Set<Stamp> = []
+        /// The offset of the conversion.
+        fileprivate var offset: ClockOffset = 0
+
+        func contains(_ record: RecordView) -> Bool {
+            stamps.contains(Stamp(version: record.version, deadline: record.expiresAt))
+        }
+
+        /// The deadline that the record had on disk, or nil if its deadline is not provisional.
+        func original(of record: RecordView) -> UInt64? {
+            contains(record) ? DiskClock.convert(record.expiresAt, by: offset, isRelative: false) : nil
+        }
     }
 
     private struct State {
         /// The stores that await their conversion or their correction.
-        var stores: [(shard: Int, store: ShardStore, stamps: Set<Stamp>)]
-        /// The offset of the conversion, or nil before it.
-        var offset: ClockOffset?
-        /// Where the correction continues in the last of the stores.
-        var cursor = ScanCursor.start
+        var stores: [(shard: Int, store: ShardStore, provisional: Provisional)]
+        var isConverted = false
+        var isCorrecting = false
         var firstAskedAt: MonotonicTime?
     }
 
     /// Offsets up to this many milliseconds come from reading two clocks in turn, and are not worth a pass.
     private static let roundingMilliseconds: Int64 = 2
     /// The estimated work of one slice, in nanoseconds.
-    private static let sliceBudget = 50_000
+    private static let sliceBudget = 300_000
 
     private let node: NodeContext
     private let state: Mutex<State>
@@ -37,16 +52,28 @@ final class LoadedDeadlines: Sendable {
     init(_ node: NodeContext, copies: [Int: KeptCopy]) {
         self.node = node
         let timed = copies.filter(\.value.mark.hasDiskDeadlines).sorted { $0.key < $1.key }
-        state = Mutex(State(stores: timed.map { ($0.key, $0.value.store, []) }))
+        state = Mutex(State(stores: timed.map { ($0.key, $0.value.store, Provisional()) }))
     }
 
-    /// Whether the deadlines may stay late, because the last process did not write them by the agreed time.
-    var areUncertain: Bool { node.log?.clock.inherited?.wasAgreed == false }
+    /// Whether some deadlines may stay late, because the last process did not write them all by one agreed time.
+    var areUncertain: Bool {
+        node.log.map { $0.clock.inherited.relative != nil || !$0.clock.inherited.isUniform } ?? false
+    }
+
+    /// The shard's deadlines that await their correction, if it has any. The caller must hold no lock of a store.
+    func provisional(in shard: Int) -> Provisional? {
+        state.withLock { state in state.isConverted ? state.stores.first { $0.shard == shard }?.provisional : nil }
+    }
+
+    /// Whether the shard's deadlines are about to be corrected. A copy that is made now would keep the late ones.
+    func isCorrecting(_ shard: Int) -> Bool {
+        state.withLock { state in state.isCorrecting && state.stores.contains { $0.shard == shard } }
+    }
 
     /// Whether a recovery should leave the first heartbeats more time to bring the other nodes' clocks.
     func awaitsClocks() -> Bool {
         state.withLock { state in
-            guard state.offset == nil, !state.stores.isEmpty, node.clock.vote.agreed == nil else { return false }
+            guard !state.isConverted, !state.stores.isEmpty, node.clock.vote.agreed == nil else { return false }
             let since = state.firstAskedAt ?? node.environment.now
             state.firstAskedAt = since
             return node.environment.now < since + node.times.silence
@@ -57,69 +84,81 @@ final class LoadedDeadlines: Sendable {
     /// - Parameter isNeeded: whether a replica is about to begin, so that the conversion cannot wait.
     func update(in replicas: LocalReplicas, isNeeded: Bool = false) {
         guard let disk = node.log?.clock else { return }
-        state.withLock { state in
-            let vote = node.clock.vote
-            if state.offset == nil, isNeeded || vote.agreed != nil {
+        let beginsCorrection = state.withLock { state in
+            let (vote, now) = (node.clock.vote, node.environment.now)
+            if state.isConverted {
+                disk.follow(vote.agreed, now: now)
+            } else if isNeeded || vote.agreed != nil {
                 // A checkpoint must see the deadlines and the disk's clock change together.
-                replicas.withStores { disk.start(convert(&state, by: vote, after: disk.inherited?.offset)) }
+                replicas.withStores {
+                    convert(&state, by: vote, starting: disk)
+                    disk.follow(vote.agreed, now: now)
+                }
             }
-            disk.follow(state.stores.isEmpty ? vote.agreed?.upperBound : nil, now: node.environment.now)
+            return vote.agreed != nil && !state.stores.isEmpty && !exchange(&state.isCorrecting, with: true)
         }
+        if beginsCorrection { correct(in: replicas, from: .start) }
     }
 
-    /// Returns the offset that it has used.
-    private func convert(_ state: inout State, by vote: ClockVote, after inherited: ClockOffset?) -> ClockOffset {
+    private func convert(_ state: inout State, by vote: ClockVote, starting disk: DiskClock) {
+        let inherited = state.stores.isEmpty ? nil : disk.inherited
         var offset = vote.agreed?.lowerBound ?? vote.estimate
-        if let inherited, !state.stores.isEmpty {
-            offset = vote.agreed == nil || areUncertain ? inherited : max(inherited, offset)
+        if let last = inherited?.absolute {
+            offset = vote.agreed == nil ? last : max(last, offset - disk.inherited.jump)
         }
-        let isProvisional = vote.agreed == nil && !areUncertain
-        for index in state.stores.indices where isProvisional || abs(offset) > Self.roundingMilliseconds {
-            var (cursor, stamps) = (ScanCursor?.some(.start), Set<Stamp>())
+        let (relative, isProvisional) = (inherited?.relative, vote.agreed == nil)
+        for index in state.stores.indices
+        where isProvisional || relative != nil || abs(offset) > Self.roundingMilliseconds {
+            var (cursor, provisional) = (ScanCursor?.some(.start), Provisional(offset: offset))
             while let start = cursor {
                 cursor = change(state.stores[index].store, from: start) { old in
-                    let deadline = Self.shift(old.deadline, by: -offset)
-                    if isProvisional { stamps.insert(Stamp(version: old.version, deadline: deadline)) }
+                    if let relative, DiskClock.isRelative(old.expiresAt) { return Self.shift(old, by: -relative) }
+                    let deadline = Self.shift(old, by: -offset)
+                    if isProvisional { provisional.stamps.insert(.init(version: old.version, deadline: deadline)) }
                     return deadline
                 }
             }
-            state.stores[index].stamps = stamps
+            state.stores[index].provisional = provisional
         }
-        state.stores.removeAll { $0.stamps.isEmpty }
-        state.offset = offset
-        return offset
+        state.stores.removeAll { $0.provisional.stamps.isEmpty }
+        state.isConverted = true
+        let hasAbsolute = isProvisional ? !state.stores.isEmpty : inherited != nil
+        disk.start(absolute: hasAbsolute ? offset : nil, relative: relative ?? (isProvisional ? offset : nil))
     }
 
-    /// Corrects a slice of the deadlines that were converted before the time was agreed.
-    /// - Returns: whether there was any to correct.
-    func correctSlice(in replicas: LocalReplicas) -> Bool {
-        state.withLock { state in
-            guard let offset = state.offset, let (shard, store, stamps) = state.stores.last,
-                let agreed = node.clock.vote.agreed
-            else { return false }
-            let (stopped, start) = (max(0, agreed.lowerBound - offset), state.cursor)
-            let next = replicas.withStores {
-                replicas.withStream(shard) { _ in
-                    change(store, from: start) { stamps.contains($0) ? Self.shift($0.deadline, by: -stopped) : nil }
+    /// Corrects the provisional deadlines by the agreed time, in slices. It runs on a timer, so it waits for no disk.
+    /// - Parameter cursor: where it continues in the last of the stores.
+    private func correct(in replicas: LocalReplicas, from cursor: ScanCursor) {
+        node.environment.after(milliseconds: 1) { [self] in
+            let next = state.withLock { state -> ScanCursor? in
+                guard let (shard, store, provisional) = state.stores.last, let agreed = node.clock.vote.agreed else {
+                    return nil
                 }
+                let jump = node.log?.clock.inherited.jump ?? 0
+                let stopped = max(0, agreed.lowerBound - jump - provisional.offset)
+                let next = replicas.withStores {
+                    replicas.withStream(shard) { _ in
+                        change(store, from: cursor) { provisional.contains($0) ? Self.shift($0, by: -stopped) : nil }
+                    }
+                }
+                if next == nil { state.stores.removeLast() }
+                return next ?? .start
             }
-            state.cursor = next ?? .start
-            if next == nil { state.stores.removeLast() }
-            return true
+            if let next { correct(in: replicas, from: next) }
         }
     }
 
     var problem: Problem? {
-        let isWaiting = state.withLock { $0.offset != nil && !$0.stores.isEmpty }
+        let isWaiting = state.withLock { $0.isConverted && !$0.stores.isEmpty }
         return isWaiting && node.clock.vote.agreed == nil ? .deadlinesAwaitClocks(at: node.name) : nil
     }
 
     /// Replaces the deadlines in one slice of a store, and returns where the next slice starts.
-    private func change(_ store: ShardStore, from cursor: ScanCursor, to next: (Stamp) -> UInt64?) -> ScanCursor? {
+    private func change(_ store: ShardStore, from cursor: ScanCursor, to next: (RecordView) -> UInt64?) -> ScanCursor? {
         if store.isRetired.load(ordering: .sequentiallyConsistent) { return nil }
         var changes: [(key: [UInt8], version: Version, deadline: UInt64)] = []
         let end = store.scan(from: cursor, maxBytes: .max, budget: Self.sliceBudget) { record in
-            if record.expiresAt != 0, let deadline = next(Stamp(version: record.version, deadline: record.expiresAt)) {
+            if record.expiresAt != 0, let deadline = next(record) {
                 changes.append((Array(record.key), record.version, deadline))
             }
             return false
@@ -143,7 +182,7 @@ final class LoadedDeadlines: Sendable {
         return end
     }
 
-    private static func shift(_ deadline: UInt64, by milliseconds: Int64) -> UInt64 {
-        min(TimeToLive.latest, UInt64(max(1, Int64(min(deadline, TimeToLive.latest)) + milliseconds)))
+    private static func shift(_ record: RecordView, by milliseconds: Int64) -> UInt64 {
+        min(TimeToLive.latest, UInt64(max(1, Int64(min(record.expiresAt, TimeToLive.latest)) + milliseconds)))
     }
 }

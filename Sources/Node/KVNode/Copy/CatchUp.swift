@@ -132,12 +132,14 @@ final class CatchUp: Sendable {
     @Sendable private func settle(_ page: GetShardContentsResponse) {
         horizon.withLock { $0 = max($0, page.horizon) }
         let context = node.streamContext
+        // These will be exact once the time is agreed, which the member's may never be.
+        let provisional = copier.replica.replicas.deadlines.provisional(in: copier.replica.shard)
         for value in page.values {
             guard let version = withStripe(of: value.key, in: suspects, { $0.remove($1, hash: $2) }) else { continue }
             _ = copier.replica.change { stream, store in
                 let isRemoved = remove(value.key, version, from: store) { own in
                     own.version != value.version || own.kind != value.kind
-                        || hasWrongDeadlines && own.expiresAt != 0
+                        || hasWrongDeadlines && own.expiresAt != 0 && provisional?.contains(own) != true
                 }
                 guard isRemoved else { return }
                 let isStored = stream.put(value, in: store, ignoresLimit: true, logs: stream.keeps(.suspects), context)

@@ -32,7 +32,7 @@ struct ContentsService {
         if let copy = request.copy {
             // The source of a copy must be in sync, and must already know the view (replica list) that added the
             // joining replica. Otherwise it could lack writes that were never sent to that replica (R9).
-            guard isMember, view >= copy.view else {
+            guard isMember, view >= copy.view, !node.replicas.deadlines.isCorrecting(shard) else {
                 throw node.directory.notReady(shard)
             }
         } else if !mayShow(request, isRouted: frame.isRouted, now: now) {

@@ -140,6 +140,7 @@ final class Checkpointer: Sendable {
             run.store = membership.copy(of: run.shard)?.store
         }
         guard let store = run.store else { return false }
+        let provisional = replicas.deadlines.provisional(in: run.shard)
         let next = replicas.withStores { () -> ScanCursor? in
             let (start, work) = (node.environment.stopwatch, node.environment.workNanoseconds)
             defer {
@@ -150,7 +151,7 @@ final class Checkpointer: Sendable {
                     )
                 }
             }
-            return run.appender.appendSlice(of: store, run.shard, from: run.cursor, log)
+            return run.appender.appendSlice(of: store, run.shard, from: run.cursor, log, provisional: provisional)
         }
         run.cursor = next ?? .start
         guard next == nil else { return false }
@@ -173,16 +174,18 @@ extension LogAppender {
     private static let sliceBudget = 50_000
 
     /// Appends the next records of a shard's store. Call it inside `LocalReplicas.withStores`.
+    /// - Parameter provisional: the deadlines that stay as they were on disk.
     /// - Returns: where the next slice starts, or nil if the store is completely written or was erased.
     func appendSlice(
         of store: ShardStore,
         _ shard: Int,
         from cursor: ScanCursor,
-        _ log: NodeLog
+        _ log: NodeLog,
+        provisional: LoadedDeadlines.Provisional? = nil
     ) -> ScanCursor? {
         if store.isRetired.load(ordering: .sequentiallyConsistent) { return nil }
         return store.scan(from: cursor, maxBytes: Self.sliceBytes, budget: Self.sliceBudget) {
-            let deadline = log.clock.convert($0.expiresAt)
+            let deadline = provisional?.original(of: $0) ?? log.clock.convert($0.expiresAt)
             append(
                 LogRecord(key: $0.key, value: $0.value, version: $0.version, deadline: deadline, kind: $0.kind),
                 of: shard
