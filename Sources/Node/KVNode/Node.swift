@@ -35,6 +35,7 @@ package final class Node: Sendable {
     let proofs: MembershipProofs
     let lockQueues = LockQueues()
     package let redis: RedisSupport
+    private let copies: Copies
     private let aside: AsideWriter
     private let checkpointer: Checkpointer?
     private let damage: DamageWatch
@@ -101,7 +102,7 @@ package final class Node: Sendable {
             report: report
         )
         let bucketCount = bucketCount ?? BucketLayout.bucketCount(shardCount: cluster.shardCount)
-        let copies = Copies(copyOptions)
+        copies = Copies(copyOptions)
         replicas = LocalReplicas(context, copies: found?.copies ?? [:], bucketCount: bucketCount)
         aside = AsideWriter(context, replicas: replicas, folder: asideFolder)
         membership = MembershipDriver(
@@ -140,6 +141,12 @@ package final class Node: Sendable {
             ablations: ablations
         )
         proofs = MembershipProofs(secret: context.secret)
+    }
+
+    /// Work that waits refers to the parts that hold it, and would keep them all in memory.
+    deinit {
+        log?.forgetWaiting()
+        copies.forgetWaiting()
     }
 
     /// Creates the handler of one event loop. The loop must also call its `maintain`, for background work.

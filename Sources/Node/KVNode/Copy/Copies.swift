@@ -72,6 +72,9 @@ final class Copies: Sendable {
         if isFree { body() }
     }
 
+    /// Drops the copies that wait for their turn.
+    func forgetWaiting() { _ = turns.withLock { exchange(&$0.waiting, with: []) } }
+
     func endTurn() {
         let next: (@Sendable () -> Void)? = turns.withLock { turns in
             if !turns.waiting.isEmpty { return turns.waiting.removeFirst().body }

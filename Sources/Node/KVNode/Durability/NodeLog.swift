@@ -94,6 +94,9 @@ final class NodeLog: Sendable {
         flushSoon()
     }
 
+    /// Drops the callbacks that wait for a flush, without calling them.
+    func forgetWaiting() { _ = state.withLock { exchange(&$0.barriers, with: []) } }
+
     /// Wakes the thread that flushes.
     func flushSoon() {
         let wakeUp = state.withLock { exchange(&$0.isFlushWanted, with: true) ? nil : $0.wakeUp }
