@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs the deterministic simulation of whole clusters under faults, and checks their histories.
 #
-#   scripts/simulate.sh [--histories N] [--seed S] [--jobs J] [--strict] [--result PAGE] [--verbose]
+#   scripts/simulate.sh [--histories N | --minutes M] [--seed S] [--jobs J] [--result PAGE] [--verbose]
 #   scripts/simulate.sh --each-rule [--histories N]
 #   scripts/simulate.sh --unsafe-off RULE …
 #
@@ -9,10 +9,10 @@
 # clock: messages are delayed, lost and duplicated, links cut, processes paused, crashed and restarted, maps changed
 # (docs/testing.md). The seed decides all of it: the same one gives the same history, to the last message.
 #
-# --jobs J histories run at a time, --verbose tells everything that happens, --without FAULT leaves a fault out, and
-# --strict counts known failures as violations. --unsafe-off RULE makes the servers break a rule. --each-rule disables
-# each rule in turn and exits with 1 if the check does not notice it in N histories. It skips the rules that only a
-# scripted test exercises.
+# --minutes M runs the seeds from S on until that time is over. --jobs J histories run at a time, --verbose tells
+# everything that happens, and --without FAULT leaves a fault out. --unsafe-off RULE makes the servers break a rule.
+# --each-rule disables each rule in turn and exits with 1 if the check does not notice it in N histories. It skips the
+# rules that only a scripted test exercises.
 #
 # The summary counts the operations, the faults, and the checks of each promise. A history with a violation prints its
 # seed, and the exit code is 1. --result adds a row to a Markdown file.

@@ -68,7 +68,7 @@ package struct Operation: Sendable, Hashable {
     }
 
     /// The value that it read or wrote.
-    var value: [UInt8]? {
+    package var value: [UInt8]? {
         switch action {
         case .read(let value), .write(let value, _): value
         }

@@ -40,6 +40,7 @@ extension SimulatedCluster {
         let isClientWrite = asker == nil && token == .application && Self.writes.contains(Request.method)
         if isClientWrite, let onClientWrite, let write = request as? any MutationRequest { onClientWrite(write) }
         guard let connected, !network.refused.contains(Link(sender, name)) else {
+            checkers?.ledger.noteLoss(on: there.link)
             // A machine that is gone refuses nothing.
             if !darkMachines.contains(name) { fail(.refused, "\(name) refuses the connection") }
             return
@@ -116,22 +117,36 @@ extension SimulatedCluster {
         }
     }
 
+    /// Whether a process, or the one that it reaches on a node, has not heard a majority of correct clocks yet.
+    func isBlind(_ asker: SimulatedProcess, or node: String) -> Bool {
+        guard let clocks = checkers?.clocks else { return false }
+        return clocks.isBlind(asker.number) || processes[node].map { clocks.isBlind($0.number) } == true
+    }
+
     /// A page of a copy has arrived.
-    func note(_ page: GetShardContentsResponse, after milliseconds: UInt64) {
-        guard milliseconds > 10 + 2 * network.conditions.delayMilliseconds.upperBound else { return }
+    func note(_ page: GetShardContentsResponse, after milliseconds: UInt64, isBlind: Bool) {
+        let isHeldUp = milliseconds > 10 + 2 * network.conditions.delayMilliseconds.upperBound
         for value in page.values where value.ttlMillisecondsRemaining > 0 {
-            lateValues[Contents.summary(of: value.value), default: 0] += milliseconds
+            if isHeldUp { lateValues[Contents.summary(of: value.value), default: 0] += milliseconds }
+            if isBlind { checkers?.clocks.noteBlindCopy(of: Contents.summary(of: value.value)) }
         }
     }
 
     private func transmit(_ packet: Network.Packet, mayRepeat: Bool = false, _ arrive: @escaping () -> Void) {
-        if network.holds(packet) { return network.held.append((packet, arrive)) }
-        if network.stops(arrive, on: packet.link) || random.chance(network.conditions.lossProbability) { return }
+        if network.holds(packet) {
+            checkers?.ledger.noteLoss(on: packet.link)
+            return network.held.append((packet, arrive))
+        }
+        if network.stops(arrive, on: packet.link) || random.chance(network.conditions.lossProbability) {
+            checkers?.ledger.noteLoss(on: packet.link)
+            return
+        }
         var delay = UInt64.random(in: network.delay(packet.link), using: &random)
         if network.retransmitting.contains(packet.link) {
             // The timeout doubles with each loss in a row.
             while delay < 2 * times.lease, random.chance(0.3) { delay += delay + times.lease / 5 }
         }
+        if delay > times.lease / 2 { checkers?.ledger.noteLoss(on: packet.link) }
         after(network.arrival(of: packet, at: now + delay) - now, arrive)
         if mayRepeat, random.chance(network.conditions.duplicationProbability) {
             after(UInt64.random(in: network.delay(packet.link), using: &random), arrive)

@@ -331,6 +331,7 @@ package final class SimulatedCluster: @unchecked Sendable {
         if hasDisks { process.node.onWaitingForDisk { [unowned self] in flushSoon(name, number) } }
         processes[name] = process
         darkMachines.remove(name)
+        checkers?.clocks.noteStart(of: number, on: name)
         log("\(name) starts as process \(number)")
         register(name, process)
         tick(name, process)

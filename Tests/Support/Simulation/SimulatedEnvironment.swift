@@ -46,11 +46,15 @@ final class SimulatedEnvironment: NodeEnvironment, StreamObserver, @unchecked Se
     ) {
         guard let asker = cluster.living(process) else { return }
         let timeout = UInt64(timeoutMilliseconds)
+        let isBlindCopy = Request.method == .getShardContents && cluster.isBlind(asker, or: node)
         cluster.send(request, from: name, as: asker, to: node, timeoutMilliseconds: timeout) {
             [sent = cluster.now] result in
             self.then {
                 if Request.method == .getShardContents, let page = try? result.get() as? GetShardContentsResponse {
-                    self.cluster.note(page, after: self.cluster.now - sent)
+                    self.cluster.note(page, after: self.cluster.now - sent, isBlind: isBlindCopy)
+                }
+                if Request.method == .heartbeat, case .success = result {
+                    self.cluster.checkers?.clocks.noteAnswer(of: node, to: self.process, after: self.cluster.now - sent)
                 }
                 completion(result)
                 self.cluster.living(self.process)?.planPasses()

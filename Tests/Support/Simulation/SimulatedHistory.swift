@@ -29,9 +29,6 @@ package struct SimulatedHistory: Sendable {
         /// From the end of all faults until all replicas served.
         package var replicasAfter: UInt64 = 0
         package var events: [String] = []
-
-        /// The findings that no known failure explains.
-        package var violations: [Finding] { findings.filter { KnownFailure.matching($0) == nil } }
     }
 
     private let scenario: Scenario
@@ -156,8 +153,15 @@ package struct SimulatedHistory: Sendable {
         history.expiryTolerance.lateMilliseconds = 100 + 10 * longestDelay
         history.expiryTolerance.lateValues = cluster.lateValues
         if !keepsDeadlines { history.expiryTolerance.earlyMilliseconds = 1 << 40 }
-        // A node that cannot tell the time keeps a value for longer.
-        if scenario.hasDisks, !ledger.wrongClocks.isEmpty { history.expiryTolerance.lateMilliseconds = 1 << 40 }
+        if scenario.hasDisks {
+            history.expiryTolerance.lateMilliseconds += checkers.clocks.lateness(by: ledger)
+            for write in load.operations + calls.operations(beside: [], losses: [], keepsDeadlines: keepsDeadlines) {
+                let lateness = checkers.clocks.lateness(of: write)
+                if lateness > 0, let value = write.value {
+                    history.expiryTolerance.lateValues[value, default: 0] += lateness
+                }
+            }
+        }
         func violations(_ losses: [Loss]) -> [String] {
             let others = calls.operations(beside: load.operations, losses: losses, keepsDeadlines: keepsDeadlines)
             (history.operations, history.losses) = (load.operations + others, losses)

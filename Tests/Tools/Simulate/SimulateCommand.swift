@@ -12,8 +12,11 @@ struct SimulateCommand: AsyncParsableCommand {
         discussion: "The same seed gives the same history, to the last message."
     )
 
-    @Option(help: "How many histories, with the seeds that follow.")
-    var histories = 1
+    @Option(help: "How many histories, with the seeds that follow. (default: 1, or no limit with --minutes)")
+    var histories: Int?
+
+    @Option(help: "Begin no more histories after so many minutes.")
+    var minutes: Double?
 
     @Option(help: "Decides all that happens in the first history.")
     var seed: UInt64 = .random(in: 1...999_999_999)
@@ -30,9 +33,6 @@ struct SimulateCommand: AsyncParsableCommand {
     @Option(help: "A fault to leave out, to find those that a violation needs.")
     var without: [Fault] = []
 
-    @Flag(help: "Known failures count as violations.")
-    var strict = false
-
     @Option(help: "Every history has a planned cluster of so many nodes.")
     var plannedNodes: Int?
 
@@ -45,8 +45,11 @@ struct SimulateCommand: AsyncParsableCommand {
     @Option(help: "What the line calls the code that ran.")
     var revision = ""
 
+    private var maxHistories: Int { histories ?? (minutes == nil ? 1 : .max) }
+
     func validate() throws {
-        if histories < 1 { throw ValidationError("--histories must be above 0") }
+        if maxHistories < 1 { throw ValidationError("--histories must be above 0") }
+        if let minutes, !(minutes > 0 && minutes < 1e6) { throw ValidationError("--minutes must be above 0") }
         if let plannedNodes, plannedNodes < 3 { throw ValidationError("--planned-nodes must be at least 3") }
         if jobs < 1 { throw ValidationError("--jobs must be above 0") }
         if eachRule && !unsafeOff.isEmpty { throw ValidationError("--each-rule and --unsafe-off exclude each other") }
@@ -54,13 +57,12 @@ struct SimulateCommand: AsyncParsableCommand {
 
     func run() async throws {
         if eachRule { return try await leaveOutEachRule() }
-        let seeds = "\(seed)…\(seed &+ UInt64(histories - 1))"
-        FileHandle.standardOutput.write(Data("seeds \(seeds)\n".utf8))
+        FileHandle.standardOutput.write(Data("seeds from \(seed)\n".utf8))
         var totals = Totals()
         var firstBad: (seed: UInt64, events: [String])?
         await forEachHistory(without: Set(unsafeOff)) { report in
-            totals.add(report, isBad: !violations(of: report).isEmpty)
-            if violations(of: report).isEmpty { return true }
+            totals.add(report)
+            if report.findings.isEmpty { return true }
             // Not buffered, so that a long run shows it at once.
             FileHandle.standardOutput.write(Data("\(problems(of: report))\n".utf8))
             if report.scenario.seed <= (firstBad?.seed ?? UInt64.max) {
@@ -69,7 +71,8 @@ struct SimulateCommand: AsyncParsableCommand {
             return true
         }
         if verbose { print((firstBad?.events ?? totals.story).joined(separator: "\n")) }
-        print(totals.lines.joined(separator: "\n"))
+        let seeds = "\(seed)…\(seed &+ UInt64(totals.histories - 1))"
+        print((["seeds \(seeds)"] + totals.lines).joined(separator: "\n"))
         if let result {
             let page = ResultPage(
                 path: result,
@@ -97,7 +100,7 @@ struct SimulateCommand: AsyncParsableCommand {
             var found: SimulatedHistory.Report?
             await forEachHistory(without: [rule]) { report in
                 count += 1
-                if !violations(of: report).isEmpty { found = report }
+                if !report.findings.isEmpty { found = report }
                 return found == nil
             }
             if let found {
@@ -115,9 +118,11 @@ struct SimulateCommand: AsyncParsableCommand {
         without rules: Set<Ablation>,
         _ take: (SimulatedHistory.Report) -> Bool
     ) async {
+        let end = minutes.map { ContinuousClock.now + .seconds(60 * $0) }
         await withTaskGroup(of: SimulatedHistory.Report.self) { group in
-            for index in 0..<histories {
+            for index in 0..<maxHistories {
                 if index >= jobs, let report = await group.next(), !take(report) { return }
+                if let end, index > 0, .now >= end { break }
                 var scenario = Scenario(seed: seed &+ UInt64(index), plannedNodes: plannedNodes)
                 scenario.ablations = rules
                 for fault in without { scenario.pauses[fault] = nil }
@@ -133,12 +138,8 @@ struct SimulateCommand: AsyncParsableCommand {
         return SimulatedHistory(scenario, isLogging: isLogging).run()
     }
 
-    private func violations(of report: SimulatedHistory.Report) -> [Finding] {
-        strict ? report.findings : report.violations
-    }
-
     private func problems(of report: SimulatedHistory.Report) -> String {
-        violations(of: report).map { finding in
+        report.findings.map { finding in
             "seed \(report.scenario.seed): \(finding) [after \(finding.faults.map(\.rawValue).sorted().joined(separator: " "))]"
         }.joined(separator: "\n")
     }

@@ -3,20 +3,18 @@ internal import Simulation
 
 /// Counts of all histories.
 struct Totals {
-    private var histories = 0
+    private(set) var histories = 0
     private var milliseconds: UInt64 = 0
     private var counts: [String: Int] = [:]
     private var faults: [String: Int] = [:]
     private var recoveries: [String: Int] = [:]
     private var shapes: [String: Int] = [:]
     private var checks: [Promise: (count: Int, histories: Int)] = [:]
-    /// The seeds of the histories that have met each known failure.
-    private var known: [String: Set<UInt64>] = [:]
     private var bad = 0
     private var gaps: [String: UInt64] = [:]
     private(set) var story: [String] = []
 
-    mutating func add(_ report: SimulatedHistory.Report, isBad: Bool) {
+    mutating func add(_ report: SimulatedHistory.Report) {
         histories += 1
         milliseconds += report.milliseconds
         counts["operations", default: 0] += report.operations
@@ -33,7 +31,7 @@ struct Totals {
             report.replicasAfter
         )
         story += report.events
-        if isBad { bad += 1 }
+        if !report.findings.isEmpty { bad += 1 }
         let scenario = report.scenario
         shapes["within the tolerated faults", default: 0] += report.isTolerated ? 1 : 0
         shapes["planned and durable", default: 0] +=
@@ -42,9 +40,6 @@ struct Totals {
         for (promise, count) in report.checks {
             let before = checks[promise] ?? (0, 0)
             checks[promise] = (before.count + count, before.histories + 1)
-        }
-        for failure in report.findings.compactMap(KnownFailure.matching) {
-            known[failure.cause, default: []].insert(scenario.seed)
         }
     }
 
@@ -62,10 +57,6 @@ struct Totals {
         let missed = branches.filter { $0.value == 0 }.keys.sorted()
         lines.append("rare branches reached: \(Self.list(branches.filter { $0.value > 0 }))")
         lines.append("rare branches not reached: \(missed.isEmpty ? "none" : missed.joined(separator: ", "))")
-        for failure in KnownFailure.all {
-            let seeds = known[failure.cause, default: []].sorted()
-            lines.append("known failure in \(seeds.count) histories \(seeds.prefix(3)): \(failure.cause)")
-        }
         return lines + ["histories with violations: \(bad)"]
     }
 
@@ -75,7 +66,6 @@ struct Totals {
             + [
                 ("faults", "\(faults.values.reduce(0, +))"),
                 ("within the tolerated faults", "\(shapes["within the tolerated faults"] ?? 0)"),
-                ("known failures", "\(Set(known.values.joined()).count)"),
                 ("longest without a Set, ms", "\(gaps["no Set"] ?? 0)"), ("violations", "\(bad)"),
             ]
     }

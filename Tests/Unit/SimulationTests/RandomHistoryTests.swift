@@ -4,12 +4,12 @@ import Testing
 /// Random histories with fixed seeds. `scripts/simulate.sh` runs many more.
 @Suite struct RandomHistoryTests {
     @Test(arguments: 1...8 as ClosedRange<UInt64>) func aHistoryKeepsThePromises(seed: UInt64) {
-        let violations = SimulatedHistory(Scenario(seed: seed)).run().violations
+        let violations = SimulatedHistory(Scenario(seed: seed)).run().findings
         #expect(violations.isEmpty, "\(violations)")
     }
 
     @Test func aLargerPlannedClusterKeepsThePromises() {
-        let violations = SimulatedHistory(Scenario(seed: 5, plannedNodes: 5)).run().violations
+        let violations = SimulatedHistory(Scenario(seed: 5, plannedNodes: 5)).run().findings
         #expect(violations.isEmpty, "\(violations)")
     }
 
@@ -22,7 +22,7 @@ import Testing
         scenario.keepOnly(fault)
         (scenario.load.clients, scenario.load.callersPerClient, scenario.work) = (1, 1, [])
         let report = SimulatedHistory(scenario).run()
-        #expect(report.violations.isEmpty, "\(report.violations)")
+        #expect(report.findings.isEmpty, "\(report.findings)")
         #expect(report.faults[fault] == 1 && report.checks[.progress] != nil)
     }
 

@@ -6,6 +6,7 @@ internal import KVWire
 /// The checkers that watch one history while it runs. The cluster tells them what happens.
 final class Checkers {
     let ledger: FaultLedger
+    let clocks: ClockLedger
     let verdict: Verdict
     let progress: ProgressChecker
     let shards: [ShardChecker]
@@ -17,8 +18,9 @@ final class Checkers {
     init(_ scenario: Scenario, _ cluster: SimulatedCluster) {
         let ledger = FaultLedger(cluster)
         let verdict = Verdict(cluster, ledger)
-        let disks = DiskChecker(scenario, cluster, ledger, verdict)
+        let disks = DiskChecker(cluster, ledger, verdict)
         (self.cluster, self.ledger, self.verdict) = (cluster, ledger, verdict)
+        clocks = ClockLedger(cluster)
         hasDefaultMinimum = scenario.minMembers == nil
         progress = ProgressChecker(scenario, cluster, ledger, verdict)
         shards = (1...scenario.shardCount).map { ShardChecker(shard: $0, cluster, ledger, verdict, disks) }
@@ -38,6 +40,7 @@ final class Checkers {
 
     func note(_ view: ShardView, of shard: Int, after old: ShardView?) {
         self[shard].note(view)
+        clocks.note(view)
         if let old { progress.note(view, of: shard, after: old) }
     }
 

@@ -1,27 +1,22 @@
 internal import KVCore
 internal import KVDiskLog
-internal import KVHistory
 internal import KVSharding
 internal import SimulatedDisk
 
 /// Checks at the moment of an answer that its value would survive the power cut of all hosts and the loss of a disk. It
-/// replays the flushed bytes of each disk. That is slow, so it takes samples, most of them after changes of view.
+/// replays the flushed bytes of each disk.
 final class DiskChecker {
     private unowned let cluster: SimulatedCluster
     private let ledger: FaultLedger
     private let verdict: Verdict
-    private var random: SeededRandom
-    private var bytesLeft = 16 << 20
 
-    init(_ scenario: Scenario, _ cluster: SimulatedCluster, _ ledger: FaultLedger, _ verdict: Verdict) {
+    init(_ cluster: SimulatedCluster, _ ledger: FaultLedger, _ verdict: Verdict) {
         (self.cluster, self.ledger, self.verdict) = (cluster, ledger, verdict)
-        random = SeededRandom.stream(30, of: scenario.seed)
     }
 
     /// A caller is the first to be told of a key's newest value.
-    /// - Parameter isSuspect: the shard's view has changed around the write.
-    func check(_ key: [UInt8], at version: Version, isRead: Bool, isSuspect: Bool) {
-        guard ledger.promisesDurability, bytesLeft > 0, isSuspect || random.chance(isRead ? 0.3 : 0.05) else { return }
+    func check(_ key: [UInt8], at version: Version, isRead: Bool) {
+        guard ledger.promisesDurability else { return }
         verdict.count(.durability)
         // A disk that has been harmed may have had the value.
         var holders = ledger.harmedDisks.sorted()
@@ -37,7 +32,6 @@ final class DiskChecker {
     }
 
     private func newestVersion(of key: [UInt8], on disk: SimulatedDisk) -> Version {
-        bytesLeft -= disk.usedBytes
         guard let replay = try? LogReplay(disk: disk, identity: nil) else { return .none }
         var newest = Version.none
         while replay.loadNext({ entry in

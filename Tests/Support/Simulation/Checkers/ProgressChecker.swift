@@ -43,7 +43,7 @@ final class ProgressChecker {
                 && cluster.now > (unwantedAt[shard]?[name] ?? 0) + lease
         }
         if !staying.isEmpty { verdict.count(.membership) }
-        for name in staying where view.member(name) == nil {
+        for name in staying where view.member(name) == nil && !ledger.isEndOfOnlyLossyLink(name, in: old) {
             verdict.report(.droppedHealthyNode, "shard \(shard) drops \(name); faulty: \(ledger.faultyNodes)")
         }
     }

@@ -58,7 +58,6 @@ final class ShardChecker {
     /// The last entry that each process has appended.
     private var lastEntries: [UInt64: Version] = [:]
     private var acknowledgements: [Version: Acknowledgement] = [:]
-    private var newestAcknowledged = Version.none
     private var answeredCalls: Set<StreamTree.Call> = []
     /// The nodes that have sent a receipt for each entry.
     private var receipts: [Version: Set<String>] = [:]
@@ -80,7 +79,8 @@ final class ShardChecker {
         if let old = newestView, view.streamStart != old.streamStart {
             pending.reported = max(pending.reported, view.reportedLoss)
             pending.copies = holders.copies(in: cluster)
-            pending.forbidsLoss = ledger.isDurable && !isGivenUp
+            // After a change of level, the promise begins with the first view that claims it.
+            pending.forbidsLoss = (ledger.isDurable || old.copies > 0) && !isGivenUp
             pending.isTolerated = ledger.promisesDurability
             if mustRecover { verdict.count(.recovery) }
         }
@@ -221,10 +221,8 @@ final class ShardChecker {
             isDurable: isDurable,
             instant: cluster.instant()
         )
-        let isSuspect = version.view != newestView?.number || version.view > newestAcknowledged.view
-        newestAcknowledged = max(newestAcknowledged, version)
         guard !isGivenUp, let tip = tree.entries[tree.tip], tree.lasting(key, in: tip.state) == version else { return }
-        disks.check(tree.keys[key], at: version, isRead: isRead, isSuspect: isSuspect)
+        disks.check(tree.keys[key], at: version, isRead: isRead)
     }
 
     // MARK: The end

@@ -8,6 +8,8 @@ final class FaultLedger {
         case node(String)
         /// The far end of a faulty node's broken link. No node can tell which of the two ends is at fault.
         case linkEnd(String)
+        /// A node that loses messages at random. By chance that may show on only one of its links.
+        case lossyNode(String)
         /// The registry, the whole network, or several nodes at once.
         case cluster
     }
@@ -20,6 +22,8 @@ final class FaultLedger {
 
     private unowned let cluster: SimulatedCluster
     private var episodes: [Subject: Episode] = [:]
+    /// When each link has first lost a message, or held it for longer than healthy nodes stall, in these episodes.
+    private var firstLosses: [Link: UInt64] = [:]
     /// When the nodes have forgotten that they missed each other at their start.
     private let warmAt: UInt64
     private(set) var counts: [Fault: Int] = [:]
@@ -54,6 +58,8 @@ final class FaultLedger {
         }
     }
 
+    func noteLoss(on link: Link) { if firstLosses[link] == nil { firstLosses[link] = cluster.now } }
+
     func noteHarm(toDiskOf node: String) { harmedDisks.insert(node) }
 
     func noteWrongClock(of node: String) { wrongClocks.insert(node) }
@@ -71,7 +77,7 @@ final class FaultLedger {
             map.shards.allSatisfy({ Set(cluster.runningMembers(of: $0)) == Set(map.members(of: $0)) })
         else { return }
         cluster.log("all nodes count as healthy")
-        episodes = [:]
+        (episodes, firstLosses) = ([:], [:])
     }
 
     // MARK: What is promised
@@ -108,6 +114,19 @@ final class FaultLedger {
         }
         let healthy = view.members.map(\.node).filter { episodes[.node($0)] == nil }
         return healthy.count < 2 ? [] : healthy.filter { episodes[.linkEnd($0)] == nil }
+    }
+
+    /// Whether the random losses of a faulty member have so far broken only its link to this one. That is exactly one
+    /// broken link, of which either end counts as the third. A loss counts once a node can have reported it:
+    /// after the timeout of half a lease, and the stalls of the nodes on the way.
+    func isEndOfOnlyLossyLink(_ name: String, in view: ShardView) -> Bool {
+        let members = view.members.map(\.node)
+        guard let faulty = members.first(where: { episodes[.lossyNode($0)] != nil }) else { return false }
+        func firstLoss(_ other: String) -> UInt64 {
+            min(firstLosses[Link(faulty, other)] ?? .max, firstLosses[Link(other, faulty)] ?? .max)
+        }
+        let noticed = cluster.now - 3 * cluster.times.lease / 2
+        return firstLoss(name) <= cluster.now && members.allSatisfy { $0 == name || firstLoss($0) > noticed }
     }
 
     /// The members of a shard at which calls must succeed.

@@ -52,9 +52,11 @@ final class NetworkFaults {
 
     func loseMessages() {
         let share = Double.random(in: 0.3...0.7, using: &schedule.random)
-        holdPackets { [schedule] packet, node in
-            (packet.link.from == node || packet.link.to == node) && schedule.random.chance(share)
+        let node = schedule.target()
+        cluster.log("\(Int(100 * share)) % of the packets of \(node) are held")
+        let mend = filter { [schedule] in ($0.link.from == node || $0.link.to == node) && schedule.random.chance(share)
         }
+        schedule.hold([.node(node), .lossyNode(node)], mend: mend)
     }
 
     func holdPackets(_ holds: @escaping (Network.Packet, _ node: String) -> Bool) {
@@ -65,7 +67,7 @@ final class NetworkFaults {
 
     func retransmit() {
         let node = schedule.target()
-        schedule.hold([.node(node)], mend: apply(.retransmission, to: links(of: node)))
+        schedule.hold([.node(node), .lossyNode(node)], mend: apply(.retransmission, to: links(of: node)))
     }
 
     func slowDown() {
