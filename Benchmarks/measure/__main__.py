@@ -33,7 +33,7 @@ FIGURES = (
     " slow-disk"
 ).split()
 """The modules of figures/: each is a command, and has PARTS by name."""
-RECORDED = ["simulation", "chaos", "network", "drill", "fuzz", "fuzz-address-sanitizer", "threads"]
+RECORDED = ["simulation", "chaos", "drill", "fuzz", "fuzz-address-sanitizer", "threads"]
 """The sections of docs/results that test scripts write."""
 
 

@@ -123,12 +123,6 @@ TARGETS = {
         Target("Failed calls when etcd's members die too", "", FAILED, 0),
         Target("Idle traffic from etcd, B/s", "", "bytes a second from etcd to an idle node, target 2,000", 2000),
     ],
-    "network": [
-        Target("Network faults: fewest healthy replicas", "fewest healthy", "measured", 2, is_minimum=True),
-        Target("Network faults: failed calls", "timeout", "measured", 0),
-        Target("Network faults: wrong diagnoses by `status`", "missed the cause", "measured", 0),
-        Target("Network faults: lost writes", "lost writes", "measured", 0),
-    ],
     "stability": [Target("False failovers in an hour on a busy machine", "", "new views", 0)],
     "events": [Target("Failed calls while nodes restart, join and leave", "", "failed", 0)],
     "moves": [

@@ -240,6 +240,11 @@ package final class Cluster: Sendable {
     package func start() async throws {
         for member in etcd?.names ?? [] { try etcd?.launch(member) }
         for node in nodes { try start(node) }
+        try await bootstrap()
+    }
+
+    /// Runs `shardkv init` if the cluster is planned.
+    package func bootstrap() async throws {
         guard case .planned(let more) = options.placement else { return }
         _ = try await etcd?.leader()
         let words = ["init", "--nodes", "\(nodes.count)"] + more + registryOptions

@@ -1,6 +1,6 @@
 package import Foundation
 
-/// The machines of one cluster. Each is a network namespace, and all are connected to a switch that can drop packets.
+/// The machines of one cluster. Each is a network namespace, and all are connected to a switch.
 /// This process and the clients in it are one more machine. Needs root, `ip` and `nft`.
 package final class Hosts: Sendable {
     package static let clients = "clients"
@@ -8,12 +8,14 @@ package final class Hosts: Sendable {
     let addresses: [String: String]
     /// For each machine and for the switch, a process that keeps its namespace alive.
     private let holders: [String: Child]
+    private let device: String
     private let log: URL
 
     /// - Parameter subnet: from 0 to 255; clusters that run at the same time need different ones.
     package init(_ names: [String], subnet: Int, directory: URL) async throws {
         let log = directory.appending(path: "network.log")
         self.log = log
+        device = "net\(subnet)"
         let machines = names + [Self.clients]
         addresses = Dictionary(uniqueKeysWithValues: machines.enumerated().map { ($1, "10.78.\(subnet).\($0 + 1)") })
         holders = try Dictionary(
@@ -31,14 +33,14 @@ package final class Hosts: Sendable {
         for name in machines {
             let process = holders[name]?.identifier ?? getpid()
             commands += [
-                "ip link add to-\(name) type veth peer name net\(subnet) netns \(process)",
+                "ip link add to-\(name) type veth peer name \(device) netns \(process)",
                 "ip link set to-\(name) master switch up",
             ]
         }
         try await run(commands, on: "switch")
         for name in machines {
-            let address = "ip address add \(addresses[name]!)/24 dev net\(subnet)"
-            try await run([address, "ip link set net\(subnet) up", "ip link set lo up"], on: name)
+            let address = "ip address add \(addresses[name]!)/24 dev \(device)"
+            try await run([address, "ip link set \(device) up", "ip link set lo up"], on: name)
         }
     }
 
@@ -49,32 +51,33 @@ package final class Hosts: Sendable {
         holders[name].map { ["nsenter", "--net=/proc/\($0.identifier)/ns/net"] } ?? []
     }
 
-    /// From now on the switch drops these packets, and no others. Their sender gets no error.
-    package func drop(_ packets: [Packets]) async throws {
+    /// The machines drop these packets on their arrival while `body` runs. Several such faults may overlap.
+    package func dropping(_ packets: [Packets], during body: () async throws -> Void) async throws {
+        let table = "inet fault\(UInt64.random(in: 0...UInt64.max))"
         let rules = packets.map { packets in
-            let (from, to) = (set(packets.from), set(packets.to))
-            return "add rule bridge faults cuts ip saddr \(from) ip daddr \(to) \(packets.condition) drop"
+            let (from, to, action) = (
+                set(packets.from), set(packets.to), packets.resets ? "reject with tcp reset" : "drop"
+            )
+            return "add rule \(table) cuts ip saddr \(from) ip daddr \(to) \(packets.condition) \(action)"
         }
-        let script =
-            ["flush ruleset", "add table bridge faults"]
-            + ["add chain bridge faults cuts { type filter hook forward priority 0; }"] + rules
-        try await run(["nft '\(script.joined(separator: "; "))'"], on: "switch")
+        let script = ["add table \(table)", "add chain \(table) cuts { type filter hook input priority 0; }"] + rules
+        func runEverywhere(_ command: String) async throws {
+            try await withThrowingDiscardingTaskGroup { group in
+                for name in Set(packets.flatMap(\.to)) { group.addTask { try await self.run([command], on: name) } }
+            }
+        }
+        try await runEverywhere("nft '\(script.joined(separator: "; "))'")
+        try await body()
+        try await runEverywhere("nft delete table \(table)")
     }
 
-    /// Blocks these machines' connections to a port, even on themselves. A nil port removes the block.
-    package func block(port: Int?, on names: [String]) async throws {
-        let rules = port.map {
-            [
-                "add table inet faults", "add chain inet faults cuts { type filter hook input priority 0; }",
-                "add rule inet faults cuts tcp sport \($0) drop",
-                "add chain inet faults sent { type filter hook output priority 0; }",
-                "add rule inet faults sent tcp dport \($0) drop",
-            ]
-        }
-        let script = (["flush ruleset"] + (rules ?? [])).joined(separator: "; ")
-        try await withThrowingDiscardingTaskGroup { group in
-            for name in names { group.addTask { try await self.run(["nft '\(script)'"], on: name) } }
-        }
+    /// A machine sends no more than this while `body` runs. Its packets wait in a queue for up to 600 ms.
+    package func limiting(_ name: String, toKilobitsPerSecond rate: Int, during body: () async throws -> Void)
+        async throws
+    {
+        try await run(["tc qdisc add dev \(device) root tbf rate \(rate)kbit burst 4kb latency 600ms"], on: name)
+        try await body()
+        try await run(["tc qdisc delete dev \(device) root"], on: name)
     }
 
     private func set(_ names: [String]) -> String { "{ \(names.map { addresses[$0]! }.joined(separator: ", ")) }" }
@@ -95,11 +98,15 @@ package struct Packets {
     var from: [String]
     var to: [String]
     var condition: String
+    var resets: Bool
 
-    /// - Parameter condition: in the language of `nft`; empty = all packets.
-    package init(from: [String], to: [String], condition: String = "") {
+    /// - Parameters:
+    ///   - condition: in the language of `nft`; empty = all packets.
+    ///   - resets: their sender gets a TCP reset. Otherwise it gets no error.
+    package init(from: [String], to: [String], condition: String = "", resets: Bool = false) {
         self.from = from
         self.to = to
         self.condition = condition
+        self.resets = resets
     }
 }

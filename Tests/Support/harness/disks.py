@@ -15,7 +15,7 @@ from .programs import ROOT, call
 PAGE_BYTES = 4096
 UNDO_RECORD = struct.Struct(f"<qq{PAGE_BYTES}s")
 """`struct undo` of machine.c: the file's size, a page's position, and that page's contents before a write."""
-SETTINGS = ("clock_offset_seconds", "is_full", "flush_delay_milliseconds")
+SETTINGS = ("clock_offset_seconds", "is_full", "flush_delay_milliseconds", "unreadable_page")
 """The fields of `struct settings` of machine.c, each of 8 bytes."""
 
 

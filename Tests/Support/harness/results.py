@@ -15,7 +15,7 @@ PAGES = {
     "requests": ("The cost of a request", ["requests", "instructions", "growth", "isolation", "tls", "grpc"]),
     "storage": ("Memory and disks", ["memory", "expiry", "storage", "durability", "slow-disk"]),
     "clients": ("Clients", ["client", "protection", "grpc-faults"]),
-    "faults": ("Failovers and network faults", ["faults", "registry", "network", "stability"]),
+    "faults": ("Failovers", ["faults", "registry", "stability"]),
     "operations": ("Operations", ["events", "moves", "placement", "containers", "dashboard", "other"]),
     "experiments": ("Stress experiments", ["experiments"]),
     "drill": ("The disaster drill", ["drill"]),

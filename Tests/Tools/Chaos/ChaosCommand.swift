@@ -2,9 +2,36 @@ internal import ArgumentParser
 internal import Dispatch
 internal import Foundation
 internal import KVHistory
-internal import NIOPosix
 internal import Synchronization
 internal import TestCluster
+
+extension Fault.Kind: ExpressibleByArgument {}
+
+/// The options that decide, together with a seed, what a run does.
+struct ScenarioOptions: ParsableArguments {
+    @Option(help: "How long the storm of each run lasts; 0 leaves it out.")
+    var seconds = 12
+
+    @Option(help: "How many rounds of each run have one faulty node or link. In the last one a machine is lost.")
+    var sieges = 2
+
+    @Option(help: "Only this kind of fault; may be repeated.")
+    var fault: [Fault.Kind] = []
+
+    @Flag(help: "Each seed draws a cluster of its own, instead of the reference cluster.")
+    var varied = false
+
+    var kinds: [Fault.Kind] { fault.isEmpty ? Fault.Kind.allCases : fault }
+
+    var words: [String] {
+        ["--seconds \(seconds) --sieges \(sieges)"] + fault.map { "--fault \($0.rawValue)" }
+            + (varied ? ["--varied"] : [])
+    }
+
+    func validate() throws {
+        if seconds < 0 || sieges < 0 { throw ValidationError("--seconds and --sieges must not be negative") }
+    }
+}
 
 @main
 struct ChaosCommand: AsyncParsableCommand {
@@ -13,211 +40,165 @@ struct ChaosCommand: AsyncParsableCommand {
         abstract: "Load and faults on real processes, and a check of their history."
     )
 
-    /// The time that a history needs beside its faults: for two waits until it is ready, and for the last reads.
-    private static let spareSeconds = 600.0
+    /// The time that a round needs beside its storm: for its other faults, and for the waits until it is ready.
+    private static let spareSeconds = 400
 
-    @Option(help: "How long each history injects faults.")
-    var seconds = 10.0
-
-    @Option(help: "Decides what happens, and when; that of the first history.")
+    @Option(help: "Decides what happens, and when; that of the first run.")
     var seed: UInt64 = .random(in: 1...999_999_999)
 
-    @Option(help: "How many histories, with the seeds that follow.")
-    var histories = 1
+    @Option(help: "How many runs, with the seeds that follow.")
+    var runs = 1
 
-    @Option(help: "How many histories run at the same time.")
+    @Option(help: "How many runs happen at the same time.")
     var jobs = 1
 
-    @Flag(help: "Begin no more histories when one is not linearizable.")
+    @OptionGroup var scenario: ScenarioOptions
+
+    @Flag(help: "Begin no more runs after a violation.")
     var stopAtViolation = false
 
-    @Flag(help: "The registry is a real etcd, which has faults too.")
-    var etcd = false
-
-    @Flag(help: "The servers write durably to disks, which fill up and lose their power.")
-    var disks = false
-
-    @Flag(help: "With --disks: the level is `logged`, so the check has to find losses.")
+    @Flag(help: "The level is `logged`, so the check has to find losses.")
     var notDurable = false
 
-    @Flag(help: "With --disks: flushes of the log do nothing, so the check has to find losses.")
+    @Flag(help: "Flushes of the log do nothing, so the check has to find losses.")
     var noFlush = false
 
-    @Flag(help: "Nodes and etcd run on machines of their own, between which packets are dropped. Needs root.")
-    var network = false
-
-    @Option(help: "With --network: how many runs, each with one fault.")
-    var runs = NetworkFault.Kind.allCases.count
-
-    @Option(help: "With --network: only this kind of fault; may be repeated.")
-    var fault: [NetworkFault.Kind] = []
+    @Option(help: "A rule that the servers are to break.")
+    var unsafeOff: [String] = []
 
     @Option(help: "The shardkv that is tested.")
     var binary: String
 
-    @Option(help: "The longest that a caller waits before its next call, in milliseconds.")
-    var pause = 40
+    @Option(help: "The longest that a caller waits between two calls in a storm, in milliseconds.")
+    var pause = 80
 
-    @Option(help: "Where a failed history leaves what is known of it.")
+    @Option(help: "Where a failed run leaves what is known of it.")
     var output = "chaos-failures"
 
-    @Option(help: "Add a line with the totals to this page; with --network, replace the page.")
+    @Option(help: "Add a line with the totals to this page.")
     var result: String?
 
     @Option(help: "What the line calls the code that ran.")
     var revision = ""
 
-    @Option(help: "A rule that the servers are to break.")
-    var unsafeOff: [String] = []
-
-    @Flag(help: "Say what would happen, and do nothing.")
+    @Flag(help: "Say what would happen with root, and do nothing.")
     var showSchedule = false
 
     func validate() throws {
-        if seconds <= 0 { throw ValidationError("--seconds must be above 0") }
-        if histories < 1 { throw ValidationError("--histories must be above 0") }
-        if jobs < 1 { throw ValidationError("--jobs must be above 0") }
-        if notDurable || noFlush, !disks { throw ValidationError("--not-durable and --no-flush need --disks") }
-        if runs < 1 { throw ValidationError("--runs must be above 0") }
-        if !fault.isEmpty, !network { throw ValidationError("--fault needs --network") }
-        if network, etcd || disks || histories > 1 {
-            throw ValidationError("--network always has etcd, and its seeds decide on disks: use --runs and --seed")
-        }
+        if runs < 1 || jobs < 1 { throw ValidationError("--runs and --jobs must be above 0") }
         if pause < 0 { throw ValidationError("--pause must not be negative") }
+        if notDurable || noFlush, scenario.varied {
+            throw ValidationError("--not-durable and --no-flush need disks: leave out --varied")
+        }
     }
 
     func run() async throws {
-        if showSchedule {
-            return tell((network ? networkPlans.flatMap(\.lines) : scenario(seed).lines).joined(separator: "\n"))
+        if showSchedule { return tell(scenarios(isRoot: true).flatMap(\.lines).joined(separator: "\n")) }
+        let isRoot = try await Setup.isolate()
+        defer { ControlGroup.removeAll() }
+        let impossible = scenario.kinds.filter { $0.needsRoot && !isRoot }.map(\.rawValue)
+        if !impossible.isEmpty {
+            tell("notice: these faults need root, ip and nft, and are left out: \(impossible.joined(separator: ", "))")
         }
         let interrupts = Interrupts.install()
         defer { withExtendedLifetime(interrupts) {} }
-        // Each history has some hundred sockets.
+        // Each run has some hundred sockets.
         var limit = rlimit()
         getrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit)
         limit.rlim_cur = limit.rlim_max
         setrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit)
+        // The harness makes certificates and runs commands with this program.
+        setenv("SHARDKV_BINARY", binary, 1)
         let directory = FileManager.default.temporaryDirectory.appending(path: "shardkv-chaos-\(UUID().uuidString)")
         try FileManager.default.createDirectory(at: directory, withIntermediateDirectories: true)
         Interrupts.directory.withLock { $0 = directory }
         defer { try? FileManager.default.removeItem(at: directory) }
-        let setup = try await makeSetup(in: directory)
-        if network { return try await runNetwork(setup, in: directory) }
-        let totals = try await runAll(setup, in: directory)
-        let seeds = "\(seed)…\(seed &+ UInt64(totals.histories - 1))"
-        tell("seeds \(seeds): \(totals.line)")
-        if let result {
-            let page = ResultPage(
-                path: result,
-                head: """
-                    # Chaos on real processes
-
-                    Each row is a run of `scripts/chaos.sh --result` ([how it works](../testing.md#chaos)).
-                    """
-            )
-            let row: [(column: String, cell: String)] = [
-                ("revision", revision), ("mode", (["\(mode)"] + unsafeOptions).joined(separator: ", ")),
-                ("seeds", seeds), ("seconds each", "\(seconds)"), ("jobs", "\(jobs)"),
-            ]
-            try page.add(row + totals.columns)
-        }
-        if totals.problems > 0 { throw ExitCode(1) }
-    }
-
-    private var mode: Mode { Mode(hasEtcd: etcd, hasDisks: disks) }
-
-    private var unsafeOptions: [String] {
-        unsafeOff.map { "--unsafe-off \($0)" } + (notDurable ? ["--not-durable"] : []) + (noFlush ? ["--no-flush"] : [])
-    }
-
-    private func scenario(_ seed: UInt64) -> Scenario {
-        Scenario(seed: seed, milliseconds: Int(seconds * 1000), mode: mode)
-    }
-
-    private func makeSetup(in directory: URL) async throws -> Setup {
-        let durability = notDurable ? ["--durability", "logged"] : []
-        return Setup(
+        let setup = Setup(
             binary: binary,
             library: try await Binary.library(
                 from: Repository.file("Tests/Tools/ChaosPreload/machine.c"),
                 in: directory
             ),
-            serverOptions: durability + unsafeOff.flatMap { ["--unsafe-off", $0] },
+            serverOptions: (notDurable ? ["--durability", "logged"] : []) + unsafeOff.flatMap { ["--unsafe-off", $0] },
             skipsFlushes: noFlush,
-            proxyLoops: MultiThreadedEventLoopGroup(numberOfThreads: 4 * min(jobs, histories))
+            isRoot: isRoot,
+            pauseMilliseconds: pause
         )
+        let totals = try await runAll(setup, in: directory)
+        let seeds = "\(seed)…\(seed &+ UInt64(totals.runs - 1))"
+        tell("seeds \(seeds): \(totals.line)")
+        if let result {
+            let head = "# Chaos on real processes\n\nEach row is a call of `scripts/chaos.sh --result`."
+            let row: [(column: String, cell: String)] = [
+                ("revision", revision), ("options", "`\(options) --jobs \(jobs)`\(isRoot ? "" : ", without root")"),
+                ("seeds", seeds),
+            ]
+            try ResultPage(path: result, head: head).add(row + totals.columns)
+        }
+        if totals.problems > 0 { throw ExitCode(1) }
+    }
+
+    /// Those that a second call needs to repeat a run.
+    private var options: String {
+        let unsafe = (notDurable ? ["--not-durable"] : []) + (noFlush ? ["--no-flush"] : [])
+        return (scenario.words + unsafe + unsafeOff.map { "--unsafe-off \($0)" }).joined(separator: " ")
+    }
+
+    private func scenarios(isRoot: Bool) -> [Scenario] {
+        (0..<runs).map { Scenario(seed: seed &+ UInt64($0), scenario, isRoot: isRoot) }
     }
 
     private func runAll(_ setup: Setup, in directory: URL) async throws -> ChaosTotals {
         try await withThrowingTaskGroup(of: ChaosReport.self) { group in
             var totals = ChaosTotals()
-            for index in 0..<histories {
+            for (index, scenario) in scenarios(isRoot: setup.isRoot).enumerated() {
                 if index >= jobs, let report = try await group.next() {
                     totals.add(report)
-                    if stopAtViolation && !report.violations.isEmpty { break }
+                    if stopAtViolation, report.problemCount > 0 { break }
                 }
-                let seed = seed &+ UInt64(index)
-                group.addTask { try await history(seed, setup, in: directory.appending(path: "\(seed)")) }
+                let folder = directory.appending(path: "\(scenario.seed)")
+                group.addTask { try await run(scenario, setup, subnet: index % 256, in: folder) }
             }
             for try await report in group { totals.add(report) }
             return totals
         }
     }
 
-    private func history(_ seed: UInt64, _ setup: Setup, in directory: URL) async throws -> ChaosReport {
+    private func run(_ plan: Scenario, _ setup: Setup, subnet: Int, in directory: URL) async throws -> ChaosReport {
         defer { try? FileManager.default.removeItem(at: directory) }
-        let run = ChaosRun(
-            scenario: scenario(seed),
-            setup: setup,
-            pauseMilliseconds: pause,
-            directory: directory
-        )
         let watchdog = DispatchSource.makeTimerSource(queue: .global())
         watchdog.setEventHandler {
-            tell("seed \(seed): FAILURE the history does not end; violations: 1")
+            tell("seed \(plan.seed): FAILURE the run does not end; violations: 1")
             Interrupts.end(code: 1)
         }
-        watchdog.schedule(deadline: .now() + seconds + Self.spareSeconds)
+        watchdog.schedule(deadline: .now() + .seconds(scenario.seconds + Self.spareSeconds * (plan.rounds.count + 1)))
         watchdog.resume()
         defer { watchdog.cancel() }
-        let report = try await run.run()
-        if !report.problems.isEmpty { try await leave(report, directory) }
-        if histories > 1 {
+        let cluster = try await ChaosCluster(plan, setup, subnet: subnet, directory: directory)
+        let report = await ChaosRun(cluster).run()
+        if report.problemCount > 0 { try await keep(report, directory) }
+        if runs > 1 {
             var own = ChaosTotals()
             own.add(report)
-            tell("seed \(seed): \(own.line)")
+            tell("seed \(plan.seed), \(cluster.recorder.now / 1_000_000) s: \(own.line)")
         }
         return report
     }
 
-    private func leave(_ report: ChaosReport, _ directory: URL) async throws {
+    /// Prints the problems of a run, and copies its files to the output folder.
+    private func keep(_ report: ChaosReport, _ directory: URL) async throws {
+        let seed = report.scenario.seed
+        for problem in report.problems { tell("seed \(seed): \(problem)") }
         try report.write(to: directory)
-        let options = (etcd ? ["--etcd"] : []) + (disks ? ["--disks"] : []) + unsafeOptions
-        let again = ["scripts/chaos.sh --seconds \(seconds) --seed \(report.scenario.seed)"] + options
-        try await keep(
-            directory,
-            seed: report.scenario.seed,
-            problems: report.problems,
-            again: again.joined(separator: " ")
-        )
-    }
-
-    /// Prints the problems of a seed, and copies its files to the output folder.
-    /// - Parameter again: the command that repeats it.
-    func keep(_ directory: URL, seed: UInt64, problems: [String], again: String) async throws {
-        for problem in problems.prefix(20) { tell("seed \(seed): \(problem)") }
-        let target = URL(fileURLWithPath: output).appendingPathComponent("seed-\(seed)")
+        let target = URL(filePath: output).appending(path: "seed-\(seed)")
         try? FileManager.default.removeItem(at: target)
-        try FileManager.default.createDirectory(
-            at: target.deletingLastPathComponent(),
-            withIntermediateDirectories: true
-        )
+        try FileManager.default.createDirectory(atPath: output, withIntermediateDirectories: true)
         // Unlike Foundation, cp keeps the holes and the links of the disks' files.
         try await Child(["cp", "-a", directory.path, target.path], log: directory.appendingPathExtension("log")).wait()
-        tell("history, schedule, logs and map: \(target.path)")
-        tell("again: \(again)")
+        tell("history, schedule and logs: \(target.path)")
+        tell("again: scripts/chaos.sh --seed \(seed) \(options)")
     }
 
     /// Prints without buffering, because a run takes a long time.
-    func tell(_ text: String) { FileHandle.standardOutput.write(Data("\(text)\n".utf8)) }
+    private func tell(_ text: String) { FileHandle.standardOutput.write(Data("\(text)\n".utf8)) }
 }

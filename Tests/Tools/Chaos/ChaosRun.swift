@@ -1,168 +1,186 @@
 internal import Foundation
 internal import KVHistory
 internal import KVSharding
-internal import NIOPosix
 internal import ShardKV
 internal import TestCluster
 
-/// One history on real processes, from the first start to the check.
+/// The life of one cluster: its start, its rounds of faults, the loss of a machine, and the check of all calls.
 struct ChaosRun {
-    /// How long the nodes may take to be ready, at the begin and after the last fault. A node that was dropped again
-    /// and again waits up to a minute before it joins.
-    private static let readySeconds = 180
-    private static let callSeconds = 3
+    /// How long an outage of etcd excuses calls: its own six seconds, and five leases.
+    private static let outageSeconds = 11
+    /// For so long `status` tells of a link that has lost packets.
+    private static let linkMemory = Duration.seconds(10)
+    /// A key must be readable after this long. Two disks of three take up to 50 leases to bring a shard back.
+    private static let readSeconds = 120
 
-    let scenario: Scenario
-    let setup: Setup
-    /// The longest that a caller waits before its next call.
-    let pauseMilliseconds: Int
-    /// The folder for maps, logs and, after a failure, the history.
-    let directory: URL
+    private let cluster: ChaosCluster
+    private let recorder: Recorder
+    private let person: Operator
+    private let sums = Sums()
 
-    func run() async throws -> ChaosReport {
-        let recorder = Recorder(shardCount: scenario.series.maps[0].count, hasDisks: scenario.mode.hasDisks)
-        let cluster = try await ChaosCluster(
-            scenario,
-            setup,
-            directory: directory,
-            recorder: recorder,
-            on: setup.proxyLoops
-        )
+    init(_ cluster: ChaosCluster) {
+        self.cluster = cluster
+        recorder = cluster.recorder
+        person = Operator(cluster)
+    }
+
+    func run() async -> ChaosReport {
+        let watch = Task { await cluster.views.run() }
+        let supervisor = Task { try await cluster.supervise() }
         var failures: [String] = []
-        let watch = Task { await cluster.losses.run() }
-        let map = try scenario.series.map(
-            UInt64(scenario.series.maps.count),
-            addresses: cluster.addresses,
-            hashTags: true
-        )
-        var clients: [ShardKVClient] = []
         do {
-            try await cluster.etcd?.start()
-            try await cluster.start(scenario.nodes)
-            clients = try (0..<Scenario.clientCount).map { try makeClient($0, of: cluster, seconds: Self.callSeconds) }
-            // Two more for the lock, the scans and the watch.
-            clients += try (0..<2).map { try makeClient($0 + 2, of: cluster, seconds: 20) }
-            if let obstacle = try await cluster.obstacle(after: Self.readySeconds) {
-                failures.append("not ready at the begin: \(obstacle)")
-            } else {
-                let observer = Observer(client: clients[Scenario.clientCount + 1], recorder: recorder)
-                let events = try await observer.client.watch(prefix: "", from: .existing)
-                let watcher = Task { try await observer.follow(events) }
-                defer { watcher.cancel() }
-                try await load(clients, observer, cluster, map, recorder)
-                failures += try await checkFinalState(cluster, map, recorder)
-            }
+            try await cluster.boot()
+            try await cluster.waitUntilReady("at the start")
+            try await runRounds()
         } catch { failures.append("\(error)") }
-        for client in clients { await client.close() }
-        failures += cluster.died.map { "\($0) ended by itself" } + cluster.losses.faults
         watch.cancel()
-        let crashes = recorder.crashes
-        await cluster.close()
-        return ChaosReport(scenario: scenario, map: map, recorder: recorder, crashes: crashes, failures: failures)
+        supervisor.cancel()
+        _ = await (watch.value, supervisor.result)
+        try? await cluster.stop(cluster.runningNodes, etcd: cluster.nodes)
+        return ChaosReport(
+            cluster.scenario,
+            recorder.record,
+            map: cluster.views.map,
+            failures: failures + cluster.deaths
+        )
     }
 
-    /// Half of the clients read the map's file. The others know only the addresses of the nodes.
-    private func makeClient(_ number: Int, of cluster: ChaosCluster, seconds: Int) throws -> ShardKVClient {
-        let source: ShardMapSource =
-            number % 2 == 0
-            ? .file(path: cluster.mapPath) : .servers(cluster.addresses.values.map { "\($0.host):\($0.port)" })
-        var configuration = ShardKVClient.Configuration(shardMap: source)
-        configuration.timeout = .seconds(seconds)
-        configuration.hedging = number == 1
-        configuration.replicatesWrites = scenario.replicatesWrites
-        return try ShardKVClient(configuration: configuration)
-    }
-
-    /// Runs the load and the faults together. The load ends a little after the last fault.
-    private func load(
-        _ clients: [ShardKVClient],
-        _ observer: Observer,
-        _ cluster: ChaosCluster,
-        _ map: ShardMap,
-        _ recorder: Recorder
-    ) async throws {
-        func store(_ index: Int, caller: String) -> RecordingStore {
-            RecordingStore(
-                store: clients[index],
-                caller: "c\(index + 1).\(caller)",
-                recorder: recorder,
-                series: "c\(index + 1)"
-            )
+    private func runRounds() async throws {
+        let observer = Observer(client: try cluster.makeClient(3, seconds: 20), recorder: recorder)
+        let events = try await observer.client.watch(prefix: "", from: .existing)
+        let watcher = Task { try await observer.follow(events) }
+        defer { watcher.cancel() }
+        var quietAt = ContinuousClock.now
+        for (index, round) in cluster.scenario.rounds.enumerated() {
+            if round.stormMilliseconds == nil, round.faults[0].kind.showsInStatus {
+                try await Task.sleep(until: quietAt)
+            }
+            recorder.note("round \(index + 1): \(round)")
+            let load = Load(cluster: cluster, sums: sums, observer: observer, round: index + 1)
+            quietAt = try await run(round, under: load) + Self.linkMemory
+            if round.stormMilliseconds != nil { try await checkConvergence(observer) }
         }
-        let pause = pauseMilliseconds
-        recorder.beginLoad()
-        try await withThrowingTaskGroup(of: Void.self) { group in
-            for index in 0..<Scenario.clientCount {
-                for number in 1...Scenario.callersPerClient {
-                    let store = store(index, caller: "\(number)")
-                    let random = SeededRandom.stream(UInt64(100 * (index + 1) + number), of: scenario.seed)
-                    group.addTask { [contents = scenario.contents] in
-                        var caller = Caller(store, contents, random)
-                        caller.writesNewKeys = cluster.scenario.mode.hasDisks
-                        if number == 1 { caller.keyPrefix = RedisCaller.keyPrefix }
-                        await caller.call(pause: pause)
-                    }
-                }
-            }
-            for index in 0..<2 {
-                let bank = Bank(store(index, caller: "bank"), map: map)
-                // The history must have all writes of a client or none, so the lock's owners have clients of their own.
-                let owner = LockOwner(client: clients[Scenario.clientCount + index], recorder: recorder)
-                group.addTask { await bank.run(pause: pause, .stream(UInt64(60 + index), of: scenario.seed)) }
-                group.addTask { await owner.run(.stream(UInt64(70 + index), of: scenario.seed)) }
-            }
-            for number in 1...Scenario.redisCallerCount {
-                group.addTask { try await RedisCaller.run(number: number, cluster, recorder, pause: pause) }
-            }
-            let scanner = store(0, caller: "scan")
-            group.addTask { await observer.scanRepeatedly(writingTo: scanner) }
-            group.addTask {
-                defer { recorder.endLoad() }
-                // On a busy machine the first calls take long.
-                try await recorder.waitForWrites()
-                let end = ContinuousClock.now + .milliseconds(cluster.scenario.milliseconds)
-                try await Faults(cluster: cluster, recorder: recorder, start: .now, end: end).run()
-                try await Task.sleep(until: max(end, .now) + .milliseconds(500), clock: .continuous)
-            }
-            try await group.waitForAll()
-        }
+        await observer.client.close()
+        try await readAll()
     }
 
-    /// Checks that every node serves what the last map gives it, and that all replicas and the watcher agree.
-    /// - Returns: the failures.
-    private func checkFinalState(_ cluster: ChaosCluster, _ map: ShardMap, _ recorder: Recorder) async throws
-        -> [String]
-    {
-        if !recorder.history.operations.contains(where: { $0.outcome == .done }) { return ["no call succeeded"] }
-        try cluster.publish(scenario.series.maps.count)
-        if let obstacle = try await cluster.obstacle(after: Self.readySeconds) {
-            return ["not ready after the last fault: \(obstacle)"]
+    // MARK: One round
+
+    /// - Returns: when its faults ended.
+    private func run(_ round: Round, under load: Load) async throws -> ContinuousClock.Instant {
+        let timeout = round.timeoutSeconds(etcdLeader: try await cluster.base.etcd?.leader())
+        let injector = Injector(round, into: cluster)
+        recorder.isLoaded = true
+        // A siege mostly waits for timeouts, so it needs fewer calls.
+        let pause = cluster.setup.pauseMilliseconds * (round.stormMilliseconds == nil ? 4 : 1)
+        async let calls: Void = load.run(timeoutSeconds: timeout, pause: pause)
+        defer { recorder.isLoaded = false }
+        // On a busy machine the first calls take long.
+        try await recorder.waitForWrites()
+        if !cluster.views.isWhole { try await cluster.waitUntilReady("before \(round)") }
+        cluster.views.protectAll(but: round.suspects)
+        recorder.promiseProgress(round.promisesProgress)
+        async let faults: Void = injector.run()
+        if let milliseconds = round.stormMilliseconds {
+            try await Task.sleep(for: .milliseconds(milliseconds))
+        } else {
+            // The faults outlast the calls that they hit first, so that their end cannot save those.
+            try await endure(round, seconds: (round.cutsEtcd ? Self.outageSeconds + timeout : 0) + timeout + 1)
         }
-        // A busy machine may stop a node for so long that the others drop it, so these calls wait until it is back.
-        let client = try makeClient(0, of: cluster, seconds: Self.readySeconds)
-        var failures: [String] = []
-        do {
-            try await readAll(client, map, recorder)
-            try await Bank(RecordingStore(store: client, caller: "end", recorder: recorder), map: map).audit()
-            let unwatched = try await Observer(client: client, recorder: recorder).unwatchedKeys()
-            if !unwatched.isEmpty { failures.append("the watcher's copy differs from the store in \(unwatched)") }
-        } catch { failures.append("a read after the last fault failed: \(error)") }
-        await client.close()
-        return failures
+        if let lost = round.lost {
+            recorder.isLoaded = false
+            try await calls
+            cluster.views.protectAll(but: nil)
+            recorder.note("\(lost) is permanently lost")
+            try await cluster.stop([lost], etcd: [lost])
+        }
+        injector.end()
+        try await faults
+        let end = ContinuousClock.now
+        if round.lost == nil {
+            // The load covers the return of the nodes, but not the minute for which some stay away.
+            _ = try await cluster.status(waitingFor: 5)
+            recorder.isLoaded = false
+            try await calls
+            try await cluster.waitUntilReady("after \(round)")
+        }
+        cluster.views.protectAll(but: nil)
+        return end
     }
 
-    /// Reads each key as a client does, and what each of its replicas has.
-    private func readAll(_ client: ShardKVClient, _ map: ShardMap, _ recorder: Recorder) async throws {
-        for key in Set(recorder.history.operations.map(\.key)) {
+    /// Lets the operator act at a random moment, and checks what `status` says at the end.
+    private func endure(_ round: Round, seconds: Int) async throws {
+        let (fault, start) = (round.faults[0], ContinuousClock.now)
+        guard round.suspects != nil else { return try await Task.sleep(for: .seconds(3 * seconds)) }
+        async let advised: Void = {
+            try await Task.sleep(for: .milliseconds(fault.seed % UInt64(1000 * (seconds - 1))))
+            try await person.followAdvice(mayChangeMap: false)
+        }()
+        try await Task.sleep(until: start + .seconds(seconds) - .milliseconds(500))
+        let status = try await person.look()
+        let isRepaired = cluster.scenario.shape.replacesNodes && cluster.views.isWhole
+        for complaint in status.complaints(about: fault, isRepaired: isRepaired) {
+            recorder.report(.diagnosis, complaint)
+        }
+        for promise in [Promise.diagnosis, .membership] { recorder.count(checked: promise) }
+        try await advised
+        if round.lost != nil { try await person.followAdvice(mayChangeMap: true) }
+        try await Task.sleep(until: start + .seconds(seconds))
+    }
+
+    // MARK: Without faults
+
+    /// Checks that all replicas of every key and the watcher agree.
+    private func checkConvergence(_ observer: Observer) async throws {
+        try await person.removeSpare()
+        let (client, map) = (try cluster.makeClient(seconds: Self.readSeconds), cluster.views.map!)
+        try await forEachKey { key in
             _ = try await RecordingStore(store: client, caller: "end", recorder: recorder).get(key)
             for node in map.members(of: map.shard(ofKey: key)) {
                 let replica = RecordingStore(store: try client.replica(node), caller: "end.\(node)", recorder: recorder)
                 // A call to one node fails at once while that node is out of the shard. Every answer is checked.
-                try await eventually("\(node) serves its shards", within: Double(Self.readySeconds)) {
+                try await eventually("\(node) serves its shards", within: Double(Self.readSeconds)) {
                     do { _ = try await replica.get(key, staleAllowed: true) } catch { return false }
                     return true
                 }
             }
+        }
+        let unwatched = try await Observer(client: client, recorder: recorder).unwatchedKeys()
+        if !unwatched.isEmpty { recorder.report(.convergence, "the watcher's copy differs in \(unwatched.prefix(9))") }
+        recorder.count(checked: .convergence)
+        await client.close()
+    }
+
+    /// Reads everything, with the operator's help if a shard does not answer. Each acknowledged write was on two
+    /// machines, and only one is lost, so the check of the history allows no loss.
+    private func readAll() async throws {
+        let client = try cluster.makeClient(seconds: 5)
+        let store = RecordingStore(store: client, caller: "end", recorder: recorder)
+        let deadline = ContinuousClock.now + .seconds(Self.readSeconds)
+        while true {
+            do {
+                try await forEachKey { _ = try await store.get($0) }
+                try await Bank(store).audit()
+                // Counters begin anew if their shard has lost its memory.
+                let complaints = recorder.record.history.losses.isEmpty ? try await sums.complaints(client) : []
+                for complaint in complaints { recorder.report(.linearizability, complaint) }
+                return await client.close()
+            } catch {
+                guard ContinuousClock.now < deadline else {
+                    throw ChaosError("a key cannot be read at the end: \(error)")
+                }
+                try await person.followAdvice(mayChangeMap: false)
+            }
+        }
+    }
+
+    private func forEachKey(_ read: @escaping @Sendable ([UInt8]) async throws -> Void) async throws {
+        try await withThrowingTaskGroup(of: Void.self) { group in
+            for (index, key) in Set(recorder.record.history.operations.map(\.key)).enumerated() {
+                if index >= 16 { try await group.next() }
+                group.addTask { try await read(key) }
+            }
+            try await group.waitForAll()
         }
     }
 }

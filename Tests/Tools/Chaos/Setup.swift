@@ -1,14 +1,7 @@
-internal import NIOPosix
+internal import Foundation
+internal import TestCluster
 
-/// Where a cluster keeps its views and its records.
-struct Mode: CustomStringConvertible {
-    var hasEtcd: Bool
-    var hasDisks: Bool
-
-    var description: String { "\(hasEtcd ? "etcd" : "directory"), \(hasDisks ? "disks" : "memory")" }
-}
-
-/// The programs and options that all histories of a run share.
+/// The programs and options that all runs share.
 struct Setup {
     let binary: String
     /// The path of the library that was compiled from Tests/Tools/ChaosPreload/machine.c.
@@ -16,6 +9,24 @@ struct Setup {
     let serverOptions: [String]
     /// The library ignores flushes of the log.
     let skipsFlushes: Bool
-    /// A busy machine shares its time by threads. With too few, the proxies would hold up all servers.
-    let proxyLoops: MultiThreadedEventLoopGroup
+    /// Each node has a network namespace and a control group.
+    let isRoot: Bool
+    /// The longest that a caller waits before its next call.
+    let pauseMilliseconds: Int
+
+    /// Restarts this program in a network namespace of its own, if it may. It is the clients' machine, and must not
+    /// change the network of the real one.
+    /// - Returns: whether the faults that need root are possible.
+    static func isolate() async throws -> Bool {
+        let mark = "SHARDKV_CHAOS_IS_ISOLATED"
+        if ProcessInfo.processInfo.environment[mark] != nil { return true }
+        let script = "ip link add switch type bridge && nft add table inet faults"
+        let probe = try? await RunningProcess(["--net", "sh", "-c", script], executable: "unshare").finish()
+        guard probe?.exitCode == 0, (try? ControlGroup("clients").add(getpid())) != nil else { return false }
+        setenv(mark, "1", 1)
+        let program = URL(filePath: "/proc/self/exe").resolvingSymlinksInPath().path
+        let words = ["unshare", "--net", program] + CommandLine.arguments.dropFirst()
+        execvp(words[0], words.map { strdup($0) } + [nil])
+        throw ChaosError("can't run unshare: \(String(cString: strerror(errno)))")
+    }
 }

@@ -1,5 +1,5 @@
-// The wall clock and the disk of a server under chaos. LD_PRELOAD loads it; Tests/Tools/Chaos/Machine.swift controls
-// it.
+// The wall clock and the disk of a server under chaos. LD_PRELOAD loads it; Machine.swift of Tests/Tools/Chaos
+// controls it.
 //
 // CHAOS_MACHINE names a directory with:
 //   settings            struct settings, which the runner changes while the server runs
@@ -37,6 +37,7 @@ struct settings {
     int64_t clock_offset_seconds;
     int64_t is_full;
     int64_t flush_delay_milliseconds;
+    int64_t unreadable_page; // of each file; 0 = none
 };
 
 struct undo {
@@ -134,7 +135,7 @@ static void save(int file, off_t from, off_t to) {
     off_t size = status_of(file).st_size, position = from - from % page_bytes;
     do {
         struct undo record = {.file_size = size, .position = position};
-        require(pread(file, record.bytes, page_bytes, position) >= 0, "read a page");
+        require(REAL(pread)(file, record.bytes, page_bytes, position) >= 0, "read a page");
         require(pwrite(undo, &record, sizeof record, end) == sizeof record, "save a page");
         end += sizeof record;
         position += page_bytes;
@@ -156,6 +157,16 @@ static void save_names(void) {
     closedir(directory);
     close(names);
     require(REAL(renameat)(journal, "names.new", journal, "names") == 0, "save the names");
+}
+
+ssize_t pread(int file, void *bytes, size_t count, off_t position) {
+    off_t bad = settings ? settings->unreadable_page * page_bytes : 0;
+    if (bad > 0 && position < bad + page_bytes && bad < position + (off_t)count && is_data(file) &&
+        bad < status_of(file).st_size) {
+        errno = EIO;
+        return -1;
+    }
+    return REAL(pread)(file, bytes, count, position);
 }
 
 // A full disk refuses writes into reserved room too, as a copy-on-write file system does. Otherwise a short history
@@ -200,7 +211,9 @@ int posix_fallocate(int file, off_t position, off_t length) {
 static int flush(int file) {
     struct timespec now;
     real_clock(CLOCK_MONOTONIC, &now);
-    usleep(1000 * settings->flush_delay_milliseconds + now.tv_nsec % longest_flush_microseconds);
+    usleep(now.tv_nsec % longest_flush_microseconds);
+    // A flush that has stalled ends with the fault.
+    for (int64_t waited = 0; waited < settings->flush_delay_milliseconds; waited += 10) usleep(10000);
     pthread_mutex_lock(&lock);
     if (S_ISDIR(status_of(file).st_mode)) {
         save_names();

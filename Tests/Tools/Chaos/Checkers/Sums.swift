@@ -9,11 +9,9 @@ final class Sums: Sendable {
         var inDoubt = 0
     }
 
-    private static let keys = (1...6).map { "sum\($0)" }
+    private static let keys = (1...6).map { "\(Observer.ignoredPrefix)sum\($0)" }
 
     private let counters = Mutex<[String: Counter]>([:])
-
-    var incrementCount: Int { counters.withLock { $0.values.reduce(0) { $0 + $1.results.count } } }
 
     /// Increments the counters in turn, until the load ends.
     func increment(_ client: ShardKVClient, _ recorder: Recorder, pauseMilliseconds: Int) async {

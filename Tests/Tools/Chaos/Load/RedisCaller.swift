@@ -3,7 +3,6 @@ internal import KVHistory
 internal import KVRedis
 internal import KVSharding
 internal import KVWire
-internal import TestCluster
 
 /// Sends one command after the other to the Redis ports, on keys that native callers use too. It never retries.
 struct RedisCaller {
@@ -14,39 +13,33 @@ struct RedisCaller {
         if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('set', KEYS[1], ARGV[2]) end
         """
 
-    private enum Reply: Equatable {
-        /// Nil is a null reply.
-        case value([UInt8]?)
-        case refused
-        case inDoubt
-    }
+    private typealias Reply = RedisConnection.Reply
 
     private let name: String
     private let cluster: ChaosCluster
-    private let recorder: Recorder
+    private let contents: Contents
     private var random: SeededRandom
-    private var socket: Int32?
+    private var connection: RedisConnection?
     private var lastValue = 0
 
-    /// Calls until the load ends, on a thread of its own because the socket blocks.
-    /// - Parameter pause: the longest time between two calls, in milliseconds.
+    private var recorder: Recorder { cluster.recorder }
+
+    /// Calls until the load ends.
     /// - Throws: if a reply is an error that no fault explains.
-    static func run(number: Int, _ cluster: ChaosCluster, _ recorder: Recorder, pause: Int) async throws {
-        try await withCheckedThrowingContinuation { continuation in
-            Thread.detachNewThread {
-                let random = SeededRandom.stream(UInt64(80 + number), of: cluster.scenario.seed)
-                var caller = Self(name: "\(namePrefix)\(number)", cluster: cluster, recorder: recorder, random: random)
-                continuation.resume(with: Result { try caller.call(pause: pause) })
-            }
+    static func run(name: String, _ cluster: ChaosCluster, _ contents: Contents, _ random: SeededRandom, pause: Int)
+        async throws
+    {
+        try await onThread {
+            var caller = Self(name: namePrefix + name, cluster: cluster, contents: contents, random: random)
+            try caller.call(pause: pause)
         }
     }
 
     private mutating func call(pause: Int) throws {
-        defer { disconnect() }
         while recorder.isLoaded {
-            let key = "key\(cluster.scenario.contents.key(&random))"
+            let key = "key\(contents.key(&random))"
             lastValue += 1
-            let value = cluster.scenario.contents.value("\(name).\(lastValue)", &random)
+            let value = contents.value("\(name).\(lastValue)", &random)
             switch random.number(1...10) {
             case 1...3: _ = try read(key)
             case 4, 5: try write(key, .write(value, .none), by: words("SET", key) + [value])
@@ -56,7 +49,7 @@ struct RedisCaller {
                 guard let old = try read(key) else { break }
                 try compareAndSet(key, from: old, to: value)
             }
-            if random.chance(0.05) { disconnect() }
+            if random.chance(0.05) { connection = nil }
             usleep(UInt32(1000 * random.number(0...pause)))
         }
     }
@@ -120,33 +113,12 @@ struct RedisCaller {
     }
 
     private mutating func send(_ command: [[UInt8]]) throws -> Reply {
-        if socket == nil {
-            socket = connectedSocket(
-                port: cluster.server(cluster.scenario.nodes.randomElement(using: &random)!).redisPort
-            )
+        if connection == nil {
+            let server = cluster.server(cluster.nodes.randomElement(using: &random)!)
+            connection = try RedisConnection(to: server, of: cluster.base)
         }
-        guard let socket else { return .refused }
-        let (request, input) = (ReplyWriter(OutputBuffer(capacity: 256), resp3: false), OutputBuffer(capacity: 4096))
-        request.array(command.count)
-        for word in command { request.bulk(word) }
-        let isSent =
-            Glibc.send(socket, request.output.base, request.output.count, Int32(MSG_NOSIGNAL)) == request.output.count
-        while isSent, case let count = recv(socket, input.reserve(4096), 4096, 0), count > 0 {
-            input.commit(count)
-            var reader = ReplyReader(input.bytes)
-            switch reader.next() {
-            case nil: continue
-            case .null: return .value(nil)
-            case .bulk(let value): return .value(Array(value))
-            case .error(let error) where error.text.hasPrefix("INDETERMINATE"): return .inDoubt
-            case .error(let error) where error.text.hasPrefix("TRYAGAIN"): return .refused
-            case .error(let error): throw ChaosError("the Redis port replied: \(error.text)")
-            default: return .value([])
-            }
-        }
-        disconnect()
-        return .inDoubt
+        let reply = try connection?.send(command) ?? .refused
+        if reply == .inDoubt { connection = nil }
+        return reply
     }
-
-    private mutating func disconnect() { if let socket = socket.take() { close(socket) } }
 }

@@ -6,8 +6,6 @@ internal import ShardKV
 struct Caller {
     let store: RecordingStore
     let contents: Contents
-    /// Some Sets go to a new key, which only the check at the end reads. No later write can hide their loss.
-    var writesNewKeys = false
     var keyPrefix = ""
     var random: SeededRandom
     private var lastValue = 0
@@ -31,7 +29,8 @@ struct Caller {
     }
 
     private mutating func call() async throws(ShardKVError) {
-        if writesNewKeys, random.chance(0.1) {
+        // Some Sets go to a new key, which only the final checks read. No later write can hide their loss.
+        if random.chance(0.1) {
             let value = value()
             try await store.set("once.\(store.caller).\(lastValue)", value)
             return

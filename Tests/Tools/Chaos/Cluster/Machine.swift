@@ -10,11 +10,15 @@ struct Machine {
     enum Setting: UInt64, CaseIterable {
         case clockOffsetSeconds = 0
         case isFull = 8
+        case flushDelayMilliseconds = 16
+        case unreadablePage = 24
     }
 
     private static let undoHeadBytes = 16
     private static let pageBytes = 4096
     private static let sectorBytes = 512
+    /// `SEEK_HOLE`, which Swift's Glibc does not declare.
+    private static let seekHole: Int32 = 4
 
     private let data: URL
     let environment: [String: String]
@@ -28,6 +32,7 @@ struct Machine {
         environment = ["LD_PRELOAD": setup.library, "CHAOS_MACHINE": directory.path]
             .merging(setup.skipsFlushes ? ["CHAOS_NO_FLUSH": "1"] : [:]) { $1 }
         try FileManager.default.createDirectory(at: journal, withIntermediateDirectories: true)
+        try Data().write(to: journal.appending(path: "names"))
         try Data(count: 8 * Setting.allCases.count).write(to: settings)
     }
 
@@ -38,12 +43,41 @@ struct Machine {
         try file.close()
     }
 
+    /// Whether the disk refuses writes or reads.
+    func returnsErrors() throws -> Bool {
+        let bytes = try Data(contentsOf: settings)
+        return [Setting.isFull, .unreadablePage].contains { bytes[Int($0.rawValue)...].prefix(8).contains { $0 != 0 } }
+    }
+
+    /// Puts an empty disk in its place. The server must have ended.
+    func replaceDisk() throws {
+        try Data().write(to: journal.appending(path: "names"))
+        try dropUnflushed(tearing: nil)
+    }
+
+    /// Flips two bits in the written part of each log and checkpoint. It must follow a power cut.
+    func flipBits(_ random: inout SeededRandom) throws {
+        for name in try FileManager.default.contentsOfDirectory(atPath: data.path).sorted()
+        where name.hasPrefix("log-") || name.hasPrefix("checkpoint-") {
+            let file = try FileHandle(forUpdating: data.appending(path: name))
+            let size = Int(lseek(file.fileDescriptor, 0, Self.seekHole))
+            for _ in 1...2 where size > Self.pageBytes {
+                let position = random.number(Self.pageBytes...size - 1)
+                var byte: UInt8 = 0
+                pread(file.fileDescriptor, &byte, 1, position)
+                byte ^= 1 << random.number(0...7)
+                pwrite(file.fileDescriptor, &byte, 1, position)
+            }
+            try file.close()
+        }
+    }
+
     /// Gives the directory the names, and each file the contents, of its last flush. The server must have ended.
     /// - Parameter tearing: a seed that chooses sectors that reached the disk all the same, or nil if none did.
     func dropUnflushed(tearing: UInt64?) throws {
         let files = FileManager.default
         let names = try String(contentsOf: journal.appending(path: "names"), encoding: .utf8)
-        try files.removeItem(at: data)
+        try? files.removeItem(at: data)
         try files.createDirectory(at: data, withIntermediateDirectories: false)
         for words in names.split(separator: "\n").map({ $0.split(separator: " ") }) {
             let file = journal.appending(path: words[0])

@@ -1,5 +1,6 @@
 internal import KVHistory
 internal import KVSharding
+internal import KVWire
 internal import ShardKV
 
 /// Moves amounts between two of many accounts, and now and then reads all accounts in one transaction.
@@ -9,11 +10,10 @@ struct Bank {
     private let accounts: [String]
     private let store: RecordingStore
 
-    init(_ store: RecordingStore, map: ShardMap) {
+    init(_ store: RecordingStore) {
         self.store = store
         // The keys of a transaction must be in one shard.
-        let names = (0..<100 * Self.accountCount).lazy.map { "account\($0)" }
-        accounts = Array(names.filter { map.shard(ofKey: $0.bytes) == 1 }.prefix(Self.accountCount))
+        accounts = (1...Self.accountCount).map { "{bank}account\($0)" }
     }
 
     /// - Parameter pause: the longest between two calls, in milliseconds.
@@ -53,7 +53,7 @@ struct Bank {
 
 /// Takes the lock again and again, and records when its client said that it held it.
 struct LockOwner {
-    static let key = "lock".bytes
+    static let key = "\(Observer.ignoredPrefix)lock".bytes
     private static let ttl = Duration.seconds(2)
 
     let client: ShardKVClient
@@ -83,8 +83,11 @@ struct LockOwner {
     }
 }
 
-/// Scans and watches all keys but the lock, whose writes the history does not have.
+/// Scans and watches all keys whose writes the history has.
 struct Observer {
+    /// The history lacks the keys that begin with this, and the database of `CostlyCaller`.
+    static let ignoredPrefix = "unrecorded."
+
     let client: ShardKVClient
     let recorder: Recorder
 
@@ -93,10 +96,14 @@ struct Observer {
         var count = 0
         while recorder.isLoaded {
             count += 1
-            _ = try? await store.set("lasting\(count)", "lasting.\(count)")
+            _ = try? await store.set("lasting.\(store.caller).\(count)", "lasting.\(count)")
             _ = try? await scan()
-            try? await Task.sleep(for: .milliseconds(250))
+            try? await Task.sleep(for: .seconds(1))
         }
+    }
+
+    private static func isRecorded(_ key: [UInt8]) -> Bool {
+        !key.starts(with: ignoredPrefix.utf8) && !key.starts(with: RedisPartition(whole: CostlyCaller.database).tag)
     }
 
     /// - Returns: the versions of the values that do not expire.
@@ -104,7 +111,7 @@ struct Observer {
         let begin = recorder.now
         var items: [(key: [UInt8], value: [UInt8])] = []
         var versions: [[UInt8]: UInt64] = [:]
-        for try await item in client.scan() where item.key != LockOwner.key {
+        for try await item in client.scan() where Self.isRecorded(item.key) {
             items.append((item.key, Contents.summary(of: item.entry.value)))
             if item.entry.ttl == nil { versions[item.key] = item.entry.version }
         }
@@ -118,7 +125,8 @@ struct Observer {
         for try await event in watch {
             let observed: Observations.WatchEvent
             switch event {
-            case .set(LockOwner.key, _), .deleted(LockOwner.key, _): continue
+            case .set(let key, _) where !Self.isRecorded(key), .deleted(let key, _) where !Self.isRecorded(key):
+                continue
             case .set(let key, let entry):
                 let value = Contents.summary(of: entry.value)
                 observed = .set(key, value: value, version: entry.version, expires: entry.ttl != nil, at: recorder.now)
@@ -136,7 +144,7 @@ struct Observer {
         while true {
             // A write in doubt may still take effect, so the store is read each time.
             let store = try await scan()
-            let keys = recorder.observations.unwatchedKeys(of: store)
+            let keys = recorder.record.observations.unwatchedKeys(of: store)
             if keys.isEmpty || ContinuousClock.now > deadline { return keys }
             try await Task.sleep(for: .milliseconds(250))
         }
