@@ -70,6 +70,7 @@ struct ChaosRun {
     private func run(_ round: Round, under load: Load) async throws -> ContinuousClock.Instant {
         let timeout = round.timeoutSeconds(etcdLeader: try await cluster.base.etcd?.leader())
         let injector = Injector(round, into: cluster)
+        try cluster.setPreferred(round.promisesProgress)
         recorder.isLoaded = true
         // A siege mostly waits for timeouts, so it needs fewer calls.
         let pause = cluster.setup.pauseMilliseconds * (round.stormMilliseconds == nil ? 4 : 1)
@@ -105,6 +106,7 @@ struct ChaosRun {
             try await cluster.waitUntilReady("after \(round)")
         }
         cluster.views.protectAll(but: nil)
+        try cluster.setPreferred(false)
         return end
     }
 

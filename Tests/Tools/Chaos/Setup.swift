@@ -23,6 +23,7 @@ struct Setup {
         let script = "ip link add switch type bridge && nft add table inet faults"
         let probe = try? await RunningProcess(["--net", "sh", "-c", script], executable: "unshare").finish()
         guard probe?.exitCode == 0, (try? ControlGroup("clients").add(getpid())) != nil else { return false }
+        try ControlGroup("clients").setPreferred(true)
         setenv(mark, "1", 1)
         let program = URL(filePath: "/proc/self/exe").resolvingSymlinksInPath().path
         let words = ["unshare", "--net", program] + CommandLine.arguments.dropFirst()

@@ -92,6 +92,11 @@ final class ChaosCluster: Sendable {
         }
     }
 
+    /// While calls have deadlines, the storms and restarts of other runs must not be a second fault.
+    func setPreferred(_ isPreferred: Bool) throws {
+        if setup.isRoot { try ControlGroup("\(scenario.seed)").setPreferred(isPreferred) }
+    }
+
     func startSpare() throws { if !hasSpare.exchange(true, ordering: .relaxed) { try start([Self.spare]) } }
 
     func stopSpare() async throws { if hasSpare.exchange(false, ordering: .relaxed) { try await stop([Self.spare]) } }

@@ -38,6 +38,12 @@ struct ControlGroup {
         }
     }
 
+    /// A preferred group gets a hundred times the CPU share of its ordinary siblings.
+    func setPreferred(_ isPreferred: Bool) throws {
+        let (file, ordinary) = Self.isUnified ? ("cpu.weight", 100) : ("cpu.shares", 1024)
+        try Self.write("\(ordinary * (isPreferred ? 100 : 1))", to: "\(path)/\(file)")
+    }
+
     /// Removes the groups of this process. Their other processes must have ended.
     static func removeAll() {
         guard FileManager.default.fileExists(atPath: top) else { return }
