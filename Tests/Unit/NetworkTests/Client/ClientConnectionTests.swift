@@ -246,7 +246,11 @@ import Testing
     }
 
     @Test func aCallOfACancelledTaskDoesNotLeave() async throws {
-        let server = try await ScriptedServer.start(Self.echo)
+        let arrived = Mutex<[[UInt8]]>([])
+        let server = try await ScriptedServer.start { header, payload, peer in
+            if header.type == FrameType.request.rawValue { arrived.withLock { $0.append(payload) } }
+            Self.echo(header, payload, peer)
+        }
         let connections = connect(server)
         try await connections.connect(to: "n1", timeoutMilliseconds: 30_000)
         let call = Task {
@@ -256,6 +260,9 @@ import Testing
         let failure = await error { try await call.value }
         #expect(failure?.code == .cancelled)
         #expect(failure?.reason == Reason.none)
+        // A connection keeps its requests in order, so the cancelled one would have arrived before this one.
+        #expect(try await get(connections, "later") == "later")
+        #expect(arrived.withLock { $0 } == [GetRequest(key: Array("later".utf8)).encoded()])
         await connections.close()
         try await server.stop()
     }
