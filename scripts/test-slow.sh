@@ -15,7 +15,7 @@ source "$(dirname "$0")/requirements.sh"
 help_if_asked "$@"
 case "$*" in
 "") is_short=false fuzz_seconds=300 chaos_tests=ChaosTests ;;
---short) is_short=true fuzz_seconds=30 chaos_tests='ReferenceClusterKeepsItsPromises|otherClustersAreLinear' ;;
+--short) is_short=true fuzz_seconds=30 chaos_tests=theReferenceClusterKeepsItsPromises ;;
 *) fail "unknown arguments: $*; see --help" ;;
 esac
 cd "$(dirname "$0")/.."
