@@ -20,15 +20,15 @@ final class LoadedDeadlines: Sendable {
         }
 
         fileprivate var stamps: Set<Stamp> = []
-        /// The offset of the conversion.
+        /// The agreed time, if the node had been stopped for no time at all.
         fileprivate var offset: ClockOffset = 0
 
         func contains(_ record: RecordView) -> Bool {
             stamps.contains(Stamp(version: record.version, deadline: record.expiresAt))
         }
 
-        /// The deadline that the record had on disk, or nil if its deadline is not provisional.
-        func original(of record: RecordView) -> UInt64? {
+        /// The record's absolute deadline for the disk, or nil if its deadline is not provisional.
+        func absoluteDeadline(of record: RecordView) -> UInt64? {
             contains(record) ? DiskClock.convert(record.expiresAt, by: offset, isRelative: false) : nil
         }
     }
@@ -102,14 +102,15 @@ final class LoadedDeadlines: Sendable {
 
     private func convert(_ state: inout State, by vote: ClockVote, starting disk: DiskClock) {
         let inherited = state.stores.isEmpty ? nil : disk.inherited
+        let jump = disk.inherited.jump
         var offset = vote.agreed?.lowerBound ?? vote.estimate
         if let last = inherited?.absolute {
-            offset = vote.agreed == nil ? last : max(last, offset - disk.inherited.jump)
+            offset = vote.agreed == nil ? last : max(last, offset - jump)
         }
         let (relative, isProvisional) = (inherited?.relative, vote.agreed == nil)
         for index in state.stores.indices
         where isProvisional || relative != nil || abs(offset) > Self.roundingMilliseconds {
-            var (cursor, provisional) = (ScanCursor?.some(.start), Provisional(offset: offset))
+            var (cursor, provisional) = (ScanCursor?.some(.start), Provisional(offset: offset + jump))
             while let start = cursor {
                 cursor = change(state.stores[index].store, from: start) { old in
                     if let relative, DiskClock.isRelative(old.expiresAt) { return Self.shift(old, by: -relative) }
@@ -134,8 +135,7 @@ final class LoadedDeadlines: Sendable {
                 guard let (shard, store, provisional) = state.stores.last, let agreed = node.clock.vote.agreed else {
                     return nil
                 }
-                let jump = node.log?.clock.inherited.jump ?? 0
-                let stopped = max(0, agreed.lowerBound - jump - provisional.offset)
+                let stopped = max(0, agreed.lowerBound - provisional.offset)
                 let next = replicas.withStores {
                     replicas.withStream(shard) { _ in
                         change(store, from: cursor) { provisional.contains($0) ? Self.shift($0, by: -stopped) : nil }

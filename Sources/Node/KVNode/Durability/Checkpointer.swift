@@ -174,7 +174,7 @@ extension LogAppender {
     private static let sliceBudget = 50_000
 
     /// Appends the next records of a shard's store. Call it inside `LocalReplicas.withStores`.
-    /// - Parameter provisional: the deadlines that stay as they were on disk.
+    /// - Parameter provisional: the deadlines that await their correction, and stay absolute on disk.
     /// - Returns: where the next slice starts, or nil if the store is completely written or was erased.
     func appendSlice(
         of store: ShardStore,
@@ -185,7 +185,7 @@ extension LogAppender {
     ) -> ScanCursor? {
         if store.isRetired.load(ordering: .sequentiallyConsistent) { return nil }
         return store.scan(from: cursor, maxBytes: Self.sliceBytes, budget: Self.sliceBudget) {
-            let deadline = provisional?.original(of: $0) ?? log.clock.convert($0.expiresAt)
+            let deadline = provisional?.absoluteDeadline(of: $0) ?? log.clock.convert($0.expiresAt)
             append(
                 LogRecord(key: $0.key, value: $0.value, version: $0.version, deadline: deadline, kind: $0.kind),
                 of: shard
