@@ -15,10 +15,11 @@ static inline void openssl_set_mode(SSL_CTX *context, long mode) { SSL_CTX_set_m
 
 static inline void openssl_clear_mode(SSL_CTX *context, long mode) { SSL_CTX_clear_mode(context, mode); }
 
-static inline void openssl_keep_no_sessions(SSL_CTX *context) {
+// A server gives each client one ticket, and keeps no sessions itself.
+static inline void openssl_resume_by_tickets(SSL_CTX *context) {
     SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF);
-    SSL_CTX_set_num_tickets(context, 0);
-    SSL_CTX_set_options(context, SSL_OP_NO_TICKET);
+    SSL_CTX_set_session_id_context(context, (const unsigned char *)"shardkv", 7);
+    SSL_CTX_set_num_tickets(context, 1);
 }
 
 static inline int openssl_set_server_name(SSL *connection, const char *name) {

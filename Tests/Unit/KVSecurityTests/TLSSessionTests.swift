@@ -93,13 +93,13 @@ struct TLSSessionTests {
         #expect(try Data(contentsOf: URL(filePath: files.authority)) == authority)
     }
 
-    @Test func aSessionOfTLS12IsNeitherResumedNorRenegotiated() throws {
+    @Test func aSessionOfTLS12CanBeResumedButNotRenegotiated() throws {
         let client = try client()
         SSL_CTX_ctrl(client.pointer, SSL_CTRL_SET_MAX_PROTO_VERSION, Int(TLS1_2_VERSION), nil)
         SSL_CTX_clear_options(client.pointer, SSL_CTX_get_options(client.pointer))
         let pair = TLSPair(client: client, server: try server())
         #expect(pair.shakeHands() == TLSPair.Outcome())
-        #expect(SSL_SESSION_is_resumable(SSL_get_session(pair.client.session)) == 0)
+        #expect(SSL_SESSION_is_resumable(SSL_get_session(pair.client.session)) == 1)
         let error = #expect(throws: TLSError.self) { try pair.renegotiate() }
         #expect(error?.description.hasPrefix("it begins a second handshake") == true)
     }

@@ -59,8 +59,9 @@ package final class TLSContext: Sendable {
         else { throw TLSError("this machine's OpenSSL has no strong ciphers: \(TLSError.takeReason().text)") }
         openssl_forbid_renegotiation(context)
         openssl_forbid_finite_fields(context)
-        // Session resumption is not worthwhile, because connections are few and long-lived.
-        openssl_keep_no_sessions(context)
+        // Programs that connect for each request can resume their sessions. The tickets' key ends with this context, so
+        // no session outlives a change of the certificates.
+        openssl_resume_by_tickets(context)
         // An idle connection keeps no buffers.
         openssl_set_mode(context, Int(SSL_MODE_RELEASE_BUFFERS))
         // Make a read return after each TLS record without data, so that floods of such records can be detected.

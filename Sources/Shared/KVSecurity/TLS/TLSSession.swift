@@ -68,7 +68,12 @@ package struct TLSSession: ~Copyable {
     }
 
     /// Starts a client's handshake, and appends its ClientHello to `answer`.
-    package mutating func start(answer: CipherBuffer) throws(TLSError) {
+    /// - Parameter mark: a word of up to 255 bytes that the hello shows in the clear, as the name of a protocol (ALPN).
+    package mutating func start(mark: String = "", answer: CipherBuffer) throws(TLSError) {
+        if !mark.isEmpty {
+            let protocols = [UInt8(mark.utf8.count)] + mark.utf8
+            SSL_set_alpn_protos(session, protocols, UInt32(protocols.count))
+        }
         _ = try exchanging(UnsafeRawBufferPointer(start: nil, count: 0), answer) { session throws(TLSError) in
             try session.shakeHands()
         }
@@ -121,6 +126,13 @@ package struct TLSSession: ~Copyable {
         let result = SSL_do_handshake(session)
         isEstablished = result == 1
         if !isEstablished && SSL_get_error(session, result) != SSL_ERROR_WANT_READ { throw failure() }
+        // A resumed session skips the check of the client's certificate, and could be resumed again for ever.
+        if isEstablished, SSL_session_reused(session) == 1, let certificate = SSL_get0_peer_certificate(session),
+            X509_cmp_current_time(X509_get0_notAfter(certificate)) <= 0
+        {
+            isEstablished = false
+            throw TLSError("its certificate has expired")
+        }
         return isEstablished
     }
 
