@@ -162,6 +162,7 @@ package final class Node: Sendable {
         membership.updateClock()
         membership.step(.tick(memoryPercent: context.memoryPercent))
         tickStreams()
+        forwarder.tick()
         if !context.hasRoom { reporter.reportFullMemory() }
         budget.tick(now: environment.now)
         budget.peerHasCrowdedCalls.store(membership.read { $0.peerHasCrowdedCalls }, ordering: .relaxed)

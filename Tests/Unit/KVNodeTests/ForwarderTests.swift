@@ -55,6 +55,32 @@ import Testing
         #expect(write.response != nil)
     }
 
+    @Test func aBusyPrimaryGetsARequestOnce() throws {
+        let write = n2.submit(SetRequest(key: [1], value: [1]))
+        let first = try nextAttempt()
+        replicas.pass(milliseconds: 2000)
+        n2.node.forwarder.tick()
+        replicas.pass(milliseconds: 100)
+        #expect(write.isWaiting && n2.world.takeSent().isEmpty)
+        first.sent.complete(.failure(Overload.error))
+        replicas.pass(milliseconds: 100)
+        #expect(write.error?.reason == .overloaded && n2.world.takeSent().isEmpty)
+    }
+
+    @Test func aRequestLeavesASilentPrimaryWhenTheViewChanges() throws {
+        let write = n2.submit(SetRequest(key: [1], value: [1]))
+        let first = try nextAttempt()
+        replicas.pass(milliseconds: 1000)
+        replicas.publish([n3, n2])
+        n2.node.forwarder.tick()
+        let second = try nextAttempt()
+        #expect(second.sent.node == "n3" && second.set == first.set)
+        first.sent.complete(.failure(Overload.error))
+        #expect(write.isWaiting)
+        second.sent.answer(MutationResponse())
+        #expect(write.response != nil)
+    }
+
     @Test(arguments: [1 << 20, 3 << 20]) func aLargeWriteIsResentOnlyIfItHasNotArrived(bytes: Int) throws {
         let write = n2.submit(SetRequest(key: [1], value: [UInt8](repeating: 1, count: bytes)))
         for error in [RPCError.refused, .connectionLost] { try nextAttempt().sent.complete(.failure(error)) }

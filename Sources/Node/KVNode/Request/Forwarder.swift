@@ -8,7 +8,8 @@ final class ConnectionLiveness: Sendable {
     let hasEnded = Atomic(false)
 }
 
-/// Forwards requests to their shard's primary, and retries them through a failover, as a client would.
+/// Forwards requests to their shard's primary, and retries them through a failover, as a client would. It never retries
+/// a request because the primary is busy.
 final class Forwarder: Sendable {
     /// Where a forwarded request came from, and where its response goes.
     struct Origin: Sendable {
@@ -25,6 +26,15 @@ final class Forwarder: Sendable {
         fileprivate var mayBeResent: Bool { bytes <= RequestCost.maxResentBytes }
     }
 
+    /// A request that has been sent, and has no answer yet.
+    private struct Attempt {
+        let shard: Int
+        let node: String
+        /// From this time on, the attempt is given up if `node` is no longer the shard's primary.
+        let overdueAt: MonotonicTime
+        let fail: @Sendable (RPCError) -> Void
+    }
+
     private let directory: ShardDirectory
     private let environment: any NodeEnvironment
     private let clock: ClusterClock
@@ -37,6 +47,7 @@ final class Forwarder: Sendable {
     /// Keeps the callers of the requests in flight valid.
     private let callers: Callers
     private let series = Mutex<[Int: CallSeries]>([:])
+    private let attempts = Mutex<(lastNumber: Int, open: [Int: Attempt])>((0, [:]))
 
     /// The estimated memory overhead of a forwarded request.
     private static let requestBytes = 1024
@@ -166,7 +177,7 @@ final class Forwarder: Sendable {
             case .failure(let error) where error.reason == .tooOld && write.isNamedHere && !write.isInDoubt:
                 endCall(write, of: origin.shard)
                 write.request.call = beginCall(of: origin.shard, after: error)
-            case .failure(let error) where error.isWorthRetrying || error.reason == .overloaded && write.isInDoubt:
+            case .failure(let error) where error.isWorthRetrying:
                 if error.reason == .indeterminate { write.isInDoubt = true }
                 write.lastError = error
             case .failure(let error): return fail(write, origin, error)
@@ -218,8 +229,20 @@ final class Forwarder: Sendable {
         environment.now < origin.deadline && origin.connection?.hasEnded.load(ordering: .relaxed) != true
     }
 
-    /// Sends one attempt to the current primary. Its timeout is normally shorter than a failover, so an attempt at a
-    /// hung primary does not delay the retry at the new one.
+    /// Gives up the overdue attempts whose node has lost its place as the primary, so that they go on at the next one.
+    func tick() {
+        let now = environment.now
+        let overdue = attempts.withLock { $0.open.filter { $0.value.overdueAt <= now } }
+        for (number, attempt) in overdue.sorted(by: { $0.key < $1.key })
+        where directory.view(of: attempt.shard)?.members.first?.node != attempt.node && close(attempt: number) {
+            attempt.fail(RPCError(.deadlineExceeded, "no answer in time", reason: .indeterminate))
+        }
+    }
+
+    /// Returns whether the attempt was still open.
+    private func close(attempt number: Int) -> Bool { attempts.withLock { $0.open.removeValue(forKey: number) } != nil }
+
+    /// Sends one attempt to the current primary, and waits for as long as the caller does, or until `tick` gives it up.
     private func send<Request: RequestMessage>(
         _ request: Request,
         hasNodeCall: Bool = false,
@@ -233,18 +256,25 @@ final class Forwarder: Sendable {
         }
         let allowed = times.silence + UInt64(origin.bytes / Self.bytesPerMillisecond)
         let isBulk = Request.method == .getShardContents || !origin.mayBeResent && Request.method.writeRequest != nil
-        let timeout = min(
-            isBulk ? max(times.bulk, allowed) : allowed,
-            origin.deadline.milliseconds(since: environment.now)
-        )
+        let overdueAt = environment.now + (isBulk ? max(times.bulk, allowed) : allowed)
+        // A Lock waits in short stretches, so that it leaves the primary's queue soon after its caller has left.
+        let end = Request.method == .lock ? min(overdueAt, origin.deadline) : origin.deadline
+        let attempt = Attempt(shard: origin.shard, node: primary.node, overdueAt: overdueAt) { [next] in
+            completion(.failure($0), next)
+        }
+        let number = attempts.withLock { attempts in
+            attempts.lastNumber += 1
+            attempts.open[attempts.lastNumber] = attempt
+            return attempts.lastNumber
+        }
         environment.forward(
             request,
             for: origin.caller,
             hasNodeCall: hasNodeCall,
             to: primary.node,
-            timeoutMilliseconds: UInt32(clamping: max(1, timeout))
-        ) { [next] in
-            completion($0, next)
+            timeoutMilliseconds: UInt32(clamping: max(1, end.milliseconds(since: environment.now)))
+        ) { [self, next] in
+            if close(attempt: number) { completion($0, next) }
         }
     }
 
