@@ -757,7 +757,7 @@ void   kv__get_commits_response__free_unpacked
   assert(message->base.descriptor == &kv__get_commits_response__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
-static const ProtobufCFieldDescriptor kv__introduce_request__field_descriptors[5] =
+static const ProtobufCFieldDescriptor kv__introduce_request__field_descriptors[7] =
 {
   {
     "cluster",
@@ -819,10 +819,36 @@ static const ProtobufCFieldDescriptor kv__introduce_request__field_descriptors[5
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "is_replication",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__IntroduceRequest, is_replication),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "caller",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__IntroduceRequest, caller),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__introduce_request__field_indices_by_name[] = {
+  6,   /* field[6] = caller */
   3,   /* field[3] = challenge */
   0,   /* field[0] = cluster */
+  5,   /* field[5] = is_replication */
   1,   /* field[1] = node */
   2,   /* field[2] = process */
   4,   /* field[4] = proof */
@@ -830,7 +856,7 @@ static const unsigned kv__introduce_request__field_indices_by_name[] = {
 static const ProtobufCIntRange kv__introduce_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 5 }
+  { 0, 7 }
 };
 const ProtobufCMessageDescriptor kv__introduce_request__descriptor =
 {
@@ -840,7 +866,7 @@ const ProtobufCMessageDescriptor kv__introduce_request__descriptor =
   "Kv__IntroduceRequest",
   "kv",
   sizeof(Kv__IntroduceRequest),
-  5,
+  7,
   kv__introduce_request__field_descriptors,
   kv__introduce_request__field_indices_by_name,
   1,  kv__introduce_request__number_ranges,

@@ -5,7 +5,7 @@ package enum RunFailure: Error, Equatable {
     /// The commands are not a series of whole RESP arrays.
     case malformed
     case limit(ExceededLimit)
-    /// No script may start now. The Run can be retried.
+    /// No worker was available for a script. The Run can be retried.
     case scriptsBusy
 }
 
@@ -34,7 +34,7 @@ package final class Interpreter {
     }
 
     /// Executes the commands of a Run, and writes one reply for each. A Run that is not atomic ends early if it grows
-    /// large, or before a script that may not start yet.
+    /// large or has taken long, so that other callers get their turns.
     /// - Returns: the number of commands at the end that did not run.
     package func run(
         _ commands: Bytes,
@@ -48,23 +48,16 @@ package final class Interpreter {
         let start = reply.output.count
         let replyLimit = start + min(maxReplyBytes, .max - start)
         let usualLimit = start + min(maxReplyBytes / 4, Self.usualReplyBytes)
-        var (rest, executed, hasRunScript) = (commands, 0, false)
+        var (rest, executed, haveScriptsTakenLong) = (commands, 0, false)
         while !rest.isEmpty {
-            let mayEnd = !atomic && executed > 0
-            if mayEnd,
+            if !atomic, executed > 0,
                 executed == Self.maxCommands || reply.output.count >= usualLimit || budget.isLow || keyspace.isFull
+                    || haveScriptsTakenLong
             {
                 return try count(rest)
             }
             let arguments = try takeCommand(from: &rest)
             let info = CommandTable.find(name: arguments[0])
-            if info?.needsScriptWorker == true {
-                if !(atomic && hasRunScript), scripts?.isReady == false {
-                    guard mayEnd else { throw .scriptsBusy }
-                    return try 1 + count(rest)
-                }
-                hasRunScript = true
-            }
             do throws(RunFailure) {
                 try execute(info, arguments, in: keyspace, reply: reply, replyLimit: replyLimit)
             } catch {
@@ -73,6 +66,9 @@ package final class Interpreter {
                 reply.error("ERR \(limit.message)")
             }
             executed += 1
+            if info?.needsScriptWorker == true {
+                haveScriptsTakenLong = scripts?.nanosecondsInRun ?? 0 > WorkBudget.usualNanoseconds
+            }
             if reply.output.count > replyLimit { throw .limit(ExceededLimit(.reply)) }
         }
         return 0

@@ -32,11 +32,9 @@ package struct ScriptCall {
 
 /// Runs the Lua scripts of one event loop.
 package protocol ScriptRunner: AnyObject {
-    /// Whether a script may start now.
-    var isReady: Bool { get }
+    /// For how long the scripts of the current Run have held the event loop.
+    var nanosecondsInRun: UInt64 { get }
 
-    /// The event loop calls this at the start of each iteration.
-    func beginPass()
     /// The node calls this before each Run (a batch of commands), whose scripts share one time limit.
     func beginRun()
     /// Writes exactly one reply, unless it throws. A script that fails or is killed changes nothing in the keyspace.

@@ -6,6 +6,8 @@ package final class WorkBudget {
     static var hashSteps: Int { 16 }
     /// The cost of parsing or printing one floating-point number.
     static var floatSteps: Int { 64 }
+    /// The time after which a pipeline ends its Run.
+    static var usualNanoseconds: UInt64 { 2_000_000 }
     /// The estimated work between two readings of the clock. Most Runs end before the first.
     private static var stepsPerReading: Int { 4096 }
 
@@ -18,7 +20,7 @@ package final class WorkBudget {
     init(clocks: RunClocks = .stopped) { self.clocks = clocks }
 
     /// Whether the Run has done so much work that it should end before its next command, unless it is atomic.
-    var isLow: Bool { steps > 500_000 }
+    var isLow: Bool { steps > Int(Self.usualNanoseconds / 10) }
 
     package func reset() { (steps, nextReading, firstReading) = (0, Self.stepsPerReading, nil) }
 

@@ -16,7 +16,7 @@ internal import Synchronization
 /// Any function that sends or charges memory may close and free the connection. Callers must check its result, or not
 /// use the connection afterwards.
 ///
-/// A *pass* is one iteration of the event loop. A *turn* is a time slice for a long request, such as a scan. A
+/// A *pass* is one iteration of the event loop. A *turn* is the time that the `Scheduler` gives a connection. A
 /// *session* translates another protocol, such as gRPC or Redis. A *reserved slot* is a place within the connection
 /// limit that is kept for other nodes and operators.
 struct ClientSockets: ~Copyable {
@@ -30,12 +30,10 @@ struct ClientSockets: ~Copyable {
     let output = OutputBuffer(capacity: ClientSockets.bufferBytes)
     private(set) var clock = LoopClock()
     private(set) var events = ReadyEvents()
-    /// When `events` arrived.
-    private(set) var eventsCameAt = BusyTime.zero
     private(set) var table = ConnectionTable()
     private(set) var slots: ConnectionSlots
-    private(set) var turns = TurnQueue()
-    /// Requests at the start of the read buffer that have not been answered yet. It is empty between two passes.
+    var scheduler: Scheduler
+    /// Requests at the start of the read buffer that have not been answered yet. It is empty between two turns.
     private(set) var batch = CrossConnectionBatch()
     private(set) var nextDeadlineCheck = LoopTime.max
 
@@ -49,9 +47,8 @@ struct ClientSockets: ~Copyable {
         byteCount: ClientSockets.bufferBytes + CrossConnectionBatch.mostBytes,
         alignment: 64
     )
-    /// How many connections are not registered just for reading, because they have unsent output, are paused, or wait
-    /// for their turn.
-    private var waitingCount = 0
+    /// The bytes by which the TLS hello of another node differs from a client's.
+    private let nodeMark: [UInt8]
 
     init(
         configuration: ServerConfiguration,
@@ -59,7 +56,8 @@ struct ClientSockets: ~Copyable {
         gauges: ServerGauges,
         epoll: Epoll,
         budget: ConnectionBudget,
-        workspace: TLSWorkspace
+        workspace: TLSWorkspace,
+        nodeMark: [UInt8]
     ) {
         self.configuration = configuration
         self.logger = logger
@@ -67,7 +65,9 @@ struct ClientSockets: ~Copyable {
         self.epoll = epoll
         self.budget = budget
         self.workspace = workspace
+        self.nodeMark = nodeMark
         slots = ConnectionSlots(configuration, gauges)
+        scheduler = Scheduler(maxWaitMilliseconds: configuration.maxWaitMilliseconds)
     }
 
     deinit { input.deallocate() }
@@ -77,23 +77,78 @@ struct ClientSockets: ~Copyable {
     /// Waits for new events, and begins a pass of the loop.
     @inline(__always)
     mutating func poll(timeoutMilliseconds: Int) {
-        let busy = waitingCount > 0 ? clock.busyNow : nil
-        events.wait(on: epoll, timeoutMilliseconds: timeoutMilliseconds)
-        if let busy { clock.beginPass(after: busy) } else { clock.beginPass() }
-        eventsCameAt = clock.busy
+        events.wait(on: epoll, connectionCount: table.all.count, timeoutMilliseconds: timeoutMilliseconds)
+        clock.beginPass()
     }
 
-    /// Begins a pass for the events that the previous pass left over.
-    mutating func resumeEvents() { clock.beginPass() }
+    mutating func endEvents() { events.removeAll() }
 
-    mutating func nextTurn() -> Connection.Pointer? { turns.next() }
+    /// Keeps a connection's epoll events for its turn.
+    @inline(__always)
+    mutating func queue(_ connection: Connection.Pointer, events: UInt32) {
+        connection.pointee.events |= events
+        if connection.pointee.schedule.isQueued { return parkIfLate(connection) }
+        if connection.pointee.hasNodeMark == nil { checkNodeMark(connection) }
+        scheduler.request(turnFor: connection, now: clock.passStart)
+    }
+
+    /// Epoll reports a queued connection in every pass. For a long wait it is cheaper to switch that off and on again.
+    @inline(never)
+    private func parkIfLate(_ connection: Connection.Pointer) {
+        let waited = clock.passStart.milliseconds(since: connection.pointee.schedule.waitingSince)
+        guard waited >= LoadShedder.targetMilliseconds, !connection.pointee.isParked else { return }
+        connection.pointee.isParked = true
+        epoll.modify(connection.pointee.socket, events: Epoll.quiet, token: UInt64(UInt(bitPattern: connection)))
+    }
+
+    /// Returns the events that have waited for the connection's turn.
+    @inline(__always)
+    func takeEvents(of connection: Connection.Pointer) -> UInt32 {
+        if connection.pointee.isParked { register(connection) }
+        return exchange(&connection.pointee.events, with: 0)
+    }
+
+    private func register(_ connection: Connection.Pointer) {
+        connection.pointee.isParked = false
+        let token = UInt64(UInt(bitPattern: connection))
+        epoll.modify(connection.pointee.socket, events: connection.pointee.interest, token: token)
+    }
+
+    /// Lets another node's TLS handshake pass those of clients. The mark proves nothing: who copies it gains no more
+    /// than a share of the nodes' turns for a handshake.
+    @inline(never)
+    private mutating func checkNodeMark(_ connection: Connection.Pointer) {
+        connection.pointee.hasNodeMark = false
+        guard connection.pointee.tls != nil, connection.pointee.session == nil, !nodeMark.isEmpty else { return }
+        let count = recv(connection.pointee.socket, readBuffer.baseAddress, Self.anonymousBytes, Int32(MSG_PEEK))
+        guard count > 0, hasNodeMark(readBuffer[..<count]) else { return }
+        connection.pointee.hasNodeMark = true
+        scheduler.assign(connection, to: .caller(.nodes))
+    }
+
+    private func hasNodeMark(_ hello: Slice<UnsafeMutableRawBufferPointer>) -> Bool {
+        let first = nodeMark[0]
+        return hello.indices.contains { hello[$0] == first && hello[$0...].starts(with: nodeMark) }
+    }
+
+    /// Moves a connection to the queue of the caller that it has authenticated as. Call it at the end of its turn.
+    mutating func updateAccount(of connection: Connection.Pointer, _ handler: some RequestHandler) {
+        if connection.pointee.isAnonymous {
+            if connection.pointee.hasNodeMark != true { scheduler.assign(connection, to: nil) }
+        } else if let account = handler.account(of: connection.pointee.protocolState.number) {
+            connection.pointee.isOfNode = handler.isMember(connection: connection.pointee.protocolState.number)
+            scheduler.assign(connection, to: account)
+        }
+    }
 
     /// Queues a connection whose long response needs another turn.
     mutating func requeue(_ connection: Connection.Pointer) {
-        if chargeMemory(of: connection) { turns.append(connection) } else { endForMemory(connection) }
+        guard chargeMemory(of: connection) else { return endForMemory(connection) }
+        scheduler.request(turnFor: connection, now: clock.passStart)
     }
 
-    /// Registers the connection with epoll for the event that it needs next, and sets its deadline.
+    /// Queues the connection if it has work, and otherwise registers it with epoll for the event that it needs next.
+    /// Also sets its deadline.
     mutating func rearm(_ connection: Connection.Pointer) {
         if connection.pointee.hasEnded, connection.pointee.phase == .open,
             connection.pointee.protocolState.owedCount == 0
@@ -108,37 +163,29 @@ struct ClientSockets: ~Copyable {
             _ = chargeMemory(of: connection)
             setDeadline(of: connection, to: clock.passStart + configuration.lingerMilliseconds)
         }
-        let awaitsTurn = connection.pointee.awaitsTurn && !hasUnsent && connection.pointee.phase == .open
-        if awaitsTurn { turns.append(connection) } else { turns.remove(connection) }
-        let isPaused = connection.pointee.isPaused && !hasUnsent && connection.pointee.phase == .open
-        var wanted =
-            awaitsTurn || isPaused
-            ? Epoll.none
-            : hasUnsent || connection.pointee.hasWaitingFrames ? Epoll.writable : Epoll.readable
+        let isIdle = !hasUnsent && connection.pointee.phase == .open
+        let isPaused = isIdle && connection.pointee.isPaused
+        let hasWork = isIdle && (connection.pointee.awaitsTurn || connection.pointee.hasWaitingFrames && !isPaused)
+        if isPaused, connection.pointee.session == nil, connection.pointee.hasWaitingFrames {
+            connection.pointee.schedule.wasHeldBack = true
+        }
+        if hasWork { scheduler.request(turnFor: connection, now: clock.passStart) }
+        var wanted = hasWork || isPaused ? Epoll.none : hasUnsent ? Epoll.writable : Epoll.readable
         if let session = connection.pointee.session, wanted != Epoll.none {
-            let wantsInput = session.wantsInput(hasUnsentOutput: wanted == Epoll.writable)
+            let wantsInput = session.wantsInput(hasUnsentOutput: hasUnsent)
             wanted = wanted & Epoll.writable | (wantsInput ? Epoll.readable : 0)
         }
-        if wanted != connection.pointee.interest {
-            if connection.pointee.interest == Epoll.readable { waitingCount += 1 }
-            if wanted == Epoll.readable { waitingCount -= 1 }
-            connection.pointee.interest = wanted
-            let token = UInt64(UInt(bitPattern: connection))
-            epoll.modify(connection.pointee.socket, events: wanted, token: token)
-        }
+        if exchange(&connection.pointee.interest, with: wanted) != wanted { register(connection) }
         if connection.pointee.phase == .lingering || !connection.pointee.protocolState.isEstablished { return }
         if connection.pointee.trial != .none { return connection.pointee.advanceTrial() }
         if hasUnsent {
             // `sendOutput` and `sendBacklog` maintain the deadline.
         } else if connection.pointee.hasEnded {
             setDeadline(of: connection, to: clock.passStart + configuration.sendTimeoutMilliseconds)
-        } else if connection.pointee.input.isEmpty || awaitsTurn || isPaused {
+        } else if connection.pointee.input.isEmpty || hasWork || isPaused {
             connection.pointee.deadline = .zero
         } else {
-            let isStuckSending = connection.pointee.hasWaitingFrames
-            let stallTimeout =
-                isStuckSending ? configuration.sendTimeoutMilliseconds : configuration.frameTimeoutMilliseconds
-            extendDeadline(of: connection, for: 0, stallTimeout: stallTimeout)
+            extendDeadline(of: connection, for: 0, stallTimeout: configuration.frameTimeoutMilliseconds)
         }
     }
 
@@ -148,6 +195,7 @@ struct ClientSockets: ~Copyable {
     mutating func insert(_ connection: Connection.Pointer) {
         table.insert(connection)
         slots.insert(connection)
+        scheduler.assign(connection, to: nil)
         setDeadline(of: connection, to: connection.pointee.deadline)
         scheduleDeadlineCheck(at: connection.pointee.acceptedAt + configuration.trialMilliseconds)
     }
@@ -163,8 +211,8 @@ struct ClientSockets: ~Copyable {
         connection.pointee.input.clear()
         connection.pointee.longAnswer = nil
         connection.pointee.partialAnswer = nil
-        connection.pointee.debts = Debts()
-        turns.remove(connection)
+        connection.pointee.schedule.changeDebts { $0 = Debts() }
+        connection.pointee.awaitsTurn = false
         let session = connection.pointee.session
         connection.pointee.dropSession()
         _ = chargeMemory(of: connection)
@@ -187,8 +235,7 @@ struct ClientSockets: ~Copyable {
             gauges.anonymousCount.subtract(1, ordering: .relaxed)
             workspace.endHandshake(of: connection.pointee.protocolState.number)
         }
-        if connection.pointee.interest != Epoll.readable { waitingCount -= 1 }
-        turns.remove(connection)
+        scheduler.remove(connection)
         slots.remove(connection)
         events.discard(of: connection)
         table.remove(connection)
@@ -269,10 +316,7 @@ struct ClientSockets: ~Copyable {
             connection.pointee.tls == nil
             ? linux_receive(connection.pointee.socket, room.baseAddress, room.count)
             : receiveSecurely(connection, into: room, handler: handler)
-        if count > 0 {
-            connection.pointee.readAt = eventsCameAt
-            return count
-        }
+        if count > 0 { return count }
         if count == 0, let session = connection.pointee.session,
             session.finishAfterEndOfInput() || !connection.pointee.output.isEmpty
         {
@@ -320,11 +364,7 @@ struct ClientSockets: ~Copyable {
         deliverOutput(to: session)
         // While there is a backlog, the session keeps its output until the socket is writable again.
         if connection.pointee.output.isEmpty {
-            let wasIdle = !connection.pointee.hasSessionWork
             connection.pointee.hasSessionWork = session.write(to: output, limit: configuration.outputLimitBytes)
-            // The session generates a streaming call's next request itself. Reset the read time, or the request would
-            // seem to have been queued since the client last sent bytes, and might be shed.
-            if wasIdle, connection.pointee.hasSessionWork { connection.pointee.readAt = clock.busy }
             if session.isOver { connection.pointee.dropSession() }
             guard sendOutput(connection) else { return }
         }
@@ -378,8 +418,6 @@ struct ClientSockets: ~Copyable {
         let sent = transmit(bytes, connection)
         if sent > 0 {
             connection.pointee.output.consume(sent)
-            // Time spent waiting for a slow client must not count as queueing delay for load shedding.
-            if !connection.pointee.output.isEmpty { connection.pointee.readAt = clock.busy }
             _ = chargeMemory(of: connection)
             extendDeadline(of: connection, for: sent, stallTimeout: configuration.sendTimeoutMilliseconds)
         } else if sent < 0 && !Self.isTemporary(errno) {
@@ -479,7 +517,6 @@ struct ClientSockets: ~Copyable {
         let tls = connection.pointee.tls!
         let isNew = !tls.session.isEstablished
         let (socket, number) = (connection.pointee.socket, connection.pointee.protocolState.number)
-        if isNew && !workspace.mayStep(number) { return Self.wouldBlock }
         let buffer = tls.readBuffer(in: workspace, for: room.count)
         let count = linux_receive(socket, buffer.baseAddress, buffer.count)
         guard count > 0 else { return count }
@@ -509,7 +546,7 @@ struct ClientSockets: ~Copyable {
             if decrypted > 0 { return decrypted }
             return tls.session.isClosed ? 0 : Self.wouldBlock
         } catch {
-            if isNew { workspace.endStep(of: number) }
+            if isNew { workspace.endHandshake(of: number) }
             warn(of: error, connection)
             end(connection, saying: workspace.output.bytes)
             return Self.wouldBlock

@@ -53,19 +53,21 @@ struct Connection: ~Copyable {
     var input = ByteQueue()
     /// The total size of the incomplete frame at the start of `input`, or 0 if complete frames are waiting.
     var bytesNeeded = 0
-    /// When the socket was last read. Load shedding measures the requests' queueing delay from this time.
-    var readAt = BusyTime.zero
     var output = ByteQueue()
-    /// Whether the next request is a long one, such as a Scan, and must wait in the loop's `TurnQueue`.
+    var schedule: Schedule
+    /// The epoll events that wait for the connection's turn.
+    var events: UInt32 = 0
+    /// Whether epoll has been told to keep quiet about the connection until its turn.
+    var isParked = false
+    /// Whether the connection's TLS hello has the mark of the cluster's nodes. It is nil until that has been checked.
+    var hasNodeMark: Bool?
+    /// Whether the next request is a long one, such as a Scan, which gets turns of its own.
     var awaitsTurn = false
-    /// Whether the connection is in the loop's `TurnQueue`.
-    var isQueued = false
     /// The remaining work of a long request, such as a Scan, and the part of its response built so far.
     var longAnswer: (any LongAnswer)?
     var partialAnswer: OutputBuffer?
     /// Whether the peer has proved that it is another node of the cluster.
     var isOfNode = false
-    var debts = Debts()
     /// Whether the client has half-closed the connection, and still waits for responses.
     var hasEnded = false
     /// Whether the client has been sent GOAWAY because the server is shutting down.
@@ -89,6 +91,7 @@ struct Connection: ~Copyable {
     init(socket: Int32, number: UInt64, limit: RequestLimit, interest: UInt32, deadline: LoopTime) {
         self.socket = socket
         protocolState = ServerConnection(limit: limit, number: number)
+        schedule = Schedule(number: number)
         self.interest = interest
         self.deadline = deadline
     }
@@ -107,13 +110,10 @@ struct Connection: ~Copyable {
         return inputBytes + sessionBytes + output.usedBytes + (partialAnswer?.count ?? 0) + (tls?.heldBytes ?? 0)
     }
 
-    /// Whether reading is paused, because the client has half-closed or too many responses are pending. A single large
-    /// request does not pause it.
-    var isPaused: Bool {
-        hasEnded || debts.bytes >= ServerConfiguration.owedLimitBytes && debts.count > 1
-    }
+    /// Whether reading is paused, because the client has half-closed or too many responses are pending.
+    var isPaused: Bool { hasEnded || schedule.isHeldBack }
 
-    /// Whether complete requests, or work of the session, are waiting for the output to drain.
+    /// Whether complete requests, or work of the session, are waiting for the output to drain or for a turn.
     var hasWaitingFrames: Bool { bytesNeeded == 0 && !input.isEmpty || hasSessionWork }
 
     /// Stops handling requests. The connection is closed once its output has been sent.
@@ -134,7 +134,7 @@ struct Connection: ~Copyable {
     mutating func advanceTrial() {
         switch trial {
         // Do not advance while the request still waits to be handled, or once the connection is closing.
-        case _ where awaitsTurn || phase != .open: break
+        case _ where awaitsTurn || hasWaitingFrames || phase != .open: break
         case .none, .proved, .served, .guest: break
         case .begun: trial = .greeted
         case .greeted: trial = .served
@@ -143,29 +143,24 @@ struct Connection: ~Copyable {
 
     /// Records requests whose responses the handler will deliver later.
     /// - Parameter lateBytes: the size of the records that those requests keep in memory.
-    mutating func owe(
-        answers: Int,
-        to requests: UnsafeRawBufferPointer,
-        lateBytes: Int,
-        _ handler: some RequestHandler
-    ) {
+    mutating func owe(answers: Int, to requests: UnsafeRawBufferPointer, lateBytes: Int) {
         guard requests.count >= FrameHeader.byteCount else { return }
         let method = Method(rawValue: FrameHeader(reading: requests.baseAddress!).code)
-        // Never pause a replication stream: other responses depend on its Store requests.
-        if method == .store && handler.isMember(connection: protocolState.number) { return }
         owe(answers: answers, bytes: requests.count + lateBytes, beginningWith: method)
     }
 
     /// Counts pending responses towards `isPaused`, except for watches and locks, which may wait for a long time.
+    /// Another node is never paused: it has counted what it forwards, and other responses depend on its Stores.
     /// - Parameter bytes: the size of the requests, and of the records that they keep in memory.
     mutating func owe(answers: Int, bytes: Int, beginningWith method: Method? = nil) {
-        if method != .watch, method != .lock { debts.add(count: answers, bytes: bytes) }
+        if isOfNode || method == .watch || method == .lock { return }
+        schedule.changeDebts { $0.add(count: answers, bytes: bytes) }
     }
 
     /// Records that pending responses have been delivered.
     mutating func settleDebt(answers: Int) {
         protocolState.owedCount = max(0, protocolState.owedCount - answers)
-        debts.settle(count: answers)
+        schedule.changeDebts { $0.settle(count: answers) }
     }
 
     /// Whether the server requires a token, and this client has presented no valid one.

@@ -7,6 +7,8 @@ struct Epoll: Sendable {
 
     /// No interest in reading or writing. Errors and hang-ups are still reported.
     static let none: UInt32 = 0
+    /// Like `none`, but an error or a hang-up is reported only once.
+    static let quiet = EPOLLONESHOT.rawValue
     static let readable = EPOLLIN.rawValue
     static let writable = EPOLLOUT.rawValue
     /// The events for a failed or fully closed socket. They are reported even without being requested.

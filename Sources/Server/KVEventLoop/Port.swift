@@ -1,7 +1,7 @@
 package import KVCore
 package import KVWire
 
-/// A protocol other than ShardKV's own. It only translates: the loop does the accepting, TLS, limits, shedding and
+/// A protocol other than ShardKV's own. It only translates: the loop does the accepting, TLS, limits, scheduling and
 /// draining, and the handler checks the permissions and executes the requests.
 package protocol Port: Sendable {
     /// Whether the TLS handshake must negotiate HTTP/2 through ALPN.
@@ -29,9 +29,9 @@ package protocol PortSession: AnyObject {
     func finishAfterEndOfInput() -> Bool
 
     /// Fills `requests` with the next requests for the handler, after answering earlier ones that need no handler. It
-    /// yields none while the client has many unread responses.
+    /// yields none while the client has many unread responses, and stops answering by itself once `turn` is over.
     /// - Returns: the number of requests. They are valid until the next call of any other function.
-    func peekRequests(into requests: UnsafeMutableBufferPointer<RequestFrame>, now: MonotonicTime) -> Int
+    func peekRequests(into requests: UnsafeMutableBufferPointer<RequestFrame>, now: MonotonicTime, turn: Turn) -> Int
     /// Removes the first `count` peeked requests, which the handler has accepted.
     func removeRequests(_ count: Int)
     /// Returns and forgets the ids of the requests that the client cancelled after the handler had accepted them.

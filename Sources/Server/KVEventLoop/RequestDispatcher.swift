@@ -1,65 +1,108 @@
 internal import KVCore
 internal import KVWire
+internal import Synchronization
 
 /// Turns the bytes of an event loop's connections into calls of the `RequestHandler`, and routes the responses back.
 ///
-/// Short requests, such as Get and Set, are handled in batches as soon as they are read. Long ones, such as Scan, run
-/// in time slices called *turns*, one in each *pass* (iteration) of the loop. A response that is not ready when the
-/// handler returns, such as that of a replicated write, is *late*: it arrives through the loop's mailbox. Under
-/// overload, requests are shed here.
+/// A connection is read only when the `Scheduler` gives it a *turn*, unless it carries heartbeats or replication. Short
+/// requests, such as Get and Set, are then answered at once. Long ones, such as Scan, take many turns. A response that
+/// is not ready when the handler returns, such as that of a replicated write, is *late*: it arrives through the loop's
+/// mailbox.
 struct RequestDispatcher: ~Copyable {
     /// A frame longer than this is read directly into its connection's own buffer.
     private static let largeFrameBytes = 64 << 10
     /// An incomplete frame longer than this is not copied to the shared buffer and back with each read.
     private static let smallRestBytes = 4096
-    /// How many requests of a client that has not authenticated are handled in one pass.
-    private static let anonymousRequests = 8
     /// The initial capacity of the buffer for a long response.
     private static let partialBytes = 32 << 10
-    /// A turn runs one step of a long response, and one more per this many ready epoll events. Otherwise long responses
-    /// would starve under load, when passes take longer.
-    private static let eventsPerStep = 4
-    private static let maxExtraSteps = 15
+    /// The length of a long response's turns. They are short, because they go on for as long as the loop has no other
+    /// work, and a request that arrives meanwhile must wait.
+    private static let stepsNanoseconds: UInt64 = 50_000
 
     var sockets: ClientSockets
-    /// Whether the loop should end this pass, and leave the remaining events to the next. That is the case after about
-    /// a millisecond, or sooner if late responses are waiting.
-    private(set) var isOverdue = false
 
-    private let maxRequestsPerTurn: Int
     private let outputLimitBytes: Int
     private let frameTimeoutMilliseconds: UInt64
     private let mailbox: LoopMailbox
-    private var shedder: LoadShedder
-    /// When this pass read its first request, or `.zero` if it has not yet.
-    private var firstReadAt = MonotonicTime.zero
+    /// The turn of the connection that is being served.
+    private var turn = Turn.endless
 
     init(_ sockets: consuming ClientSockets, configuration: ServerConfiguration, mailbox: LoopMailbox) {
         self.sockets = sockets
         self.mailbox = mailbox
-        maxRequestsPerTurn = configuration.maxRequestsPerTurn
         outputLimitBytes = configuration.outputLimitBytes
         frameTimeoutMilliseconds = configuration.frameTimeoutMilliseconds
-        shedder = LoadShedder(maxWaitMilliseconds: configuration.maxWaitMilliseconds)
     }
 
-    mutating func beginPass() {
-        firstReadAt = .zero
-        isOverdue = false
+    // MARK: Turns
+
+    /// Handles an epoll event of another node's connection for heartbeats or replication.
+    mutating func handleUrgent(_ connection: Connection.Pointer, events: UInt32, handler: some RequestHandler) {
+        turn = .endless
+        connection.pointee.protocolState.shedding = .none
+        handle(connection, events: events, handler: handler)
     }
 
-    /// Handles one epoll event of a connection, with at most one read.
-    mutating func handle(_ connection: Connection.Pointer, events: UInt32, handler: some RequestHandler) {
+    /// Lets callers take turns, until none waits or the time is up.
+    /// - Parameter followsOtherWork: whether the loop has served other nodes since it polled.
+    /// - Returns: the time at which the round has ended.
+    mutating func runRound(until end: StopwatchTime, followsOtherWork: Bool, handler: some RequestHandler)
+        -> StopwatchTime
+    {
+        var now = followsOtherWork ? SteadyClock.stopwatch : sockets.clock.polledAt
+        // However long other nodes have taken, clients get one turn.
+        var (isFirst, followsOtherWork) = (true, followsOtherWork)
+        sockets.scheduler.beginRound()
+        while isFirst || now < end, sockets.scheduler.beginTurn(now: now, followsOtherWork: followsOtherWork) {
+            while let (connection, shedding) = sockets.scheduler.beginConnection(now: now) {
+                let refusals = Overload.count.load(ordering: .relaxed)
+                connection.pointee.protocolState.shedding = shedding
+                serve(connection, now: now, handler: handler)
+                // The turn's last request need not wait for others.
+                if !sockets.scheduler.mayGoOn { answerBatch(handler: handler) }
+                now = SteadyClock.stopwatch
+                let hasRefused = Overload.count.load(ordering: .relaxed) != refusals
+                sockets.scheduler.endConnection(now: now, hasRefused: hasRefused)
+            }
+            if sockets.batch.count > 0 {
+                answerBatch(handler: handler)
+                now = SteadyClock.stopwatch
+            }
+            sockets.scheduler.endTurn(now: now)
+            (isFirst, followsOtherWork) = (false, true)
+        }
+        return now
+    }
+
+    @inline(__always)
+    private mutating func serve(_ connection: Connection.Pointer, now: StopwatchTime, handler: some RequestHandler) {
+        let waited = LoopTime(now).milliseconds(since: connection.pointee.schedule.waitingSince)
+        if waited >= LoadShedder.targetMilliseconds { handler.loopWasBusy(milliseconds: waited) }
+        turn = sockets.scheduler.turn
+        let (batchCount, wasAnonymous) = (sockets.batch.count, connection.pointee.isAnonymous)
+        handle(connection, events: sockets.takeEvents(of: connection), handler: handler)
+        // A batch has no request that changes who the caller is.
+        guard sockets.scheduler.current != nil, wasAnonymous || sockets.batch.count <= batchCount else { return }
+        sockets.updateAccount(of: connection, handler)
+    }
+
+    /// Does a connection's work, with at most one read.
+    private mutating func handle(_ connection: Connection.Pointer, events: UInt32, handler: some RequestHandler) {
+        if connection.pointee.interest != Epoll.readable {
+            if events & Epoll.broken != 0 { return sockets.close(connection) }
+            if connection.pointee.awaitsTurn, connection.pointee.output.isEmpty, connection.pointee.phase == .open {
+                return advanceLongRequest(connection, handler: handler)
+            }
+            guard sockets.sendBacklog(connection) else { return }
+        }
         if let session = connection.pointee.session {
             handle(connection, session, events: events, handler: handler)
         } else if connection.pointee.interest != Epoll.readable {
-            if events & Epoll.broken != 0 { return sockets.close(connection) }
-            // The event is stale: the connection was paused or queued for a turn after epoll reported it.
-            if connection.pointee.interest == Epoll.none { return }
-            guard sockets.sendBacklog(connection) else { return }
             let isReady = connection.pointee.output.isEmpty && !connection.pointee.awaitsTurn
-            if isReady && connection.pointee.hasWaitingFrames { return handleWaiting(connection, handler: handler) }
-            sockets.rearm(connection)
+            guard isReady, connection.pointee.hasWaitingFrames, !connection.pointee.isPaused else {
+                return sockets.rearm(connection)
+            }
+            handleWaiting(connection, handler: handler)
         } else if connection.pointee.phase == .lingering {
             if sockets.receive(connection, into: sockets.readBuffer, handler: handler) != nil { return }
         } else if connection.pointee.isAnonymous && sockets.staysAnonymous(connection, handler) {
@@ -105,7 +148,6 @@ struct RequestDispatcher: ~Copyable {
 
     /// Reads into the connection's own buffer. That grows as bytes arrive, so a header alone cannot reserve much.
     private mutating func readLargeFrame(_ connection: Connection.Pointer, handler: some RequestHandler) {
-        connection.pointee.isOfNode = handler.isMember(connection: connection.pointee.protocolState.number)
         let needed = connection.pointee.bytesNeeded
         let held = connection.pointee.input.count
         let slack = connection.pointee.tls == nil ? 0 : TLSLayer.slackBytes
@@ -132,14 +174,6 @@ struct RequestDispatcher: ~Copyable {
         defer { sockets.clearBatch() }
         // The clock is read after the last request arrived, so the time is valid for all of them.
         let now = sockets.clock.now
-        let shedLimit = refusedTimeout(readAt: sockets.eventsCameAt, now: now)
-        if shedLimit > 0 && sockets.batch.requests.contains(where: { $0.hasTimeoutNoLonger(than: shedLimit) }) {
-            for index in 0..<sockets.batch.count {
-                let arrival = sockets.batch[index]
-                answerRead(arrival.bytes, of: arrival.connection, handler: handler)
-            }
-            return
-        }
         // `Unmanaged` avoids the retain and release of the buffer that the compiler would add, because the closure
         // mutates `self`.
         Unmanaged.passUnretained(sockets.output)._withUnsafeGuaranteedRef { output in
@@ -148,7 +182,7 @@ struct RequestDispatcher: ~Copyable {
                 if !connection.pointee.input.isEmpty { connection.pointee.input.clear() }
                 if output.count == 0 {
                     connection.pointee.protocolState.owedCount += 1
-                    connection.pointee.owe(answers: 1, to: sockets.batch[index].bytes, lateBytes: lateBytes, handler)
+                    connection.pointee.owe(answers: 1, to: sockets.batch[index].bytes, lateBytes: lateBytes)
                     return sockets.finish(connection)
                 }
                 sockets.finish(connection)
@@ -162,7 +196,7 @@ struct RequestDispatcher: ~Copyable {
         of connection: Connection.Pointer,
         handler: some RequestHandler
     ) {
-        let progress = answer(bytes, of: connection, requestLimit: maxRequestsPerTurn, handler: handler)
+        let progress = answer(bytes, of: connection, handler: handler)
         if progress.consumed < bytes.count {
             connection.pointee.input.replace(with: UnsafeRawBufferPointer(rebasing: bytes[progress.consumed...]))
             if progress.consumed > 0 { connection.pointee.beginFrame() }
@@ -174,10 +208,8 @@ struct RequestDispatcher: ~Copyable {
 
     /// Answers the complete frames in the connection's own buffer.
     private mutating func handleWaiting(_ connection: Connection.Pointer, handler: some RequestHandler) {
-        let isAnonymous = connection.pointee.isAnonymous
-        let limit = isAnonymous ? Self.anonymousRequests : maxRequestsPerTurn
-        let progress = answer(connection.pointee.input.bytes, of: connection, requestLimit: limit, handler: handler)
-        if isAnonymous { _ = sockets.staysAnonymous(connection, handler) }
+        let progress = answer(connection.pointee.input.bytes, of: connection, handler: handler)
+        if connection.pointee.isAnonymous { _ = sockets.staysAnonymous(connection, handler) }
         connection.pointee.input.consume(progress.consumed)
         if progress.consumed > 0 { connection.pointee.beginFrame() }
         sockets.finish(connection, progress)
@@ -186,19 +218,17 @@ struct RequestDispatcher: ~Copyable {
     private mutating func answer(
         _ bytes: UnsafeRawBufferPointer,
         of connection: Connection.Pointer,
-        requestLimit: Int,
         handler: some RequestHandler
     ) -> ServerConnection.Progress {
         // Read the clock after the bytes have arrived. With an earlier time, a request could see a key that had already
         // expired when the request was sent.
         let now = sockets.clock.now
-        connection.pointee.protocolState.refusedTimeout = refusedTimeout(readAt: connection.pointee.readAt, now: now)
         let owedCount = connection.pointee.protocolState.owedCount
         let progress = connection.pointee.protocolState.receive(
             bytes,
             handler: handler,
             now: now,
-            requestLimit: requestLimit,
+            turn: turn,
             outputLimit: outputLimitBytes,
             output: sockets.output
         )
@@ -206,25 +236,14 @@ struct RequestDispatcher: ~Copyable {
         if answers > 0 {
             let lateBytes = exchange(&connection.pointee.protocolState.lateBytes, with: 0)
             let requests = UnsafeRawBufferPointer(rebasing: bytes[..<progress.consumed])
-            connection.pointee.owe(answers: answers, to: requests, lateBytes: lateBytes, handler)
+            connection.pointee.owe(answers: answers, to: requests, lateBytes: lateBytes)
         }
         return progress
     }
 
-    /// Returns the shedding limit for the requests read at `readAt`: a request with a timeout up to this value is shed.
-    /// Also updates `isOverdue`. As a fast path, it returns 0 if no time has passed since the read.
-    private mutating func refusedTimeout(readAt: BusyTime, now: MonotonicTime) -> UInt32 {
-        if firstReadAt == .zero { firstReadAt = now }
-        if now == firstReadAt && readAt == sockets.clock.busy { return 0 }
-        // The clock counts whole milliseconds, so a difference of one may mean almost no time.
-        isOverdue = now.milliseconds(since: firstReadAt) >= (mailbox.hasLateAnswers ? 1 : 2)
-        let busy = sockets.clock.busyNow
-        return shedder.refusedTimeout(waited: busy.milliseconds(since: readAt), now: busy)
-    }
-
     // MARK: Connections of other protocols
 
-    /// Handles one epoll event of a connection whose bytes a `PortSession` translates.
+    /// Does the work of a connection whose bytes a `PortSession` translates.
     @inline(never)
     private mutating func handle(
         _ connection: Connection.Pointer,
@@ -232,11 +251,7 @@ struct RequestDispatcher: ~Copyable {
         events: UInt32,
         handler: some RequestHandler
     ) {
-        let interest = connection.pointee.interest
-        if interest != Epoll.readable {
-            if events & Epoll.broken != 0 { return sockets.close(connection) }
-            guard interest != Epoll.none, sockets.sendBacklog(connection) else { return }
-        }
+        let (interest, wasAnonymous) = (connection.pointee.interest, connection.pointee.isAnonymous)
         // A session that waits to write is read only if the socket is readable but not writable: sending comes first.
         if interest == Epoll.readable || interest & events == Epoll.readable {
             let room = connection.pointee.isAnonymous ? sockets.anonymousReadBuffer(of: connection) : sockets.readBuffer
@@ -247,7 +262,10 @@ struct RequestDispatcher: ~Copyable {
         if connection.pointee.trial != .none && !connection.pointee.isAnonymous {
             guard sockets.concludeTrial(connection) else { return }
         }
-        if connection.pointee.output.isEmpty { execute(connection, session, handler) }
+        // A request that has brought its token along waits for that token's turn.
+        if connection.pointee.output.isEmpty, connection.pointee.isAnonymous == wasAnonymous {
+            execute(connection, session, handler)
+        }
         if connection.pointee.isAnonymous { _ = sockets.staysAnonymous(connection, handler) }
         for id in session.takeCancelled() { handler.cancel(id, of: connection.pointee.protocolState.number) }
         sockets.finish(connection, session)
@@ -260,14 +278,15 @@ struct RequestDispatcher: ~Copyable {
         _ handler: some RequestHandler
     ) {
         let now = sockets.clock.now
-        let shedLimit = refusedTimeout(readAt: connection.pointee.readAt, now: now)
-        var requestsLeft = maxRequestsPerTurn
+        let (shedding, turn) = (connection.pointee.protocolState.shedding, turn)
         withUnsafeTemporaryAllocation(of: RequestFrame.self, capacity: ServerConnection.batchLimit) { requests in
-            while requestsLeft > 0 && !connection.pointee.isPaused && !connection.pointee.awaitsTurn {
-                let ready = requests[..<session.peekRequests(into: requests, now: now)]
+            while !connection.pointee.isPaused && !connection.pointee.awaitsTurn {
+                let ready = requests[..<session.peekRequests(into: requests, now: now, turn: turn)]
                 guard let first = ready.first else { return }
                 let count =
-                    ready.firstIndex { !$0.method.isShort || $0.hasTimeoutNoLonger(than: shedLimit) } ?? ready.count
+                    first.method.isSimple
+                    ? ready.firstIndex { !$0.method.isSimple || shedding.refuses($0) } ?? ready.count
+                    : first.method.isShort && !shedding.refuses(first) ? 1 : 0
                 var taken = 1
                 if count > 0 {
                     let batch = UnsafeBufferPointer(rebasing: requests[..<count])
@@ -279,7 +298,7 @@ struct RequestDispatcher: ~Copyable {
                         connection.pointee.protocolState.owedCount += answers
                         connection.pointee.owe(answers: answers, bytes: bytes, beginningWith: first.method)
                     }
-                } else if first.method.isShort {
+                } else if shedding.refuses(first) {
                     Overload.refuse(first.requestID, to: sockets.output)
                 } else {
                     connection.pointee.awaitsTurn = true
@@ -287,16 +306,15 @@ struct RequestDispatcher: ~Copyable {
                 }
                 session.removeRequests(taken)
                 sockets.deliverOutput(to: session)
-                requestsLeft -= taken
+                if turn.isOver { return }
             }
         }
     }
 
     // MARK: Long requests
 
-    /// Advances the long request of the connection that is next in line.
-    mutating func takeTurn(handler: some RequestHandler) {
-        guard let connection = sockets.nextTurn() else { return }
+    @inline(never)
+    private mutating func advanceLongRequest(_ connection: Connection.Pointer, handler: some RequestHandler) {
         let lateCount = handler.lateCount
         let isWhole =
             connection.pointee.longAnswer == nil
@@ -309,11 +327,7 @@ struct RequestDispatcher: ~Copyable {
         }
         if let session = connection.pointee.session { return sockets.finish(connection, session) }
         guard sockets.sendOutput(connection), sockets.sendBacklog(connection) else { return }
-        if connection.pointee.output.isEmpty && connection.pointee.hasWaitingFrames && !connection.pointee.isPaused {
-            handleWaiting(connection, handler: handler)
-        } else {
-            sockets.finish(connection)
-        }
+        sockets.finish(connection)
     }
 
     /// Starts the connection's next request. Returns false if its response needs further turns.
@@ -328,9 +342,6 @@ struct RequestDispatcher: ~Copyable {
 
     /// Starts the first request in the connection's buffer. Returns the remaining work, if there is any.
     private func begin(_ connection: Connection.Pointer, _ handler: some RequestHandler) -> (any LongAnswer)? {
-        // Shed the request if it has waited for its whole timeout, because its caller has given up.
-        let waited = sockets.clock.busyNow.milliseconds(since: connection.pointee.readAt)
-        connection.pointee.protocolState.refusedTimeout = UInt32(clamping: waited)
         let begun = connection.pointee.protocolState.begin(
             connection.pointee.input.bytes,
             handler: handler,
@@ -338,7 +349,6 @@ struct RequestDispatcher: ~Copyable {
             output: sockets.output
         )
         connection.pointee.input.consume(begun.consumed)
-        connection.pointee.isOfNode = handler.isMember(connection: connection.pointee.protocolState.number)
         if begun.method == .getStatus, connection.pointee.trial != .none {
             connection.pointee.trial = .guest
             connection.pointee.deadline = .zero
@@ -349,9 +359,8 @@ struct RequestDispatcher: ~Copyable {
     /// Starts the session's next request. Returns the remaining work, if there is any.
     private func begin(_ session: any PortSession, _ handler: some RequestHandler) -> (any LongAnswer)? {
         withUnsafeTemporaryAllocation(of: RequestFrame.self, capacity: 1) { requests in
-            guard session.peekRequests(into: requests, now: sockets.clock.now) == 1, !requests[0].method.isShort else {
-                return nil
-            }
+            let count = session.peekRequests(into: requests, now: sockets.clock.now, turn: turn)
+            guard count == 1, !requests[0].method.isShort else { return nil }
             defer { session.removeRequests(1) }
             return handler.begin(requests[0], now: sockets.clock.now, output: sockets.output)
         }
@@ -362,8 +371,8 @@ struct RequestDispatcher: ~Copyable {
         guard let answer = connection.pointee.longAnswer, let partial = connection.pointee.partialAnswer else {
             return true
         }
-        let steps = 0...min(sockets.events.count / Self.eventsPerStep, Self.maxExtraSteps)
-        guard steps.contains(where: { _ in answer.step(now: sockets.clock.now, output: partial) }) else { return false }
+        let steps = Turn(until: SteadyClock.stopwatch.later(byNanoseconds: Self.stepsNanoseconds))
+        while !answer.step(now: sockets.clock.now, output: partial) { if steps.isOver { return false } }
         connection.pointee.longAnswer = nil
         connection.pointee.partialAnswer = nil
         if let session = connection.pointee.session {

@@ -18,9 +18,7 @@ package struct ServerConfiguration: Sendable {
     /// The minimum transfer rate of a request or response. A slower connection is closed after
     /// `frameTimeoutMilliseconds` or `sendTimeoutMilliseconds`.
     package var leastBytesPerSecond = Self.defaultLeastBytesPerSecond
-    /// How many requests of a connection are answered before others have their turn.
-    package var maxRequestsPerTurn = 1024
-    /// The longest wait of a request in an overloaded server. After that it is shed. With 0, nothing is shed.
+    /// The longest wait of a request of an overloaded caller. After that it is shed. With 0, nothing is shed.
     package var maxWaitMilliseconds: UInt64 = 100
     /// The connection limit. If nil, it is derived from the limit on open files.
     package var maxConnections: Int?
@@ -43,8 +41,6 @@ package struct ServerConfiguration: Sendable {
 
     /// An incomplete frame up to this size is not charged to the memory budget.
     static let freeInputBytes = 4096
-    /// Reading from a connection pauses while its requests with pending responses take this many bytes.
-    static let owedLimitBytes = 16 << 20
 
     var connectionLimit: Int { maxConnections ?? OpenFileLimit.maxConnections }
     var reservedLimit: Int { reservedConnections ?? min(64, connectionLimit / 4) }

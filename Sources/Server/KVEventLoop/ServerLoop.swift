@@ -8,9 +8,9 @@ internal import Synchronization
 /// One event loop of the server, on its own thread. This type only schedules the work, and delegates it to its
 /// components.
 ///
-/// An iteration of the loop is called a *pass*. It waits for epoll events, has the `RequestDispatcher` handle each, and
-/// advances one long request, such as a scan. Then it flushes the requests for other nodes (`LoopDialer`) and the
-/// responses that have become ready, and runs the timers that are due.
+/// An iteration of the loop is called a *pass*. It waits for epoll events, handles those of heartbeats and replication
+/// at once, and queues the others. Then callers take turns for about 2 ms (`Scheduler`). Finally it flushes the
+/// requests for other nodes (`LoopDialer`) and the responses that have become ready, and runs the timers that are due.
 struct ServerLoop: ~Copyable {
     /// While several connections are busy, a pass polls again up to this many times before it ends, so that their
     /// writes share one message to each replica.
@@ -27,6 +27,8 @@ struct ServerLoop: ~Copyable {
     private let reaper: ConnectionReaper
     /// Only the first loop accepts connections.
     private var acceptor: Acceptor?
+    /// The listeners at which connections wait. They are accepted after the round, because they may displace others.
+    private var readyListeners: [Int] = []
     private var drain = LoopDrain()
     private var passEndedAt = MonotonicTime.zero
     /// The answer to health checks that was last passed to the connections of other protocols (`PortSession`).
@@ -52,7 +54,8 @@ struct ServerLoop: ~Copyable {
             gauges: gauges,
             epoll: mailbox.epoll,
             budget: ConnectionBudget(gauges, otherLoops: loops.filter { $0 !== mailbox }),
-            workspace: workspace
+            workspace: workspace,
+            nodeMark: Array(dialer.options.mark.utf8)
         )
         dispatcher = RequestDispatcher(sockets, configuration: configuration, mailbox: mailbox)
         reaper = ConnectionReaper(configuration, gauges)
@@ -63,50 +66,37 @@ struct ServerLoop: ~Copyable {
 
     // These are inlined, because a call would copy the loop.
     @inline(__always) private var clock: LoopClock { dispatcher.sockets.clock }
-    @inline(__always) private var eventCount: Int { dispatcher.sockets.events.count }
-    @inline(__always) private var hasTurns: Bool { !dispatcher.sockets.turns.isEmpty }
+    @inline(__always) private var hasTurns: Bool { !dispatcher.sockets.scheduler.isEmpty }
 
     /// Runs until the server stops.
     mutating func run(handler: some RequestHandler) {
         var nextMaintenance = LoopTime.zero
         var pause = 0
-        var nextEvent = 0
+        var roundEnd = StopwatchTime.zero
         var extraPolls = 0
         var accessRevision = handler.accessRevision
 
         while true {
             let lastPassStart = clock.passStart
-            if nextEvent == eventCount {
-                dispatcher.sockets.poll(timeoutMilliseconds: min(pause, waitMilliseconds(nextMaintenance)))
-                nextEvent = 0
-                handler.beginPass()
-            } else {
-                dispatcher.sockets.resumeEvents()
-            }
+            dispatcher.sockets.poll(timeoutMilliseconds: min(pause, waitMilliseconds(nextMaintenance)))
+            handler.beginPass()
             if case let gap = clock.passStart.milliseconds(since: lastPassStart), gap >= LoadShedder.targetMilliseconds
             {
                 // Report the gap as busy time, unless the loop slept between the two passes.
-                let hasSlept = extraPolls == 0 && nextEvent == 0 && clock.now > passEndedAt + 1
+                let hasSlept = extraPolls == 0 && clock.now > passEndedAt + 1
                 if !hasSlept { handler.loopWasBusy(milliseconds: gap) }
             }
-            dispatcher.beginPass()
             if mailbox.hasHandovers { takeHandovers(handler) }
             if gauges.isStopping.load(ordering: .acquiring) { return closeAll() }
-            while nextEvent < eventCount && !dispatcher.isOverdue {
-                let event = dispatcher.sockets.events[nextEvent]
-                nextEvent += 1
-                if Int64(bitPattern: event.data.u64) > LoopMailbox.lastToken {
-                    let connection = Connection.Pointer(bitPattern: UInt(event.data.u64))!
-                    dispatcher.handle(connection, events: event.events, handler: handler)
-                } else {
-                    // Accepting may close a connection, and none must be freed while its request is in the batch.
-                    dispatcher.answerBatch(handler: handler)
-                    handle(token: event.data.u64, events: event.events)
-                }
+            if extraPolls == 0 { roundEnd = clock.polledAt.later(byNanoseconds: Scheduler.roundNanoseconds) }
+            let eventCount = dispatcher.sockets.events.count
+            let hasServedNodes = handleEvents(handler)
+            var now = clock.polledAt
+            if hasTurns {
+                now = dispatcher.runRound(until: roundEnd, followsOtherWork: hasServedNodes, handler: handler)
             }
-            dispatcher.answerBatch(handler: handler)
-            if hasTurns { dispatcher.takeTurn(handler: handler) }
-            if eventCount > 1, extraPolls < Self.extraPollsMax, !dispatcher.isOverdue, !hasTurns {
+            while let index = readyListeners.popLast() { acceptor?.accept(at: index, &dispatcher.sockets) }
+            if eventCount > 1, extraPolls < Self.extraPollsMax, now < roundEnd, !hasTurns {
                 (extraPolls, pause) = (extraPolls + 1, 0)
                 continue
             }
@@ -119,7 +109,7 @@ struct ServerLoop: ~Copyable {
             if clock.passStart >= nextMaintenance {
                 // Under load, run maintenance at most once a millisecond. An idle loop runs it without a pause.
                 nextMaintenance =
-                    clock.passStart + UInt64(max(eventCount > 0 ? 1 : 0, handler.maintain(now: clock.now)))
+                    clock.passStart + UInt64(max(eventCount > 0 || hasTurns ? 1 : 0, handler.maintain(now: clock.now)))
                 pause = endPass(handler)
                 if exchange(&accessRevision, with: handler.accessRevision) != accessRevision {
                     reaper.findRevoked(in: &dispatcher.sockets, handler)
@@ -127,6 +117,32 @@ struct ServerLoop: ~Copyable {
             }
             if clock.passStart >= dispatcher.sockets.nextDeadlineCheck { checkDeadlines(handler) }
         }
+    }
+
+    /// Handles the events of other nodes, and queues those of clients.
+    /// - Returns: whether it has done more than queue.
+    @inline(__always)
+    private mutating func handleEvents(_ handler: some RequestHandler) -> Bool {
+        var hasWorked = false
+        for index in 0..<dispatcher.sockets.events.count {
+            let event = dispatcher.sockets.events[index]
+            if Int64(bitPattern: event.data.u64) > LoopMailbox.lastToken {
+                let connection = Connection.Pointer(bitPattern: UInt(event.data.u64))!
+                guard connection.pointee.schedule.isUrgent, !connection.pointee.schedule.isQueued else {
+                    dispatcher.sockets.queue(connection, events: event.events)
+                    continue
+                }
+                dispatcher.handleUrgent(connection, events: event.events, handler: handler)
+            } else {
+                // This may close a connection, and none must be freed while its request is in the batch.
+                dispatcher.answerBatch(handler: handler)
+                handle(token: event.data.u64, events: event.events)
+            }
+            hasWorked = true
+        }
+        dispatcher.sockets.endEvents()
+        dispatcher.answerBatch(handler: handler)
+        return hasWorked
     }
 
     /// Lets the handler finish the pass, and sends its output to other nodes and to clients. The mailbox's eventfd has
@@ -148,8 +164,7 @@ struct ServerLoop: ~Copyable {
     private mutating func handle(token: UInt64, events: UInt32) {
         switch token {
         case LoopDialer.tokenBit...: dialer.handle(token: token, events: events)
-        case LoopMailbox.firstListenerToken...:
-            acceptor?.accept(at: Int(token - LoopMailbox.firstListenerToken), &dispatcher.sockets)
+        case LoopMailbox.firstListenerToken...: readyListeners.append(Int(token - LoopMailbox.firstListenerToken))
         default:
             mailbox.clearWakeup()
             dispatcher.sockets.giveMemory()

@@ -1,14 +1,10 @@
 internal import KVCore
 internal import KVSecurity
 
-/// The TLS buffers that all connections of an event loop share, and the loop's CPU and memory limits for handshakes.
+/// The TLS buffers that all connections of an event loop share, and the loop's memory limit for handshakes.
 ///
 /// A handshake *step* is the processing of the bytes of one read from a client whose handshake is unfinished.
 final class TLSWorkspace {
-    /// A handshake in progress may continue this much earlier than a new one may start, which gives it priority.
-    private static let headStartNanoseconds: UInt64 = 1_000_000
-    /// The most time that is charged for one handshake step. A longer one means that the thread was preempted.
-    private static let longestStepNanoseconds: UInt64 = 50_000_000
     /// The minimum memory limit for unfinished handshakes. It suffices for a thousand clients at once.
     private static let leastHandshakeBytes = 64 << 20
     private static let warningMilliseconds: UInt64 = 60_000
@@ -17,9 +13,6 @@ final class TLSWorkspace {
     let input = UnsafeMutableRawBufferPointer.allocate(byteCount: TLSLayer.maxReadBytes, alignment: 64)
     /// The buffer for outgoing ciphertext.
     let output = CipherBuffer()
-    /// When the last handshake step began, and the earliest time for the next one.
-    private var stepBegan = StopwatchTime.zero
-    private var nextStep = StopwatchTime.zero
     private let maxHandshakeBytes: Int
     /// The memory of unfinished handshakes, by their connections, and its sum.
     private var handshakes: [UInt64: Int] = [:]
@@ -35,17 +28,10 @@ final class TLSWorkspace {
 
     deinit { input.deallocate() }
 
-    /// Whether the CPU limit allows a handshake step now. Handshakes take two thirds of the loop's time at most. They
-    /// are timed, not counted, because some key exchanges take twenty times as long as others.
-    func mayStep(_ connection: UInt64, at now: StopwatchTime = SteadyClock.stopwatch) -> Bool {
-        stepBegan = now
-        return now.later(byNanoseconds: handshakes[connection] == nil ? 0 : Self.headStartNanoseconds) >= nextStep
-    }
-
-    /// Charges the time and the memory of a handshake step.
+    /// Charges the memory of a handshake step.
     /// - Returns: the connections with the oldest handshakes, which must be closed to stay within the memory limit.
     func didStep(_ connection: UInt64, of session: borrowing TLSSession) -> [UInt64] {
-        endStep(of: connection)
+        endHandshake(of: connection)
         if session.isEstablished { return [] }
         var ended: [UInt64] = []
         while handshakeBytes + session.handshakeBytes > maxHandshakeBytes, let oldest = handshakes.keys.min() {
@@ -55,13 +41,6 @@ final class TLSWorkspace {
         handshakes[connection] = session.handshakeBytes
         handshakeBytes += session.handshakeBytes
         return ended
-    }
-
-    /// Charges the time of a handshake step, and releases the handshake's memory charge.
-    func endStep(of connection: UInt64, at now: StopwatchTime = SteadyClock.stopwatch) {
-        let duration = min(now.nanoseconds(since: stepBegan), Self.longestStepNanoseconds)
-        nextStep = max(nextStep, stepBegan).later(byNanoseconds: duration * 3 / 2)
-        endHandshake(of: connection)
     }
 
     /// Releases the memory charge of a connection's handshake.

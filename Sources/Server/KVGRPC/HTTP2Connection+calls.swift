@@ -4,7 +4,7 @@ internal import KVWire
 
 /// Translates gRPC calls into native requests for the node's handler, and the handler's RESPONSE frames back into gRPC.
 extension HTTP2Connection {
-    func peekRequests(into requests: UnsafeMutableBufferPointer<RequestFrame>, now: MonotonicTime) -> Int {
+    func peekRequests(into requests: UnsafeMutableBufferPointer<RequestFrame>, now: MonotonicTime, turn: Turn) -> Int {
         var count = 0
         while count < requests.count && count < ready.count && outputBytes < limits.outputBytes {
             let call = ready[count]
@@ -17,13 +17,13 @@ extension HTTP2Connection {
                 break
             } else if call.ending == nil, call.isNextMessageCompressed, call.nextMessage != nil {
                 // Decompress only the call at the head of the queue, so that a connection holds one decompressed
-                // message at a time. After a large message, or a failure that may have taken as long, yield to other
-                // connections.
+                // message at a time.
                 inflateNextMessage(of: call)
-                if call.ending != nil || call.input.count > Self.smallInflatedBytes { break }
+                if turn.isOver { break }
             } else {
                 ready.removeFirst().isReady = false
                 answer(call)
+                if turn.isOver { break }
             }
         }
         return count

@@ -4,10 +4,6 @@ internal import KVWire
 
 /// Requests may be compressed with gzip. Answers never are.
 extension HTTP2Connection {
-    /// A connection may decompress many messages of up to this size in a row. After a larger one, it yields to other
-    /// connections.
-    static let smallInflatedBytes = 16 << 10
-
     /// Decompresses a call's next message in place, or fails the call. The message must have arrived completely.
     func inflateNextMessage(of call: Call) {
         guard let message = call.nextMessage, let endpoint = call.endpoint else { return }

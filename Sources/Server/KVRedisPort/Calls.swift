@@ -1,5 +1,3 @@
-internal import KVCore
-internal import KVEventLoop
 internal import KVRedis
 internal import KVWire
 
@@ -22,8 +20,6 @@ final class Calls {
         let method: Method
         let payload: [UInt8]
         let purpose: Purpose
-        /// The time until which the call is retried if the node refuses it as overloaded.
-        let deadline: MonotonicTime
         let completion: (Result<Bytes, RPCError>) -> Void
 
         var heldBytes: Int { 512 + 2 * payload.count }
@@ -54,22 +50,10 @@ final class Calls {
         isDelayed: Bool = false,
         _ completion: @escaping (Result<Request.Response, RPCError>) -> Void
     ) -> UInt32 {
-        send(Request.method, request.encoded(), for: purpose, isDelayed: isDelayed) { result in
+        repeat { lastID &+= 1 } while lastID == Pipeline.requestID || calls[lastID] != nil
+        let call = Call(method: Request.method, payload: request.encoded(), purpose: purpose) { result in
             completion(Result { () throws(RPCError) in try Request.Response(decoding: result.get()) })
         }
-    }
-
-    @discardableResult
-    func send(
-        _ method: Method,
-        _ payload: [UInt8],
-        for purpose: Purpose,
-        isDelayed: Bool,
-        _ completion: @escaping (Result<Bytes, RPCError>) -> Void
-    ) -> UInt32 {
-        repeat { lastID &+= 1 } while lastID == Pipeline.requestID || calls[lastID] != nil
-        let deadline = SteadyClock().now + UInt64(Self.timeoutMilliseconds)
-        let call = Call(method: method, payload: payload, purpose: purpose, deadline: deadline, completion: completion)
         calls[lastID] = call
         heldBytes += call.heldBytes
         if purpose != .subscription { blockingCount += 1 }
@@ -102,11 +86,6 @@ final class Calls {
 
     func complete(_ id: UInt32, with result: Result<Bytes, RPCError>) {
         guard let call = calls[id] else { return }
-        // Retry a call that the node refused as overloaded, because Redis clients do not back off and retry by
-        // themselves.
-        if case .failure(let error) = result, error.reason == .overloaded, SteadyClock().now < call.deadline {
-            return delayed.append(id)
-        }
         remove(id)
         call.completion(result)
     }

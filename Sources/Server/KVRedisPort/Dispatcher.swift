@@ -4,9 +4,6 @@ internal import KVWire
 /// Executes the commands that `Pipeline`, the fast path, cannot batch. It also rejects commands that are not allowed
 /// before authentication, inside MULTI, or while subscribed.
 final class Dispatcher {
-    /// The size from which copying the words of a command or transaction takes about a millisecond.
-    private static var largeWordCount: Int { 4096 }
-
     let subscriptions: Subscriptions
     private let client: Client
     private let transaction: Transaction
@@ -23,11 +20,6 @@ final class Dispatcher {
     /// Whether the client is subscribed in RESP2. That protocol cannot tell replies from published messages, so only a
     /// few commands are then allowed.
     private var isSubscriber: Bool { !subscriptions.isEmpty && !client.resp3 }
-
-    /// Whether the command has enough words to hold the event loop noticeably. EXEC has those of its queue.
-    func isLarge(_ info: CommandInfo?, _ arguments: Arguments) -> Bool {
-        arguments.count + (info?.session == .exec ? transaction.wordCount : 0) >= Self.largeWordCount
-    }
 
     /// Replies to a command, or starts the requests to the node whose completions will reply.
     /// - Parameter info: nil if the command is unknown.

@@ -39,10 +39,10 @@ final class Pipeline {
     func markTaken() { isReady = false }
 
     /// Begins a Run with the queue's first command, and as many of the following commands as fit into the same batch.
-    /// - Returns: the number of commands in the batch, or 0 if the first command needs the slow path.
-    func begin(with info: CommandInfo, _ arguments: Arguments, length: Int, maxRequestBytes: Int) -> Int {
+    /// - Returns: false if the first command needs the slow path.
+    func begin(with info: CommandInfo, _ arguments: Arguments, length: Int, maxRequestBytes: Int) -> Bool {
         let isSharded = client.port.layouts.isSharded(client.database)
-        guard let partition = partition(of: info, arguments, isSharded: isSharded) else { return 0 }
+        guard let partition = partition(of: info, arguments, isSharded: isSharded) else { return false }
         var batch = Batch(bytes: length, writes: info.writes)
         while isolatedCount == 0, batch.count < Self.maxCommands, let next = client.queue.command(at: batch.bytes),
             batch.bytes + next.length <= min(Self.maxBytes, maxRequestBytes),
@@ -54,7 +54,7 @@ final class Pipeline {
         if isolatedCount > 0 { isolatedCount -= 1 }
         pack(batch, partition: partition)
         (self.batch, isReady) = (batch, true)
-        return batch.count
+        return true
     }
 
     /// Returns the value of `RunRequest.partition`, or nil if the command needs the slow path.
@@ -82,11 +82,6 @@ final class Pipeline {
     // MARK: Responses
 
     func complete(with result: Result<Bytes, RPCError>) {
-        guard case .failure(let error) = result, error.reason == .overloaded else { return finish(with: result) }
-        client.calls.send(.run, Array(request.bytes), for: .command, isDelayed: true, finish)
-    }
-
-    private func finish(with result: Result<Bytes, RPCError>) {
         guard let batch = batch.take() else { return }
         request.clear()
         switch result {

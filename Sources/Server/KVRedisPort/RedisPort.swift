@@ -9,7 +9,6 @@ package struct RedisPort: Port {
     let discovery: Discovery
     let layouts = DatabaseLayouts()
     let scripts = ScriptCache()
-    let largeCommands = LargeCommandPacer()
     /// Called when the port itself refuses a command because of a limit that Redis lacks.
     let onLimit: @Sendable (ExceededLimit.Kind) -> Void
 

@@ -6,7 +6,6 @@ internal import KVWire
 /// One connection of the Redis port, without I/O. It decides when the next command may run, and applies the limits.
 /// Data commands go to its `Pipeline`, and all others to its `Dispatcher`.
 final class RedisSession: PortSession {
-    private static var maxTurnMilliseconds: UInt64 { 5 }
     private static var maxAnonymousBytes: Int { 2048 }
     /// Reading pauses while this many bytes are queued behind a command that is under way.
     private static var maxBacklogBytes: Int { 1 << 20 }
@@ -18,7 +17,6 @@ final class RedisSession: PortSession {
     private let pipeline: Pipeline
     private let dispatcher: Dispatcher
     private let configuration: ServerConfiguration
-    @exclusivity(unchecked) private var commandsInTurn = 0
     /// Whether no more commands are accepted, because the client has half-closed or the server is shutting down.
     @exclusivity(unchecked) private var hasInputEnded = false
     @exclusivity(unchecked) private var hasMoved = false
@@ -52,16 +50,14 @@ final class RedisSession: PortSession {
         return client.queue.count < Self.maxBacklogBytes || !isBusy
     }
 
-    func peekRequests(into requests: UnsafeMutableBufferPointer<RequestFrame>, now: MonotonicTime) -> Int {
+    func peekRequests(into requests: UnsafeMutableBufferPointer<RequestFrame>, now: MonotonicTime, turn: Turn) -> Int {
+        var isFirst = true
         while !client.isClosing, client.replies.count < configuration.outputLimitBytes {
             if let request = pipeline.isReady ? pipeline.frame : client.calls.peek(connection: client.number) {
                 requests.initializeElement(at: 0, to: request)
                 return 1
             }
-            guard canBeginCommand, commandsInTurn < configuration.maxRequestsPerTurn else { break }
-            // End the turn after a time limit, so that slow commands do not delay the event loop's other connections
-            // and heartbeats.
-            if commandsInTurn > 0, SteadyClock().now > now + Self.maxTurnMilliseconds { break }
+            guard canBeginCommand, exchange(&isFirst, with: false) || !turn.isOver else { break }
             beginCommand()
         }
         return 0
@@ -79,19 +75,13 @@ final class RedisSession: PortSession {
         case .complete(let arguments, let length):
             stall = nil
             let info = arguments.first.flatMap(CommandTable.find)
-            if let info, dispatcher.allowsFastPath {
-                let count = pipeline.begin(with: info, arguments, length: length, maxRequestBytes: limit)
-                if count > 0 { return commandsInTurn += count }
+            if let info, dispatcher.allowsFastPath,
+                pipeline.begin(with: info, arguments, length: length, maxRequestBytes: limit)
+            {
+                return
             }
-            if dispatcher.isLarge(info, arguments) {
-                // A command that must wait ends the connection's turn, and stays in the queue for the next one.
-                let hasRun = client.port.largeCommands.run { dispatcher.dispatch(info, arguments) }
-                guard hasRun else { return commandsInTurn = configuration.maxRequestsPerTurn }
-            } else if !arguments.isEmpty {
-                dispatcher.dispatch(info, arguments)
-            }
+            if !arguments.isEmpty { dispatcher.dispatch(info, arguments) }
             client.queue.removeFirst(bytes: length)
-            commandsInTurn += 1
         }
     }
 
@@ -116,7 +106,6 @@ final class RedisSession: PortSession {
     func write(to output: OutputBuffer, limit: Int) -> Bool {
         if receivedBytes > 0 { output.append(client.replies.bytes) }
         client.replies.clear()
-        commandsInTurn = 0
         if !isBusy { client.collectedBytes = 0 }
         return canBeginCommand || pipeline.isReady || client.calls.hasReady
     }

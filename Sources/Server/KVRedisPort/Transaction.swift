@@ -34,14 +34,12 @@ final class Transaction {
     private var encodedBytes = 0
     @exclusivity(unchecked) private(set) var isOpen = false
     @exclusivity(unchecked) private(set) var heldBytes = 0
-    /// The number of words in the queued commands and in those of WATCH.
-    @exclusivity(unchecked) private(set) var wordCount = 0
 
     init(_ client: Client) { self.client = client }
 
     func reset() {
         (isOpen, queue, watches) = (false, Queue(database: 0), Watches())
-        (heldBytes, encodedBytes, wordCount) = (0, 0, 0)
+        (heldBytes, encodedBytes) = (0, 0)
     }
 
     private func charge(_ command: Command) throws(ErrorReply) {
@@ -56,7 +54,6 @@ final class Transaction {
             )
         }
         (heldBytes, encodedBytes) = (heldBytes + command.heldBytes, encoded + extra)
-        wordCount += command.words.count
     }
 
     // MARK: WATCH

@@ -5,7 +5,7 @@ import KVCore
 import KVRedis
 import Synchronization
 
-/// Starts and reaps a server's script workers on a thread of its own, so that no event loop waits for either.
+/// Starts and reaps a server's script workers on a thread of its own, so that an event loop rarely waits for one.
 ///
 /// The thread starts when an event loop first asks for a worker. From then on, it keeps one spare worker ready.
 package final class ScriptSupervisor: Sendable {
@@ -71,8 +71,17 @@ package final class ScriptSupervisor: Sendable {
 
     package var statistics: Statistics { state.withLock { $0.statistics } }
 
-    /// Returns the spare worker, and starts a new spare. Returns nil if no worker is ready yet.
-    func take() throws(StartFailure) -> Worker? {
+    /// Returns the spare worker, and starts a new spare. Returns nil if no worker is ready within that time.
+    func take(waitingNanoseconds: UInt64) throws(StartFailure) -> Worker? {
+        let end = StopwatchTime(of: CLOCK_MONOTONIC).later(byNanoseconds: waitingNanoseconds)
+        while true {
+            if let worker = try take() { return worker }
+            guard StopwatchTime(of: CLOCK_MONOTONIC) < end else { return nil }
+            usleep(1000)
+        }
+    }
+
+    private func take() throws(StartFailure) -> Worker? {
         defer { work.signal() }
         return try state.withLock { state throws(StartFailure) in
             if !state.hasThread { try startThread() }

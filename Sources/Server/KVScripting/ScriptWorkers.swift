@@ -4,24 +4,20 @@ package import KVRedis
 
 /// Runs the scripts of one event loop in a worker process, and replaces a worker that exceeds a limit.
 ///
-/// The loop blocks while a script runs. A *pass* is one iteration of the loop, and a *Run* is one request with a batch
-/// of Redis commands.
+/// The loop blocks while a script runs, and its scheduler charges that time to the script's caller. A *Run* is one
+/// request with a batch of Redis commands.
 package final class ScriptWorkers: ScriptRunner {
     /// How long the scripts of one Run may block the loop. It is a tenth of the default read lease, so that the
     /// heartbeats that renew the lease are not held up for too long.
     private static var runNanoseconds: UInt64 { 100_000_000 }
-    /// Once a pass has spent this long on scripts, it starts no more of them, so that heartbeats are not delayed.
-    private static var passNanoseconds: UInt64 { 20_000_000 }
+    /// How long the loop waits for a worker that is still starting. The Run is then retried.
+    private static var startNanoseconds: UInt64 { 50_000_000 }
     /// A worker that misses the deadline with less CPU time than this was held up by the machine, not by its script.
     private static var starvedNanoseconds: UInt64 { 20_000_000 }
 
     private let supervisor: ScriptSupervisor
     private var worker: ScriptSupervisor.Worker?
-    private var spentInPass: UInt64 = 0
-    /// No script starts before this time. A slow Run is followed by an equally long pause, so that the loop can answer
-    /// other nodes before they consider this one unresponsive.
-    private var restsUntil = StopwatchTime.zero
-    private var spentInRun: UInt64 = 0
+    package private(set) var nanosecondsInRun: UInt64 = 0
     private var cpuTimeBeforeRun: StopwatchTime?
     private var cpuSample = (at: StopwatchTime.zero, time: StopwatchTime.zero)
     /// The last script that timed out for lack of CPU, and the total CPU time of its attempts. Such a script may be
@@ -30,15 +26,7 @@ package final class ScriptWorkers: ScriptRunner {
 
     package init(_ supervisor: ScriptSupervisor) { self.supervisor = supervisor }
 
-    /// Whether a script may start now. It is also true if starting a worker has failed, so that the script gets that
-    /// error instead of waiting.
-    package var isReady: Bool {
-        guard StopwatchTime(of: CLOCK_MONOTONIC) >= restsUntil else { return false }
-        do { return try spentInPass < Self.passNanoseconds && currentWorker() != nil } catch { return true }
-    }
-
-    package func beginPass() { spentInPass = 0 }
-    package func beginRun() { (spentInRun, cpuTimeBeforeRun) = (0, nil) }
+    package func beginRun() { (nanosecondsInRun, cpuTimeBeforeRun) = (0, nil) }
 
     package func run(_ call: ScriptCall, in keyspace: any Keyspace, reply: ReplyWriter) throws(RunFailure) {
         let limit: ExceededLimit? = try withWorker(for: call.source) { channel throws(ExchangeFailure) in
@@ -59,8 +47,12 @@ package final class ScriptWorkers: ScriptRunner {
         }
     }
 
-    private func currentWorker() throws(ScriptSupervisor.StartFailure) -> ScriptSupervisor.Worker? {
-        if worker == nil { worker = try supervisor.take() }
+    private func currentWorker() throws(RunFailure) -> ScriptSupervisor.Worker {
+        if let worker { return worker }
+        do { worker = try supervisor.take(waitingNanoseconds: Self.startNanoseconds) } catch {
+            throw .limit(ExceededLimit(.scriptWorker))
+        }
+        guard let worker else { throw .scriptsBusy }
         return worker
     }
 
@@ -69,8 +61,7 @@ package final class ScriptWorkers: ScriptRunner {
         for source: Bytes,
         _ body: (Channel) throws(ExchangeFailure) -> Result
     ) throws(RunFailure) -> Result {
-        do { _ = try currentWorker() } catch { throw .limit(ExceededLimit(.scriptWorker)) }
-        guard let worker else { throw .scriptsBusy }
+        let worker = try currentWorker()
         let start = StopwatchTime(of: CLOCK_MONOTONIC)
         // Reuse a sample of the worker's CPU time that is at most 1 ms old, because each sample costs a system call.
         if start.nanoseconds(since: cpuSample.at) > 1_000_000 {
@@ -78,14 +69,11 @@ package final class ScriptWorkers: ScriptRunner {
         }
         let cpuStart = cpuTimeBeforeRun ?? cpuSample.time
         cpuTimeBeforeRun = cpuStart
-        worker.channel.deadline = start.later(byNanoseconds: Self.runNanoseconds - min(Self.runNanoseconds, spentInRun))
+        let allowed = Self.runNanoseconds - min(Self.runNanoseconds, nanosecondsInRun)
+        worker.channel.deadline = start.later(byNanoseconds: allowed)
         defer {
             let spent = StopwatchTime(of: CLOCK_MONOTONIC).nanoseconds(since: start)
-            spentInPass += spent
-            spentInRun += spent
-            if spentInRun >= Self.runNanoseconds / 2 {
-                restsUntil = start.later(byNanoseconds: spent + min(spentInRun, Self.runNanoseconds))
-            }
+            nanosecondsInRun += spent
             supervisor.noteScript(nanoseconds: spent)
         }
         do {
@@ -94,7 +82,7 @@ package final class ScriptWorkers: ScriptRunner {
         } catch {
             let cpuTime = StopwatchTime(of: worker.cpuClock).nanoseconds(since: cpuStart)
             let loss = loss(of: source, after: error, cpuNanoseconds: cpuTime)
-            (self.worker, spentInPass) = (nil, Self.passNanoseconds)
+            self.worker = nil
             cpuSample.at = .zero
             supervisor.discard(worker, because: loss)
             throw failure(after: loss)

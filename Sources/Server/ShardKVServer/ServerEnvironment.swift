@@ -23,10 +23,12 @@ final class ServerEnvironment: NodeEnvironment {
     let dialer: Dialer
 
     /// - Parameter options: the credentials with which this server authenticates to the others.
+    /// - Parameter secret: the cluster's secret.
     init(
         registry: any Registry,
         times: ReplicationTimes,
         options: ConnectionOptions,
+        secret: ClusterSecret,
         eventLoopGroup: any EventLoopGroup
     ) {
         self.eventLoopGroup = eventLoopGroup
@@ -36,6 +38,7 @@ final class ServerEnvironment: NodeEnvironment {
         dialing.lossMilliseconds = times.silence * 4 / 5
         dialing.silenceMilliseconds = times.isolation
         dialing.credentials = options.tls?.credentials
+        dialing.mark = "shardkv-" + String(secret.number(for: "hello of nodes", []), radix: 16)
         dialing.welcome = { node, hello throws(RPCError) in
             try options.welcome(node, hello).map { ($0.request, $0.fault) }
         }

@@ -8,6 +8,7 @@ import KVRedis
 import KVRegistries
 import KVRegistry
 import KVScripting
+import KVSecurity
 import KVSharding
 import KVStorage
 import Logging
@@ -183,6 +184,7 @@ struct Startup {
             registry: membership.registry,
             times: ReplicationTimes(),
             options: peerOptions,
+            secret: ClusterSecret(identity.secret),
             eventLoopGroup: MultiThreadedEventLoopGroup.singleton
         )
     }

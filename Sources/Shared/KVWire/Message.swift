@@ -1,4 +1,5 @@
 public import CProtobufC
+package import KVCore
 
 /// A message of kv.proto as a Swift value.
 package protocol Message: Sendable {
@@ -17,9 +18,12 @@ package protocol Message: Sendable {
 package protocol RequestMessage: Message {
     associatedtype Response: Message
     static var method: Method { get }
+    /// The caller for whom a node forwards the request.
+    var onBehalfOf: CallerID { get }
 }
 
 extension RequestMessage {
+    package var onBehalfOf: CallerID { .unrestricted }
     package static var maxDecodingBytes: Int { RequestCost.maxDecodingBytes }
 }
 

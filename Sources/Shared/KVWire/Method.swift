@@ -11,8 +11,14 @@ public struct Method: Sendable, Hashable, RawRepresentable {
     @inlinable
     public static func == (left: Method, right: Method) -> Bool { left.rawValue == right.rawValue }
 
-    /// Whether requests of this method are cheap enough to be answered in batches as they arrive. Other requests are
-    /// answered in small steps, taking turns with each other.
+    /// Whether a request of this method costs little beyond its bytes and those of its response. Only such requests are
+    /// answered in batches. Any other is handled alone, so that its connection's turn can end after it.
+    @inlinable package var isSimple: Bool {
+        rawValue <= Method.delete.rawValue || self == .store || self == .touch || self == .increment || self == .lock
+            || self == .replicate
+    }
+
+    /// Whether a request of this method is answered in one piece. Other requests are answered in small steps.
     @inlinable package var isShort: Bool { rawValue <= Method.delete.rawValue || !mayTakeLong }
 
     @usableFromInline var mayTakeLong: Bool {

@@ -38,3 +38,28 @@ package enum Overload {
         }
     }
 }
+
+/// Says which of a connection's requests are refused in its current turn, because they have waited too long.
+package struct Shedding: Equatable {
+    private let timeouts: UInt32
+    private let timeoutsOfSimple: UInt32
+
+    /// - Parameter timeouts: requests with a timeout of up to this many milliseconds are refused.
+    /// - Parameter allSimple: so are the requests of simple methods with any timeout. The others are more patient:
+    ///   Redis clients do not retry, and pages wait for each other even at a node that has time.
+    package init(timeouts: UInt64, allSimple: Bool = false) {
+        self.timeouts = UInt32(clamping: timeouts)
+        timeoutsOfSimple = allSimple ? .max : self.timeouts
+    }
+
+    package static var none: Shedding { Shedding(timeouts: 0) }
+
+    /// Stores and authentication are never refused, because later requests on their connection depend on them.
+    @inline(__always)
+    package func refuses(_ request: RequestFrame) -> Bool {
+        // A timeout of 0 means no timeout. The subtraction wraps it around, so that such a request is never shed.
+        let (timeout, method) = (request.timeoutMilliseconds &- 1, request.method)
+        guard timeout < timeoutsOfSimple, timeout < timeouts || method.isSimple else { return false }
+        return method != .store && method != .authenticate && method != .introduce
+    }
+}

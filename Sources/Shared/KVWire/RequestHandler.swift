@@ -45,14 +45,6 @@ public struct RequestFrame {
         )
         isRouted = header.flags & FrameFlags.routed != 0
     }
-
-    /// Whether the request has a timeout of at most this value, and so may be shed under overload. Replication (Store)
-    /// and authentication requests are never shed, because later requests on their connection depend on them.
-    package func hasTimeoutNoLonger(than limitMilliseconds: UInt32) -> Bool {
-        // A timeout of 0 means no timeout. The subtraction wraps it around, so that such a request is never shed.
-        timeoutMilliseconds &- 1 < limitMilliseconds && method != .store && method != .authenticate
-            && method != .introduce
-    }
 }
 
 /// A deferred response: one that was not ready when the handler returned from its request's batch.
@@ -93,8 +85,8 @@ package protocol RequestHandler: AnyObject, SendableMetatype {
     /// same time.
     func beginPass()
 
-    /// Called when the loop's previous pass took unusually long. The requests that follow may have waited for up to
-    /// `milliseconds`.
+    /// Called when requests have waited unusually long, for their turn or for the loop's previous pass. Those that
+    /// follow in this pass may have waited for up to `milliseconds`.
     func loopWasBusy(milliseconds: UInt64)
 
     /// Called when the loop has handled all events of a pass, including responses from other nodes. Afterwards the loop
@@ -145,6 +137,9 @@ package protocol RequestHandler: AnyObject, SendableMetatype {
     func isMember(connection: UInt64) -> Bool
     /// Whether the server requires a token or a certificate, and this connection has not presented a valid one.
     func isAnonymous(connection: UInt64) -> Bool
+    /// On whose account the connection's requests are served, by the credentials that it has presented last. Nil if
+    /// those are not valid.
+    func account(of connection: UInt64) -> Account?
     /// A number that changes whenever credentials may have been revoked, so that connections must be checked again.
     var accessRevision: UInt64 { get }
     /// The authenticator for ports whose calls each carry a token, or nil if the server requires no authentication.
@@ -183,6 +178,7 @@ extension RequestHandler {
     package func identified(connection: UInt64, names: [String]) {}
     package func isMember(connection: UInt64) -> Bool { false }
     package func isAnonymous(connection: UInt64) -> Bool { false }
+    package func account(of connection: UInt64) -> Account? { .caller(.unrestricted) }
     package var accessRevision: UInt64 { 0 }
     package var authenticator: (any Authenticator)? { nil }
     package func cancel(_ requestID: UInt32, of connection: UInt64) {}

@@ -8,8 +8,8 @@ package import KVCore
 /// malformed payloads. The payloads of oversized requests and of other frame types are skipped as they arrive, without
 /// being buffered.
 ///
-/// Short requests are answered in batches as they arrive. A long-running one waits for its turn: the event loop decides
-/// when to begin it.
+/// Simple requests are answered in batches, and other short ones singly. A long-running one gets a turn of its own: the
+/// event loop decides when to begin it.
 package struct ServerConnection: ~Copyable {
     private enum Phase {
         case preface
@@ -40,13 +40,12 @@ package struct ServerConnection: ~Copyable {
     /// A payload longer than this closes the connection instead of being skipped.
     private static let longestSkip = 1 << 30
 
-    /// Requests with a timeout up to this many milliseconds are shed. The event loop sets it: 0 sheds nothing, and
-    /// `UInt32.max` sheds all requests that have a timeout.
-    package var refusedTimeout: UInt32 = 0
+    /// Which requests are refused because they have waited too long. The event loop sets it.
+    package var shedding = Shedding.none
     /// The number of deferred responses that are still due. The event loop decrements it as they arrive.
     package var owedCount = 0
     /// The sum of `RequestHandler.lateBytes` over this connection's batches that the event loop has not yet accounted
-    /// for.
+    /// for. It counts against the output limit.
     package var lateBytes = 0
     /// Identifies this connection among all connections of the server.
     package let number: UInt64
@@ -72,28 +71,30 @@ package struct ServerConnection: ~Copyable {
         if case .preface = phase { false } else { true }
     }
 
-    /// Returns the request in `input`, if the input is exactly one complete request of a short-running method.
+    /// Returns the request in `input`, if the input is exactly one complete request of a simple method that is not
+    /// shed.
     package func loneRequest(_ input: UnsafeRawBufferPointer) -> RequestFrame? {
         guard case .open = phase,
             case .frame(let header, let payload) = FrameParser.next(input, maxPayloadBytes: maxPayloadBytes),
-            header.type == FrameType.request.rawValue, Method(rawValue: header.code).isShort,
+            header.type == FrameType.request.rawValue, Method(rawValue: header.code).isSimple,
             FrameHeader.byteCount + payload.count == input.count
         else { return nil }
-        return RequestFrame(header, payload: payload, connection: number)
+        let request = RequestFrame(header, payload: payload, connection: number)
+        return shedding.refuses(request) ? nil : request
     }
 
-    /// Handles the complete frames in `input`. It stops early when `requestLimit` requests have been handled, when
-    /// `output` holds at least `outputLimit` bytes, or at a long-running request.
+    /// Handles the complete frames in `input`. It stops early when `turn` is over after a batch, when `output` holds at
+    /// least `outputLimit` bytes, or at a long-running request.
     package mutating func receive(
         _ input: UnsafeRawBufferPointer,
         handler: some RequestHandler,
         now: MonotonicTime,
-        requestLimit: Int = .max,
+        turn: Turn = .endless,
         outputLimit: Int,
         output: OutputBuffer
     ) -> Progress {
         var consumed = 0
-        var requestsLeft = requestLimit
+        var isOver = false
         func rest() -> UnsafeRawBufferPointer { input.rest(behind: consumed) }
         func progress(needed: Int = 0, closes: Bool = false) -> Progress {
             Progress(consumed: consumed, bytesNeeded: needed, closes: closes)
@@ -125,15 +126,8 @@ package struct ServerConnection: ~Copyable {
                 phase = .open
                 Self.append(.hello, handler.hello(connection: number, now: now), to: output)
             case .open:
-                if output.count >= outputLimit || requestsLeft <= 0 { return progress() }
-                let step = handleFrames(
-                    rest(),
-                    handler: handler,
-                    now: now,
-                    requestsLeft: &requestsLeft,
-                    outputLimit: outputLimit,
-                    output: output
-                )
+                if isOver || output.count >= outputLimit || lateBytes >= outputLimit { return progress() }
+                let step = handleFrames(rest(), handler: handler, now: now, outputLimit: outputLimit, output: output)
                 consumed += step.consumed
                 if step.closes { consumed = input.count }
                 if step.closes || step.bytesNeeded > 0 {
@@ -142,6 +136,7 @@ package struct ServerConnection: ~Copyable {
                 if step.awaitsTurn {
                     return Progress(consumed: consumed, bytesNeeded: 0, closes: false, awaitsTurn: true)
                 }
+                isOver = consumed < input.count && turn.isOver
             }
         }
     }
@@ -167,7 +162,7 @@ package struct ServerConnection: ~Copyable {
         }
         let request = RequestFrame(header, payload: payload, connection: number)
         var begun = Begun(consumed: FrameHeader.byteCount + payload.count, method: request.method)
-        if request.hasTimeoutNoLonger(than: refusedTimeout) {
+        if shedding.refuses(request) {
             Overload.refuse(header.requestID, to: output)
         } else if !isCancelled(header.requestID, in: input.rest(behind: begun.consumed)) {
             begun.rest = handler.begin(request, now: now, output: output)
@@ -206,7 +201,6 @@ package struct ServerConnection: ~Copyable {
         _ input: UnsafeRawBufferPointer,
         handler: some RequestHandler,
         now: MonotonicTime,
-        requestsLeft: inout Int,
         outputLimit: Int,
         output: OutputBuffer
     ) -> Progress {
@@ -220,14 +214,15 @@ package struct ServerConnection: ~Copyable {
                 switch FrameParser.next(rest, maxPayloadBytes: maxPayloadBytes) {
                 case .frame(let header, let payload) where header.type == FrameType.request.rawValue:
                     let request = RequestFrame(header, payload: payload, connection: number)
-                    if !request.method.isShort {
+                    let isSimple = request.method.isSimple
+                    if !isSimple {
                         if count > 0 { break scan }
                         // An anonymous client's request is refused at once, so it needs no turn.
-                        guard handler.isAnonymous(connection: number) else {
+                        guard request.method.isShort || handler.isAnonymous(connection: number) else {
                             return Progress(consumed: parsed, bytesNeeded: 0, closes: false, awaitsTurn: true)
                         }
                     }
-                    if request.hasTimeoutNoLonger(than: refusedTimeout) {
+                    if shedding.refuses(request) {
                         if count > 0 { break scan }
                         Overload.refuse(header.requestID, to: output)
                         parsed += FrameHeader.byteCount + payload.count
@@ -236,7 +231,8 @@ package struct ServerConnection: ~Copyable {
                     (requests.baseAddress! + count).initialize(to: request)
                     count += 1
                     parsed += FrameHeader.byteCount + payload.count
-                    continue scan
+                    if isSimple { continue scan }
+                    break scan
                 case .frame(let header, let payload) where header.type == FrameType.cancel.rawValue && count > 0:
                     count = Self.leaveOut(header.requestID, of: requests, count: count)
                     handler.cancel(header.requestID, of: number)
@@ -273,11 +269,9 @@ package struct ServerConnection: ~Copyable {
                 output: output
             )
             precondition(answered > 0 && answered <= count, "a handler answers at least one request of a batch")
-            requestsLeft -= answered
             if handler.lateCount > lateCount {
                 owedCount += handler.lateCount - lateCount
                 lateBytes += handler.lateBytes
-                if lateBytes >= outputLimit { requestsLeft = 0 }
             }
             if answered < count {
                 let last = requests[answered - 1].payload

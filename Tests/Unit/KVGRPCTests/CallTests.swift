@@ -105,7 +105,7 @@ struct CallTests {
             let now = MonotonicTime(milliseconds: 1)
             (opening + call).withUnsafeBytes { session.receive($0, now: now) }
             let count = withUnsafeTemporaryAllocation(of: RequestFrame.self, capacity: 1) {
-                session.peekRequests(into: $0, now: now)
+                session.peekRequests(into: $0, now: now, turn: .endless)
             }
             #expect(count == (isDraining ? 0 : 1))
         }

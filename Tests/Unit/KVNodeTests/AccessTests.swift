@@ -328,7 +328,7 @@ struct AccessTests {
             timeoutMilliseconds: 1,
             payload: .init(start: nil, count: 0)
         )
-        #expect(frame.hasTimeoutNoLonger(than: .max) == (method == .get))
+        #expect(Shedding(timeouts: .max).refuses(frame) == (method == .get))
     }
 
     @Test func anAdministrativeCallIsLoggedWithItsCaller() throws {

@@ -214,6 +214,7 @@ final class Server {
         var frames: [Frame] = []
         while !rest.isEmpty {
             output.clear()
+            connection.lateBytes = 0
             let progress = rest.withUnsafeBytes {
                 connection.receive($0, handler: handler, now: now, outputLimit: outputLimit, output: output)
             }

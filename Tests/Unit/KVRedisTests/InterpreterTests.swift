@@ -6,13 +6,12 @@ import Testing
 /// The limits, and hostile input. Tests/Process/Redis compares the ordinary replies with those of a real Redis.
 struct InterpreterTests {
     private final class Scripts: ScriptRunner {
-        var isReady = true
+        var nanosecondsInRun: UInt64 = 0
 
-        func beginPass() {}
         func beginRun() {}
         func compileError(of source: Bytes) -> String? { source.text == "bad" ? "ERR bad" : nil }
         func run(_ call: ScriptCall, in keyspace: any Keyspace, reply: ReplyWriter) {
-            isReady = call.source.text != "slow"
+            nanosecondsInRun = call.source.text == "slow" ? 5_000_000 : 1000
             reply.status(call.source)
         }
     }
@@ -105,7 +104,7 @@ struct InterpreterTests {
     @Test func workIsBounded() throws {
         try database.ask("SADD k a")
         let commands = Array(repeating: "SSCAN k 0 MATCH " + String(repeating: "*", count: 1024), count: 160)
-        #expect(try database.run(commands).replies.count == 8)
+        #expect(try database.run(commands).replies.count < 8)
         #expect(throws: RunFailure.limit(ExceededLimit(.work))) { try database.run(commands, atomic: true) }
     }
 
@@ -143,13 +142,9 @@ struct InterpreterTests {
         #expect(replies == ["*2 $3 999 $6 999501", "*2 $3 999 $6 999502"])
     }
 
-    @Test func busyScriptsEndARunButDoNotCutATransaction() throws {
-        let scripts = Scripts()
-        let database = Database(scripts: scripts)
-        #expect(try database.run(["EVAL slow 0", "PING", "EVAL x 0", "PING"]).remaining == 2)
-        #expect(throws: RunFailure.scriptsBusy) { try database.ask("EVAL x 0") }
-        #expect(throws: RunFailure.scriptsBusy) { try database.run(["PING", "EVAL x 0"], atomic: true) }
-        scripts.isReady = true
+    @Test func aSlowScriptEndsARunButDoesNotCutATransaction() throws {
+        let database = Database(scripts: Scripts())
+        #expect(try database.run(["EVAL x 0", "EVAL slow 0", "PING", "EVAL x 0"]).remaining == 2)
         #expect(try database.run(["EVAL slow 0", "EVAL x 0"], atomic: true).replies == ["+slow", "+x"])
     }
 

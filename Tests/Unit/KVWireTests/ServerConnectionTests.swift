@@ -93,11 +93,14 @@ struct ServerConnectionTests {
     }
 
     /// More requests than others are to wait for are left where they are, in their order.
-    @Test func aTurnEndsAfterItsRequests() throws {
+    @Test(arguments: [(Method.get, [32, 64, 96, 100]), (.transact, Array(1...100))])
+    func aTurnEndsAfterABatchOfSimpleRequestsOrOneOther(method: Method, expected: [Int]) throws {
         let handler = EchoHandler()
         var connection = ServerConnection(limits: Limits())
         let output = OutputBuffer(capacity: 4096)
-        let frames = (0..<100).flatMap { Frame(request: GetRequest(key: [1]), requestID: $0).bytes }
+        let frames = (0..<100).flatMap {
+            Frame(FrameHeader(type: .request, code: method.rawValue, requestID: $0)).bytes
+        }
         var left = Preface.bytes + frames
         var answered: [Int] = []
         while !left.isEmpty {
@@ -106,7 +109,7 @@ struct ServerConnectionTests {
                     $0,
                     handler: handler,
                     now: .zero,
-                    requestLimit: 40,
+                    turn: .single,
                     outputLimit: 1 << 20,
                     output: output
                 )
@@ -115,7 +118,7 @@ struct ServerConnectionTests {
             left.removeFirst(progress.consumed)
             answered.append(handler.handledCount)
         }
-        #expect(answered == [64, 100])
+        #expect(answered == expected)
     }
 
     /// After a long wait, those whose callers wait no longer are refused without a look at them, the others are
@@ -124,7 +127,7 @@ struct ServerConnectionTests {
         let handler = EchoHandler()
         let driver = ConnectionDriver(handler: handler)
         driver.feed(Preface.bytes)
-        driver.connection.refusedTimeout = 50
+        driver.connection.shedding = Shedding(timeouts: 50)
         let timeouts: [UInt32] = [0, 100, 50, 10, 51, 1, 0]
         driver.feed(
             timeouts.enumerated().map { index, timeout in
@@ -146,7 +149,7 @@ struct ServerConnectionTests {
         let handler = EchoHandler()
         let driver = ConnectionDriver(handler: handler)
         driver.feed(Preface.bytes)
-        driver.connection.refusedTimeout = .max
+        driver.connection.shedding = Shedding(timeouts: 1, allSimple: true)
         driver.feed(
             (0..<100).map { number in
                 Frame(request: GetRequest(key: [1]), requestID: number, timeoutMilliseconds: number == 50 ? 0 : .max)
@@ -154,7 +157,7 @@ struct ServerConnectionTests {
         )
         #expect(handler.timeouts == [0])
         #expect(try driver.frames().dropFirst().map(\.header.requestID) == Array(0..<100))
-        driver.connection.refusedTimeout = 0
+        driver.connection.shedding = .none
         driver.feed([Self.get(100)])
         #expect(handler.handledCount == 2)
     }

@@ -55,10 +55,18 @@ struct  Kv__IntroduceRequest
   uint64_t process;
   ProtobufCBinaryData challenge;
   ProtobufCBinaryData proof;
+  /*
+   * The connection carries only heartbeats or replication, which the server handles before all other work.
+   */
+  protobuf_c_boolean is_replication;
+  /*
+   * Otherwise, the id of the caller whose turns the connection's requests take. 0 = those that need no token.
+   */
+  uint64_t caller;
 };
 #define KV__INTRODUCE_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__introduce_request__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, {0,NULL}, {0,NULL} }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, {0,NULL}, {0,NULL}, 0, 0 }
 
 
 struct  Kv__IntroduceResponse

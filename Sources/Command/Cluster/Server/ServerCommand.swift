@@ -82,8 +82,8 @@ struct ServerCommand: AsyncParsableCommand {
     @Option(
         parsing: .unconditional,
         help: """
-            An overloaded server refuses requests that have waited this long, or a quarter of their timeout. 0 \
-            disables this load shedding.
+            While a token sends more than the server can answer, its requests are refused once they have waited this \
+            long, or a quarter of their timeout. 0 disables this load shedding.
             """
     )
     var maxWait: Duration = .milliseconds(100)

@@ -55,6 +55,12 @@ final class AccessControl: Authenticator {
     func isMember(_ connection: UInt64) -> Bool { entry(connection).credentials.isMember }
     func isKnown(_ connection: UInt64) -> Bool { isMember(connection) || entry(connection).credentials.grant != nil }
 
+    func account(of connection: UInt64) -> Account? {
+        let entry = entry(connection)
+        if entry.credentials.isMember || rules == nil { return entry.credentials.memberAccount }
+        return entry.caller.map { .caller($0.id) }
+    }
+
     func name(of connection: UInt64) -> ClientName { entry(connection).name }
 
     /// Changes a connection's identity, and looks up its permissions again.

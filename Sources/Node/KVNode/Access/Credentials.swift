@@ -1,3 +1,4 @@
+import KVCore
 import KVSecurity
 import KVWire
 
@@ -7,6 +8,8 @@ struct Credentials {
     var host = ""
     /// Whether the caller is a server of the cluster, or an operator who has the cluster's secret.
     var isMember = false
+    /// What a member has said that the connection is for.
+    var memberAccount = Account.caller(.unrestricted)
     /// The DNS names in the caller's verified certificate. They are used only if it has sent no token.
     var certificateNames: [String] = []
     var token: TokenDigest?

@@ -8,7 +8,7 @@ package import KVWire
 /// 0  has node's call  grant length  CallerGrant …  request …
 /// ```
 /// No protobuf message begins with a zero byte, so an envelope that is not opened is a malformed request. The frame
-/// keeps the request's method, by which the transport chooses a connection and a queue.
+/// keeps the request's method. The transport chooses a connection by that and by the caller.
 struct Envelope {
     fileprivate static var headerBytes: Int { 6 }
 
@@ -34,6 +34,7 @@ struct Envelope {
 /// A request that is encoded inside an `Envelope`.
 struct Enveloped<Request: RequestMessage> {
     let request: Request
+    var onBehalfOf = CallerID.unrestricted
     let encodedGrant: [UInt8]
     let hasNodeCall: Bool
 }
@@ -84,7 +85,12 @@ extension NodeEnvironment {
         if caller.id == .unrestricted {
             return send(request, to: node, timeoutMilliseconds: timeoutMilliseconds, completion)
         }
-        let enveloped = Enveloped(request: request, encodedGrant: caller.encodedGrant, hasNodeCall: hasNodeCall)
+        let enveloped = Enveloped(
+            request: request,
+            onBehalfOf: caller.id,
+            encodedGrant: caller.encodedGrant,
+            hasNodeCall: hasNodeCall
+        )
         send(enveloped, to: node, timeoutMilliseconds: timeoutMilliseconds, completion)
     }
 }

@@ -40,7 +40,6 @@ final class RunExecutor {
     private let replies = OutputBuffer(capacity: 16 << 10)
     private let keyspace: DraftKeyspace
     private let interpreter: Interpreter
-    private let clocks: RunClocks
     private let sampleParser = CommandParser()
     private let scripts: (any ScriptRunner)?
     /// The locations of the databases that are not sharded, by number.
@@ -49,25 +48,17 @@ final class RunExecutor {
     @exclusivity(unchecked) private var current: UnsafePointer<Kv__RunRequest>?
     @exclusivity(unchecked) private var caller: Caller?
     @exclusivity(unchecked) private var location: Location
-    /// Whether no Run has been executed yet in this iteration of the event loop.
-    @exclusivity(unchecked) private var isNewPass = true
-    @exclusivity(unchecked) private var microsecondsInPass = 0
-    /// Once Runs have taken this long, further ones are retried in a later iteration of the event loop, so that
-    /// heartbeats are still answered.
-    private static var maxMicrosecondsInPass: Int { 100_000 }
 
     init(_ support: RedisSupport, _ table: ShardTable) {
         (self.support, self.table) = (support, table)
         scripts = support.makeScriptRunner()
-        clocks = support.clocks
+        let clocks = support.clocks
         interpreter = Interpreter(scripts: scripts, maxCollectionBytes: support.maxCollectionBytes, clocks: clocks)
         keyspace = DraftKeyspace(table.settings, budget: interpreter.budget)
         wholeDatabases = (0..<RedisPartition.databaseCount).map { Location(RedisPartition(whole: $0), table.settings) }
         location = wholeDatabases[0]
         interpreter.onLimit = support.noteExceeded
     }
-
-    func beginPass() { isNewPass = true }
 
     /// Makes a request the current Run.
     func decode(_ payload: Bytes, from caller: Caller) throws(Refusal) {
@@ -103,13 +94,6 @@ final class RunExecutor {
     @discardableResult
     func run(in draft: inout Draft, _ response: Draft.Response) throws(Refusal) -> Version {
         if !location.partition.isSharded { try checkLayout(in: draft.store) }
-        if exchange(&isNewPass, with: false) {
-            scripts?.beginPass()
-            microsecondsInPass = 0
-        }
-        guard microsecondsInPass < Self.maxMicrosecondsInPass else { throw .notReady(shard: shard) }
-        let start = clocks.wallMicroseconds()
-        defer { microsecondsInPass += max(0, clocks.wallMicroseconds() - start) }
         scripts?.beginRun()
         keyspace.begin(request, from: caller!, in: location.partition, tag: tag, on: draft)
         do throws(RunFailure) {

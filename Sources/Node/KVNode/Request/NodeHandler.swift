@@ -25,7 +25,6 @@ package final class NodeHandler: RequestHandler {
     private let receipts: ReceiptService
     private let locks: LockService
     private let runs: RunService
-    private let runExecutor: RunExecutor
     /// Nil on a node without a disk.
     private let flushes: FlushWatch?
     private let receiver: StreamReceiver
@@ -55,7 +54,7 @@ package final class NodeHandler: RequestHandler {
         writes = WriteService(loop, router: router)
         receipts = ReceiptService(loop)
         locks = LockService(loop, writes: writes, router: router, waiting: waiting)
-        runExecutor = RunExecutor(node.redis, node.table)
+        let runExecutor = RunExecutor(node.redis, node.table)
         runs = RunService(loop, executor: runExecutor, writes: writes, router: router)
         flushes = FlushWatch(loop)
         receiver = StreamReceiver(loop, flushes: flushes)
@@ -186,7 +185,6 @@ package final class NodeHandler: RequestHandler {
 
     package func beginPass() {
         loop.frames.load = 0
-        runExecutor.beginPass()
         // When the ACL changes, end all waits, so that their callers retry and are checked against the new one.
         if needsTokens, access.followRules() { waiting.existing?.endWaits(isDraining: false) }
     }
@@ -249,6 +247,8 @@ package final class NodeHandler: RequestHandler {
     package func isMember(connection: UInt64) -> Bool { access.isMember(connection) }
 
     package func isAnonymous(connection: UInt64) -> Bool { needsTokens && !access.isKnown(connection) }
+
+    package func account(of connection: UInt64) -> Account? { access.account(of: connection) }
 
     package var accessRevision: UInt64 { access.revision }
 

@@ -50,7 +50,9 @@ extension DialedConnection {
         guard let credentials = loop.shared.options.credentials else { return sendPreface() }
         let tls = TLSLayer(credentials.context, expectedName: node)
         self.tls = tls
-        _ = exchangeTLS { () throws(TLSError) in try tls.session.start(answer: loop.workspace.output) }
+        _ = exchangeTLS { () throws(TLSError) in
+            try tls.session.start(mark: loop.shared.options.mark, answer: loop.workspace.output)
+        }
     }
 
     func sendPreface() {
@@ -60,7 +62,8 @@ extension DialedConnection {
 
     func greet(_ hello: Hello) throws(RPCError) {
         maxPayloadBytes = hello.maxPayloadBytes
-        guard let introduction = try loop.shared.options.welcome(node, hello) else { return open() }
+        guard var introduction = try loop.shared.options.welcome(node, hello) else { return open() }
+        introduction.request.account = account
         phase = .introducing(fault: introduction.fault)
         // The request has no timeout, so that a busy node does not shed it.
         _ = appendFrame(.introduce, id: 0, timeoutMilliseconds: 0) { introduction.request.append(to: output) }

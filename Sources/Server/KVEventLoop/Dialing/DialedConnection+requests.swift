@@ -42,7 +42,9 @@ extension DialedConnection {
         if appendedCount == flushedCount { loop.planFlush(of: self) }
         appendedCount += 1
         pendingCount += 1
+        usedAt = now
         if silentSince == nil { silentSince = now }
+        loop.planTimeout(at: now + loop.shared.options.lossMilliseconds)
     }
 
     /// Appends a request frame to `output`, and returns the size of the payload that `payload` wrote.

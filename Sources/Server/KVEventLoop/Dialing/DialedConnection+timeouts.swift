@@ -12,9 +12,13 @@ extension DialedConnection {
     /// The least interval between timeout checks, so that one scan of the pending requests expires many of them.
     private static let timeoutGrainMilliseconds: UInt64 = 5
 
+    /// Unless it is for heartbeats or replication, a connection is closed after this long without a request.
+    private static let idleMilliseconds: UInt64 = 60_000
+
     /// Fails the requests that have timed out. It drains the socket first, because the delay may be a stall of this
     /// process and not of the peer.
     func expire(now: LoopTime) {
+        if isOpen, endIfIdleOrLossy(now: now) { return }
         guard nextDeadline <= now else { return loop.planTimeout(at: nextDeadline) }
         if case .connecting = phase { finishConnecting() }
         switch phase {
@@ -41,6 +45,20 @@ extension DialedConnection {
         }
         if isRetired && pendingCount == 0 { return end(Self.closed) }
         loop.planTimeout(at: max(nextDeadline, now + Self.timeoutGrainMilliseconds))
+    }
+
+    /// Closes the connection if nobody needs it, or if its packets are lost while requests with long timeouts wait.
+    private func endIfIdleOrLossy(now: LoopTime) -> Bool {
+        let lossMilliseconds = loop.shared.options.lossMilliseconds
+        if pendingCount > 0, let silentSince {
+            loop.planTimeout(at: now + lossMilliseconds)
+            if max(silentSince + lossMilliseconds, transferEndsAt) <= now, linux_is_retransmitting(socket) {
+                end(RPCError(.unavailable, "silent for \(lossMilliseconds) ms"))
+            }
+        } else if account != .replication, usedAt + Self.idleMilliseconds <= now {
+            end(Self.closed)
+        }
+        return isEnded
     }
 
     /// Returns the silence limit that the connection has exceeded, in milliseconds, or nil if it may stay open.

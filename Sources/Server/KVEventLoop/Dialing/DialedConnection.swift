@@ -28,6 +28,8 @@ final class DialedConnection {
 
     let node: String
     let address: Dialer.Address
+    /// On whose account the other node serves the connection.
+    let account: Account
     let token: UInt64
     unowned(unsafe) let loop: LoopDialer
     let lookup: HostLookup
@@ -54,6 +56,8 @@ final class DialedConnection {
     @exclusivity(unchecked) var appendedCount = 0
     @exclusivity(unchecked) var flushedCount = 0
     let output = OutputBuffer(capacity: 64 << 10)
+    /// When a request was last sent.
+    @exclusivity(unchecked) var usedAt = Dialer.now
     /// The bytes at the start of `output` that the socket has taken.
     @exclusivity(unchecked) var sentBytes = 0
     /// The start of an incomplete frame.
@@ -63,9 +67,10 @@ final class DialedConnection {
     /// No request times out before this time, because a large message is moving.
     @exclusivity(unchecked) var transferEndsAt = LoopTime.zero
 
-    init(to node: String, at address: Dialer.Address, token: UInt64, loop: LoopDialer) {
+    init(to node: String, at address: Dialer.Address, account: Account, token: UInt64, loop: LoopDialer) {
         self.node = node
         self.address = address
+        self.account = account
         self.token = token
         self.loop = loop
         lookup = HostLookup(address, waking: loop.mailbox)

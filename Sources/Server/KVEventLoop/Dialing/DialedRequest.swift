@@ -5,6 +5,8 @@ internal import KVWire
 protocol DialedRequest: AnyObject, Sendable {
     var node: String { get }
     var method: Method { get }
+    /// The caller for whom the request is forwarded.
+    var caller: CallerID { get }
     /// When the request times out.
     var deadline: LoopTime { get }
 
@@ -18,6 +20,7 @@ protocol DialedRequest: AnyObject, Sendable {
 /// A `DialedRequest` that encodes a typed message and decodes its typed response.
 final class TypedRequest<Request: RequestMessage>: DialedRequest, @unchecked Sendable {
     let node: String
+    let caller: CallerID
     let deadline: LoopTime
     private var message: Request?
     private let completion: (Result<Request.Response, RPCError>) -> Void
@@ -28,6 +31,7 @@ final class TypedRequest<Request: RequestMessage>: DialedRequest, @unchecked Sen
         deadline: LoopTime,
         _ completion: @escaping (Result<Request.Response, RPCError>) -> Void
     ) {
+        caller = message.onBehalfOf
         self.message = message
         self.completion = completion
         self.node = node

@@ -38,6 +38,9 @@ package final class Dialer: Sendable {
         package var maxQueuedBytes = 256 << 20
         /// Nil if connections are not encrypted. A node's certificate must be for the node's name.
         package var credentials: TLSCredentials?
+        /// A word that all nodes of the cluster put into their TLS hello, so that their handshakes need not wait behind
+        /// those of clients. It may be empty.
+        package var mark = ""
         /// Checks from a server's HELLO that it is the intended node, and returns the authentication request to send,
         /// if any. An error closes the connection before any request is sent.
         package var welcome: @Sendable (_ node: String, Hello) throws(RPCError) -> Introduction? = { _, _ in nil }

@@ -6,24 +6,41 @@ internal import Synchronization
 
 /// The connections that one loop has made to other nodes. Only the loop's thread uses it.
 final class LoopDialer {
-    /// Each kind of request has a connection of its own, so that it never waits behind another kind.
-    private enum Lane: Int, CaseIterable {
-        case heartbeats, stores, pages, waits, others
+    /// Each kind of request has a connection of its own, so that it never waits behind another kind. So has each
+    /// caller, so that the other node can let the callers take turns.
+    private struct Lane: Hashable {
+        enum Kind { case heartbeats, stores, pages, waits, others }
 
-        init(_ method: Method) {
-            switch method {
-            case .store, .reportFlushes: self = .stores
-            case .heartbeat: self = .heartbeats
-            case .gather, .getShardContents, .scan, .getTop: self = .pages
-            case .watch, .lock: self = .waits
-            default: self = .others
+        let kind: Kind
+        let caller: CallerID
+
+        init(_ request: any DialedRequest) {
+            caller = request.caller
+            kind =
+                switch request.method {
+                case .store, .reportFlushes: .stores
+                case .heartbeat, .getCommits: .heartbeats
+                case .gather, .getShardContents, .scan, .getTop: .pages
+                case .watch, .lock: .waits
+                default: .others
+                }
+        }
+
+        var account: Account {
+            switch kind {
+            case .heartbeats, .stores: .replication
+            // Shards are copied on the nodes' account, also in a cluster that has no tokens.
+            case .pages where caller == .unrestricted: .caller(.nodes)
+            case .pages, .waits, .others: .caller(caller)
             }
         }
     }
 
     private final class Peer {
         let address: Dialer.Address
-        var lanes = [DialedConnection?](repeating: nil, count: Lane.allCases.count)
+        var lanes: [Lane: DialedConnection] = [:]
+        /// The connection of the lane `stores` too, which then needs no hashing.
+        var stores: DialedConnection?
         var failedAttempts = 0
         /// The error of the last attempt to connect. Until `retryAt`, requests without a connection fail with it.
         var failure: (error: RPCError, retryAt: LoopTime)?
@@ -81,12 +98,19 @@ final class LoopDialer {
             let message = "the shard map has no node \(request.node)"
             return fail(request, RPCError(.unavailable, message, retryAfterMilliseconds: 10))
         }
-        let lane = Lane(request.method).rawValue
-        if let connection = peer.lanes[lane] { return connection.send(request) }
+        let lane = Lane(request)
+        if let connection = lane.kind == .stores ? peer.stores : peer.lanes[lane] { return connection.send(request) }
         if let failure = peer.failure, Dialer.now < failure.retryAt { return fail(request, failure.error) }
         lastToken += 1
-        let connection = DialedConnection(to: request.node, at: peer.address, token: lastToken, loop: self)
+        let connection = DialedConnection(
+            to: request.node,
+            at: peer.address,
+            account: lane.account,
+            token: lastToken,
+            loop: self
+        )
         peer.lanes[lane] = connection
+        if lane.kind == .stores { peer.stores = connection }
         connections[lastToken] = connection
         connection.send(request)
         if !connection.connect() { resolving.append(connection) }
@@ -100,7 +124,7 @@ final class LoopDialer {
         for (name, peer) in peers where addresses[name] != peer.address {
             peers[name] = nil
             let error = RPCError(.unavailable, "the node has left \(peer.address)", reason: .draining)
-            for connection in peer.lanes { connection?.retire(error) }
+            for connection in peer.lanes.values { connection.retire(error) }
         }
         for (name, address) in addresses where peers[name] == nil { peers[name] = Peer(address) }
         for request in queued { route(request) }
@@ -154,10 +178,9 @@ final class LoopDialer {
 
     /// Stops routing requests to the connection, so that the next request opens a new one.
     func stopUsing(_ connection: DialedConnection) {
-        guard let peer = peers[connection.node], let lane = peer.lanes.firstIndex(where: { $0 === connection }) else {
-            return
-        }
-        peer.lanes[lane] = nil
+        guard let peer = peers[connection.node] else { return }
+        if let index = peer.lanes.values.firstIndex(where: { $0 === connection }) { peer.lanes.remove(at: index) }
+        if peer.stores === connection { peer.stores = nil }
     }
 
     func forget(_ connection: DialedConnection) {

@@ -4071,19 +4071,27 @@ package struct IntroduceRequest: GeneratedMessage, Hashable {
     package var process: UInt64
     package var challenge: [UInt8]
     package var proof: [UInt8]
+    /// The connection carries only heartbeats or replication, which the server handles before all other work.
+    package var isReplication: Bool
+    /// Otherwise, the id of the caller whose turns the connection's requests take. 0 = those that need no token.
+    package var caller: UInt64
 
     package init(
         cluster: String = "",
         node: String = "",
         process: UInt64 = 0,
         challenge: [UInt8] = [],
-        proof: [UInt8] = []
+        proof: [UInt8] = [],
+        isReplication: Bool = false,
+        caller: UInt64 = 0
     ) {
         self.cluster = cluster
         self.node = node
         self.process = process
         self.challenge = challenge
         self.proof = proof
+        self.isReplication = isReplication
+        self.caller = caller
     }
 
     package init(_ message: Kv__IntroduceRequest) {
@@ -4092,10 +4100,12 @@ package struct IntroduceRequest: GeneratedMessage, Hashable {
         self.process = message.process
         self.challenge = [UInt8](message.challenge.view)
         self.proof = [UInt8](message.proof.view)
+        self.isReplication = message.is_replication != 0
+        self.caller = message.caller
     }
 
     package var maxEncodedBytes: Int {
-        var count = 38
+        var count = 51
         count += self.cluster.utf8.count
         count += self.node.utf8.count
         count += self.challenge.count
@@ -4120,6 +4130,8 @@ package struct IntroduceRequest: GeneratedMessage, Hashable {
         message.process = self.process
         message.challenge = self.challenge.viewed
         message.proof = self.proof.viewed
+        message.is_replication = self.isReplication ? 1 : 0
+        message.caller = self.caller
         return message
     }
 }

@@ -1,39 +1,56 @@
 import KVCore
+import KVWire
 import Testing
 
 @testable import KVEventLoop
 
-/// When a loop refuses requests, on a clock that the test turns.
 @Suite struct LoadShedderTests {
-    private static let start = BusyTime(milliseconds: 1_000_000)
+    private static let start = LoopTime(milliseconds: 1_000_000)
 
-    /// However long a stall, what waited behind it is answered, but for those whose callers have left.
+    /// A shedder whose caller has been late for 100 ms.
+    private func overloaded() -> LoadShedder {
+        var shedder = LoadShedder(maxWaitMilliseconds: 100)
+        for now: UInt64 in 0...100 {
+            _ = shedder.shedding(waited: 10, now: Self.start + now)
+            shedder.noteTurn(nanoseconds: 1_000_000, refusing: 0, isDrained: false)
+        }
+        return shedder
+    }
+
     @Test(arguments: [20, 200, 5000])
-    func aStallRefusesNobodyWhoStillWaits(stall: UInt64) {
-        var queue = LoadShedder(maxWaitMilliseconds: 100)
-        for round: UInt64 in 0..<20 {
-            let end = Self.start + round * (stall + 200)
-            // What waits then is answered within 90 ms.
-            for late: UInt64 in 0..<90 {
-                #expect(queue.refusedTimeout(waited: stall + late, now: end + late) == UInt32(stall + late))
+    func afterAStallOnlyRequestsWhoseCallersHaveGivenUpAreRefused(stall: UInt64) {
+        var shedder = LoadShedder(maxWaitMilliseconds: 100)
+        for round: UInt64 in 1...3 {
+            for late: UInt64 in 0..<50 {
+                let shedding = shedder.shedding(waited: stall + late, now: Self.start + round * 10_000 + late)
+                #expect(shedding == Shedding(timeouts: stall + late))
+                shedder.noteTurn(nanoseconds: 1_000_000, refusing: 0, isDrained: late == 49)
             }
         }
     }
 
-    /// Requests wait longer and longer: the patient are answered longer than the impatient.
     @Test func inAQueueThatStandsAQuarterOfTheirTimeoutIsEnough() {
-        var queue = LoadShedder(maxWaitMilliseconds: 100)
-        for now: UInt64 in 0...100 { _ = queue.refusedTimeout(waited: 10, now: Self.start + now) }
+        var shedder = overloaded()
         let now = Self.start + 101
-        #expect(queue.refusedTimeout(waited: 9, now: now) == 9, "what came in just now is answered")
-        #expect(queue.refusedTimeout(waited: 10, now: now) == 40)
-        #expect(queue.refusedTimeout(waited: 99, now: now) == 396)
-        #expect(queue.refusedTimeout(waited: 100, now: now) == .max, "nobody waits longer than the bound")
-        #expect(queue.refusedTimeout(waited: 99, now: now + 100) == 99, "none was late for a while")
+        #expect(shedder.shedding(waited: 9, now: now) == Shedding(timeouts: 9), "what came in just now is answered")
+        #expect(shedder.shedding(waited: 99, now: now) == Shedding(timeouts: 396))
+        #expect(shedder.shedding(waited: 100, now: now) == Shedding(timeouts: 400, allSimple: true))
+        _ = shedder.shedding(waited: 0, now: now + 100)
+        #expect(shedder.shedding(waited: 99, now: now + 100) == Shedding(timeouts: 99), "none was late for a while")
+    }
+
+    @Test func refusalsTakeAFifthOfTheTimeHoweverLongTheQueueIs() {
+        var (shedder, refusals) = (overloaded(), 0)
+        for turn: UInt64 in 101...10_100 {
+            let refuses = shedder.shedding(waited: 500, now: Self.start + turn) != Shedding(timeouts: 500)
+            shedder.noteTurn(nanoseconds: 1_000_000, refusing: refuses ? 1_000_000 : 0, isDrained: false)
+            if refuses { refusals += 1 }
+        }
+        #expect((2000...2030).contains(refusals))
     }
 
     @Test func withoutABoundNothingIsRefused() {
-        var queue = LoadShedder(maxWaitMilliseconds: 0)
-        for now: UInt64 in 0..<1000 { #expect(queue.refusedTimeout(waited: now, now: Self.start + now) == 0) }
+        var shedder = LoadShedder(maxWaitMilliseconds: 0)
+        for now: UInt64 in 0..<1000 { #expect(shedder.shedding(waited: now, now: Self.start + now) == .none) }
     }
 }

@@ -199,7 +199,7 @@ struct ServerRequestTests {
         let count = (64 << 20) / (request.count + 512)
         let sent = try client.sendWhileItIsTaken((0..<count).flatMap { _ in request })
         let takenBytes = server.counters.deletes.withLock(\.count) * max(512, request.count)
-        #expect(takenBytes >= 16 << 20 && takenBytes < 20 << 20)
+        #expect(takenBytes >= Scheduler.windowBytes && takenBytes < 2 * Scheduler.windowBytes)
         try server.expectItServes()
         var answered = 0
         while answered < (sent + request.count - 1) / request.count {
@@ -219,15 +219,25 @@ struct ServerRequestTests {
         server.counters.bytesOfDelete.store(1 << 20, ordering: .relaxed)
         let client = try server.client()
         try client.send((0..<100).flatMap { Self.delete($0) })
-        try eventually("it holds all that it may") { server.counters.deletes.withLock(\.count) >= 16 }
+        try eventually("it holds all that it may") { server.counters.deletes.withLock(\.count) >= 2 }
         try server.expectItServes()
-        #expect(server.counters.deletes.withLock(\.count) <= 17)
+        #expect(server.counters.deletes.withLock(\.count) <= 3)
         var answered = 0
         try eventually("all are taken") {
             answered += server.counters.answerDeletes()
             return answered == 100
         }
         try eventually("the memory is back") { server.heldBytes == 0 }
+    }
+
+    @Test func connectionsOfOneCallerShareItsWindowButEachGetsOn() throws {
+        let server = try TestServer { $0.threadCount = 1 }
+        server.counters.bytesOfDelete.store(256 << 10, ordering: .relaxed)
+        let clients = try (0..<20).map { _ in try server.client() }
+        for client in clients { try client.send((0..<100).flatMap { Self.delete($0) }) }
+        try eventually("each has two under way") { server.counters.deletes.withLock(\.count) >= 40 }
+        try server.expectItServes()
+        #expect(server.counters.deletes.withLock(\.count) <= 48)
     }
 
     @Test func whatWasAskedBeforeTheClientStoppedSendingIsAnswered() throws {

@@ -173,20 +173,6 @@ struct ServerTLSTests {
         #expect(try slow.receive()?.header.type == FrameType.hello.rawValue)
     }
 
-    @Test func handshakesLeaveTimeForOthers() throws {
-        let workspace = TLSWorkspace(budgetBytes: 0, loopCount: 1)
-        let session = TLSSession(try server().1.context)
-        #expect(workspace.mayStep(1))
-        _ = workspace.didStep(1, of: session)
-        // A step of 10 ms is followed by a pause of 5 ms, which ends earlier for a handshake that has begun.
-        let start = SteadyClock.stopwatch.later(byNanoseconds: 1_000_000_000)
-        func after(_ milliseconds: UInt64) -> StopwatchTime { start.later(byNanoseconds: milliseconds * 1_000_000) }
-        #expect(workspace.mayStep(2, at: start))
-        workspace.endStep(of: 2, at: after(10))
-        #expect([13, 14, 15].map { workspace.mayStep(1, at: after($0)) } == [false, true, true])
-        #expect([13, 14, 15].map { workspace.mayStep(3, at: after($0)) } == [false, false, true])
-    }
-
     @Test func newConnectionsGetTheNewCertificate() async throws {
         let certificates = try TestCertificates(["n1@127.0.0.1"])
         let files = TLSFiles(certificate: certificates.certificate("n1"), key: certificates.key("n1"))

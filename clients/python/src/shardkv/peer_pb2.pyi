@@ -156,18 +156,22 @@ class HeartbeatResponse(_message.Message):
     def __init__(self, process: _Optional[int] = ..., incarnation: _Optional[int] = ..., granted: bool = ..., views: _Optional[_Iterable[_Union[RegistryEntry, _Mapping]]] = ..., change: _Optional[int] = ..., wall_ms: _Optional[int] = ..., has_room: bool = ..., leaving: bool = ..., down: _Optional[_Iterable[str]] = ..., late: _Optional[_Iterable[str]] = ..., slow: _Optional[_Iterable[str]] = ..., padding: _Optional[bytes] = ..., flush_ms: _Optional[int] = ..., disk_fails: bool = ..., copying: bool = ..., memory_percent: _Optional[int] = ..., calls_crowded: bool = ...) -> None: ...
 
 class IntroduceRequest(_message.Message):
-    __slots__ = ["challenge", "cluster", "node", "process", "proof"]
+    __slots__ = ["caller", "challenge", "cluster", "is_replication", "node", "process", "proof"]
+    CALLER_FIELD_NUMBER: _ClassVar[int]
     CHALLENGE_FIELD_NUMBER: _ClassVar[int]
     CLUSTER_FIELD_NUMBER: _ClassVar[int]
+    IS_REPLICATION_FIELD_NUMBER: _ClassVar[int]
     NODE_FIELD_NUMBER: _ClassVar[int]
     PROCESS_FIELD_NUMBER: _ClassVar[int]
     PROOF_FIELD_NUMBER: _ClassVar[int]
+    caller: int
     challenge: bytes
     cluster: str
+    is_replication: bool
     node: str
     process: int
     proof: bytes
-    def __init__(self, cluster: _Optional[str] = ..., node: _Optional[str] = ..., process: _Optional[int] = ..., challenge: _Optional[bytes] = ..., proof: _Optional[bytes] = ...) -> None: ...
+    def __init__(self, cluster: _Optional[str] = ..., node: _Optional[str] = ..., process: _Optional[int] = ..., challenge: _Optional[bytes] = ..., proof: _Optional[bytes] = ..., is_replication: bool = ..., caller: _Optional[int] = ...) -> None: ...
 
 class IntroduceResponse(_message.Message):
     __slots__ = ["proof"]

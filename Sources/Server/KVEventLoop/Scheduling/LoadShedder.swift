@@ -1,0 +1,58 @@
+import KVCore
+import KVWire
+
+/// Decides which of one caller's requests to refuse, by how long they have waited in that caller's queue. It does no
+/// I/O.
+///
+/// After a burst or a short stall it is best to answer all requests. So, as in CoDel, shedding starts only when
+/// requests have been late for a while: then they arrive faster than the server answers. In that state, a request is
+/// refused when it has waited for a quarter of its timeout. The margin allows for the unmeasured time that it spent in
+/// the socket's buffer: a response after the timeout would be wasted work.
+///
+/// A refusal costs time too. Refusals get a fifth of the caller's time at most, so that an overload never leaves a node
+/// doing nothing else. Beyond that share, the callers are slowed down instead.
+struct LoadShedder {
+    /// A request that has waited this long is late.
+    static let targetMilliseconds: UInt64 = 10
+    /// The caller is overloaded when its requests have been late for this long. The overload ends when they have been
+    /// on time for as long.
+    static let intervalMilliseconds: UInt64 = 100
+    private static let timeoutFactor: UInt64 = 4
+    private static let maxCreditNanoseconds = 20_000_000
+
+    /// The wait after which a simple request of an overloaded caller is refused, however long its timeout. With 0,
+    /// nothing is refused.
+    private let maxWaitMilliseconds: UInt64
+    private var lateSince: LoopTime?
+    private var lateAt = LoopTime.zero
+    /// The time that refusals may still take.
+    private var creditNanoseconds = 0
+
+    init(maxWaitMilliseconds: UInt64) { self.maxWaitMilliseconds = maxWaitMilliseconds }
+
+    /// Decides which requests to refuse. Call it before each turn.
+    /// - Parameter waited: how long the turn's requests have waited, in milliseconds.
+    /// - Parameter isForwarded: whether another node has admitted them. They are then refused only by their timeouts,
+    ///   because a refusal would waste that node's work.
+    @inline(__always)
+    mutating func shedding(waited: UInt64, isForwarded: Bool = false, now: LoopTime) -> Shedding {
+        guard maxWaitMilliseconds > 0 else { return .none }
+        guard waited >= Self.targetMilliseconds else {
+            if now.milliseconds(since: lateAt) >= Self.intervalMilliseconds { lateSince = nil }
+            return Shedding(timeouts: waited)
+        }
+        (lateSince, lateAt) = (lateSince ?? now, now)
+        guard now.milliseconds(since: lateSince ?? now) >= Self.intervalMilliseconds, creditNanoseconds > 0 else {
+            return Shedding(timeouts: waited)
+        }
+        return Shedding(timeouts: waited * Self.timeoutFactor, allSimple: waited >= maxWaitMilliseconds && !isForwarded)
+    }
+
+    /// Records a turn of the caller.
+    /// - Parameter refusing: the part of `nanoseconds` in which requests were refused.
+    /// - Parameter isDrained: whether nothing is left in the caller's queue.
+    mutating func noteTurn(nanoseconds: UInt64, refusing: UInt64, isDrained: Bool) {
+        creditNanoseconds = min(Self.maxCreditNanoseconds, creditNanoseconds + Int(nanoseconds / 5) - Int(refusing))
+        if isDrained { lateSince = nil }
+    }
+}

@@ -1,0 +1,266 @@
+import KVCore
+import KVWire
+
+/// A connection's standing with its loop's `Scheduler`.
+struct Schedule {
+    /// The first turns of a connection cost it nothing, so that a handshake that has begun ends before others begin.
+    fileprivate static let freeTurns = 3
+
+    /// Whether the connection carries another node's heartbeats or replication, and so need not wait for a turn.
+    fileprivate(set) var isUrgent = false
+    /// Since when the connection's next request has been waiting.
+    fileprivate(set) var waitingSince = LoopTime.zero
+    /// Whether that request has had to wait for the responses to earlier ones.
+    var wasHeldBack = false
+    fileprivate var share: Share
+    /// It is nil until the connection has been added to a scheduler.
+    fileprivate var caller: CallerQueue?
+    fileprivate var turnCount = 0
+    /// The connection's requests whose responses are pending.
+    private(set) var debts = Debts()
+    /// The number of the round in which the connection had its last turn.
+    fileprivate var round: UInt64 = 0
+
+    init(number: UInt64) { share = Share(number: number) }
+
+    var isQueued: Bool { share.isQueued }
+
+    /// Whether the connection must wait for its responses before it gets another turn. One request never holds it up.
+    var isHeldBack: Bool { debts.count > 1 && caller?.isWindowFull == true }
+
+    /// Changes the connection's debts, and with them its caller's.
+    @inline(__always)
+    mutating func changeDebts(_ change: (inout Debts) -> Void) {
+        let before = debts.bytes
+        change(&debts)
+        caller?.state.pointee.owedBytes += debts.bytes - before
+    }
+}
+
+/// The connections of one caller that wait for a turn. It is a pointer that the scheduler owns, so that a request needs
+/// no reference counting.
+private struct CallerQueue: Contender, Equatable {
+    struct Waiter: Contender {
+        let connection: Connection.Pointer
+
+        var share: Share {
+            get { connection.pointee.schedule.share }
+            nonmutating set { connection.pointee.schedule.share = newValue }
+        }
+    }
+
+    struct State: ~Copyable {
+        /// Nil for the connections that have not authenticated.
+        let id: CallerID?
+        var share: Share
+        var shedder: LoadShedder
+        var waiters = FairQueue<Waiter>()
+        /// After a turn that took longer than a round, the caller lets other work pass for as long again.
+        var yieldsUntil = StopwatchTime.zero
+        /// The sum of its connections' debts.
+        var owedBytes = 0
+    }
+
+    let state: UnsafeMutablePointer<State>
+
+    init(_ id: CallerID?, maxWaitMilliseconds: UInt64) {
+        state = .allocate(capacity: 1)
+        // The nodes' own requests, such as those that copy shards, are few at a time, and none can be done without.
+        let shedder = LoadShedder(maxWaitMilliseconds: id == .nodes ? 0 : maxWaitMilliseconds)
+        state.initialize(to: State(id: id, share: Share(number: id?.rawValue ?? .max), shedder: shedder))
+    }
+
+    var share: Share {
+        get { state.pointee.share }
+        nonmutating set { state.pointee.share = newValue }
+    }
+
+    var isWindowFull: Bool { state.pointee.owedBytes >= Scheduler.windowBytes }
+
+    /// Whether the caller's next connection has had no turn in this round.
+    func hasConnection(notServedIn round: UInt64) -> Bool {
+        guard let next = state.pointee.waiters.first else { return false }
+        return next.connection.pointee.schedule.round != round
+    }
+}
+
+/// Decides whom an event loop serves next. It is the one place where a request's time is charged, whatever its port or
+/// method. It does no I/O, and reads no clock.
+///
+/// The loop alternates between other nodes' heartbeats and replication, which never wait here, and *rounds* of about
+/// 2 ms for everything else. In a round, callers take *turns*: the one that has used the least time goes next. A caller
+/// is a name of the access list, and all connections that have not authenticated count as one. Within a caller's turn
+/// its connections are served by the same rule.
+///
+/// A request is never interrupted, so a turn may overrun. Its caller then waits that much longer for the next.
+///
+/// A request that is forwarded, or waits for replicas and disks, causes work after its turn, which all callers share.
+/// So each caller has a *window* for such requests. While that is full, a connection gets a turn only when its own
+/// responses have arrived, and only for one batch.
+struct Scheduler: ~Copyable {
+    static let roundNanoseconds: UInt64 = 2_000_000
+    static let turnNanoseconds: UInt64 = 1_000_000
+    static let windowBytes = 2 << 20
+    /// The most time that is charged for one turn. No request takes longer, so the process must have stood still.
+    private static let maxChargeNanoseconds: UInt64 = 200_000_000
+
+    private let maxWaitMilliseconds: UInt64
+    private let anonymous: CallerQueue
+    /// Only an edit of the access list can add a caller, so none is ever removed.
+    private var callers: [CallerID: CallerQueue] = [:]
+    private var waiting = FairQueue<CallerQueue>()
+    private var round: UInt64 = 0
+
+    /// The caller whose turn it is, when that began, and how much of it has gone into refusals.
+    private var caller: CallerQueue?
+    private var turnStart = StopwatchTime.zero
+    private var refusingNanoseconds: UInt64 = 0
+    /// The connection that is being served, unless it has been closed meanwhile.
+    private(set) var current: Connection.Pointer?
+    private var currentStart = StopwatchTime.zero
+    private var wantsAnotherTurn = false
+
+    init(maxWaitMilliseconds: UInt64) {
+        self.maxWaitMilliseconds = maxWaitMilliseconds
+        anonymous = CallerQueue(nil, maxWaitMilliseconds: maxWaitMilliseconds)
+    }
+
+    deinit {
+        for queue in callers.values + [anonymous] { queue.state.deinitialize(count: 1).deallocate() }
+    }
+
+    var isEmpty: Bool { waiting.isEmpty }
+
+    // MARK: Connections
+
+    /// Sets on whose account a connection is served. It must not be queued.
+    /// - Parameter account: nil while the connection has not authenticated.
+    mutating func assign(_ connection: Connection.Pointer, to account: Account?) {
+        let id: CallerID? =
+            switch account {
+            case nil: nil
+            case .replication: .nodes
+            case .caller(let id): id
+            }
+        connection.pointee.schedule.isUrgent = account == .replication
+        if let caller = connection.pointee.schedule.caller, caller.state.pointee.id == id { return }
+        let caller = if let id { queue(of: id) } else { anonymous }
+        connection.pointee.schedule.caller?.state.pointee.owedBytes -= connection.pointee.schedule.debts.bytes
+        caller.state.pointee.owedBytes += connection.pointee.schedule.debts.bytes
+        connection.pointee.schedule.caller = caller
+        // It starts behind those that wait, so that a stream of new connections cannot starve them.
+        connection.pointee.schedule.share.due = caller.state.pointee.waiters.virtualTime + Self.turnNanoseconds
+    }
+
+    private mutating func queue(of id: CallerID) -> CallerQueue {
+        if let known = callers[id] { return known }
+        let queue = CallerQueue(id, maxWaitMilliseconds: maxWaitMilliseconds)
+        callers[id] = queue
+        return queue
+    }
+
+    /// Queues a connection that has work to do, unless it is queued already.
+    @inline(__always)
+    mutating func request(turnFor connection: Connection.Pointer, now: LoopTime) {
+        if connection == current { return wantsAnotherTurn = true }
+        if connection.pointee.schedule.isQueued { return }
+        // The wait for the window counts as time in the queue.
+        if !exchange(&connection.pointee.schedule.wasHeldBack, with: false) {
+            connection.pointee.schedule.waitingSince = now
+        }
+        enqueue(connection)
+    }
+
+    private mutating func enqueue(_ connection: Connection.Pointer) {
+        let queue = connection.pointee.schedule.caller.unsafelyUnwrapped
+        queue.state.pointee.waiters.insert(.init(connection: connection))
+        if !queue.share.isQueued, queue != caller { waiting.insert(queue) }
+    }
+
+    /// Forgets a connection that is about to be freed.
+    mutating func remove(_ connection: Connection.Pointer) {
+        if connection == current { current = nil }
+        connection.pointee.schedule.changeDebts { $0 = Debts() }
+        guard connection.pointee.schedule.isQueued, let queue = connection.pointee.schedule.caller else { return }
+        queue.state.pointee.waiters.remove(.init(connection: connection))
+        if queue.state.pointee.waiters.isEmpty, queue.share.isQueued { waiting.remove(queue) }
+    }
+
+    // MARK: Turns
+
+    mutating func beginRound() { round += 1 }
+
+    /// Begins the next caller's turn. Returns false if the round should end instead, so that the loop looks for new
+    /// work first.
+    /// - Parameter followsOtherWork: whether the loop has done anything since it last looked.
+    @inline(__always)
+    mutating func beginTurn(now: StopwatchTime, followsOtherWork: Bool) -> Bool {
+        guard let first = waiting.first, first.hasConnection(notServedIn: round) else { return false }
+        if followsOtherWork, now < first.state.pointee.yieldsUntil { return false }
+        (caller, turnStart, refusingNanoseconds) = (waiting.next(), now, 0)
+        return true
+    }
+
+    /// Whether the caller whose turn it is has another connection to be served in this round.
+    var mayGoOn: Bool { caller?.hasConnection(notServedIn: round) == true }
+
+    private var turnEnd: StopwatchTime { turnStart.later(byNanoseconds: Self.turnNanoseconds) }
+
+    /// The turn of the connection that is being served.
+    var turn: Turn {
+        guard let current else { return .single }
+        // What a client sends behind its token must wait for that token's turn.
+        if current.pointee.isAnonymous || !current.pointee.isOfNode && caller?.isWindowFull == true { return .single }
+        return Turn(until: turnEnd)
+    }
+
+    /// Returns the next connection of the caller whose turn it is, and which of its requests to refuse. Returns nil if
+    /// the turn is over.
+    @inline(__always)
+    mutating func beginConnection(now: StopwatchTime) -> (Connection.Pointer, Shedding)? {
+        guard mayGoOn, now < turnEnd, let caller, let connection = caller.state.pointee.waiters.next()?.connection
+        else { return nil }
+        (current, currentStart, wantsAnotherTurn) = (connection, now, false)
+        connection.pointee.schedule.round = round
+        let time = LoopTime(now)
+        let waited = time.milliseconds(since: connection.pointee.schedule.waitingSince)
+        let isForwarded = connection.pointee.isOfNode
+        return (connection, caller.state.pointee.shedder.shedding(waited: waited, isForwarded: isForwarded, now: time))
+    }
+
+    /// Charges the connection that was served, and queues it again if it has asked for that.
+    /// - Parameter hasRefused: whether any of its requests was shed.
+    @inline(__always)
+    mutating func endConnection(now: StopwatchTime, hasRefused: Bool) {
+        let used = min(now.nanoseconds(since: currentStart), Self.maxChargeNanoseconds)
+        if hasRefused { refusingNanoseconds += used }
+        guard let connection = current.take() else { return }
+        connection.pointee.schedule.turnCount += 1
+        // A short turn costs as much as a whole one. So a node's connection, which forwards the requests of many
+        // clients, gets a whole turn for each single request of the others.
+        if connection.pointee.schedule.turnCount > Schedule.freeTurns || used > Self.roundNanoseconds {
+            connection.pointee.schedule.share.due += max(used, Self.turnNanoseconds)
+        }
+        guard wantsAnotherTurn else { return }
+        // Requests that were read together keep their age. A port makes each request only when its turn has come.
+        if connection.pointee.session != nil { connection.pointee.schedule.waitingSince = LoopTime(now) }
+        enqueue(connection)
+    }
+
+    /// Charges the caller whose turn it was.
+    @inline(__always)
+    mutating func endTurn(now: StopwatchTime) {
+        guard let queue = caller.take() else { return }
+        let state = queue.state
+        let used = min(now.nanoseconds(since: turnStart), Self.maxChargeNanoseconds)
+        let isDrained = state.pointee.waiters.isEmpty && !queue.isWindowFull
+        state.pointee.share.due += used
+        state.pointee.shedder.noteTurn(nanoseconds: used, refusing: refusingNanoseconds, isDrained: isDrained)
+        state.pointee.yieldsUntil = used > Self.roundNanoseconds ? now.later(byNanoseconds: used) : .zero
+        if !state.pointee.waiters.isEmpty { waiting.insert(queue) }
+    }
+}
+
+extension Turn {
+    init(until end: StopwatchTime) { self.init(until: end) { SteadyClock.stopwatch } }
+}

@@ -1,0 +1,100 @@
+import KVCore
+import KVWire
+import Testing
+
+@testable import KVEventLoop
+
+/// The scheduler by a simulated clock. Each connection always has work, and each of its turns takes the same time.
+@Suite final class SchedulerTests {
+    private var scheduler = Scheduler(maxWaitMilliseconds: 100)
+    private var now = StopwatchTime(nanoseconds: 1_000_000_000)
+    private var microseconds: [Connection.Pointer: UInt64] = [:]
+
+    deinit { for connection in microseconds.keys { Connection.destroy(connection) } }
+
+    @discardableResult
+    private func add(_ count: Int, of token: UInt64?, microseconds cost: UInt64) -> [Connection.Pointer] {
+        (0..<count).map { _ in
+            let (number, limit) = (UInt64(microseconds.count), RequestLimit(bytes: 1))
+            let connection = Connection.make(socket: -1, number: number, limit: limit, interest: 0, deadline: .zero)
+            microseconds[connection] = cost
+            scheduler.assign(connection, to: token.map { .caller(CallerID(nameHash: $0)) })
+            scheduler.request(turnFor: connection, now: LoopTime(now))
+            return connection
+        }
+    }
+
+    /// Returns the turns in their order.
+    private func run(turns count: Int) -> [(connection: Connection.Pointer, isShedding: Bool)] {
+        var turns: [(connection: Connection.Pointer, isShedding: Bool)] = []
+        while turns.count < count {
+            scheduler.beginRound()
+            guard scheduler.beginTurn(now: now, followsOtherWork: false) else { break }
+            while turns.count < count, let (connection, shedding) = scheduler.beginConnection(now: now) {
+                let get = RequestFrame(
+                    method: .get,
+                    requestID: 0,
+                    timeoutMilliseconds: 60_000,
+                    payload: .init(start: nil, count: 0)
+                )
+                turns.append((connection, shedding.refuses(get)))
+                now = now.later(byNanoseconds: microseconds[connection]! * 1000)
+                scheduler.endConnection(now: now, hasRefused: false)
+                scheduler.request(turnFor: connection, now: LoopTime(now))
+            }
+            scheduler.endTurn(now: now)
+        }
+        return turns
+    }
+
+    @Test func callersShareTheTimeWhateverTheirConnectionsAndRequests() {
+        let callers = [
+            add(1, of: 10, microseconds: 50), add(400, of: 11, microseconds: 500),
+            add(4, of: 12, microseconds: 100_000),
+            add(3000, of: nil, microseconds: 300),
+        ]
+        let counts = run(turns: 60_000).reduce(into: [:]) { $0[$1.connection, default: UInt64(0)] += 1 }
+        let times = callers.map { $0.reduce(0) { $0 + counts[$1, default: 0] * microseconds[$1]! } }
+        #expect(times.max()! - times.min()! <= 100_000 && times.min()! > 2_000_000)
+    }
+
+    @Test(arguments: [10, 11] as [UInt64]) func aNewcomerPassesSlowConnectionsOfAnyToken(token: UInt64) {
+        add(20, of: 10, microseconds: 100_000)
+        _ = run(turns: 21)
+        let light = add(1, of: token, microseconds: 20)[0]
+        let turns = run(turns: 200).map(\.connection)
+        #expect(turns.firstIndex(of: light)! < (token == 10 ? 20 : 1) && turns.count { $0 == light } > 100)
+    }
+
+    @Test func onlyTheCallerWithTheLongQueueIsRefused() {
+        let light = add(5, of: 10, microseconds: 100)
+        add(500, of: 11, microseconds: 1000)
+        let refused = Set(run(turns: 30_000).filter(\.isShedding).map(\.connection))
+        #expect(refused.count == 500 && refused.isDisjoint(with: light))
+    }
+
+    @Test func aHandshakeThatHasBegunEndsBeforeOthersBegin() {
+        let all = add(100, of: nil, microseconds: 300)
+        #expect(run(turns: 8).map(\.connection) == [0, 0, 0, 0, 1, 1, 1, 1].map { all[$0] })
+    }
+
+    @Test func aCallerLetsOtherWorkPassAfterALongTurn() {
+        add(1, of: 10, microseconds: 100_000)
+        _ = run(turns: 1)
+        scheduler.beginRound()
+        let atOnce = scheduler.beginTurn(now: now, followsOtherWork: true)
+        let later = scheduler.beginTurn(now: now.later(byNanoseconds: 100_000_000), followsOtherWork: true)
+        #expect(!atOnce && later)
+    }
+
+    @Test func closedConnectionsLeaveTheirQueues() {
+        var random = SeededGenerator(seed: 1)
+        var open = Set((10..<20).flatMap { add(20, of: $0, microseconds: .random(in: 10...3000, using: &random)) })
+        for connection in open.sorted().shuffled(using: &random) {
+            #expect(run(turns: 5).allSatisfy { open.contains($0.connection) })
+            scheduler.remove(open.remove(connection)!)
+        }
+        let isEmpty = scheduler.isEmpty
+        #expect(isEmpty)
+    }
+}
