@@ -73,6 +73,13 @@ TARGETS = {
             "Lock and release",
         )
     ],
+    "overload": [
+        Target("Overload by one token: shards that dropped a node", "", "shards that dropped a running node", 0),
+        Target("Failed calls of another token", "", "light: failed", 0),
+        Target("Its p99 beside an overload by writes, ms", "^(Sets of [^,]*|Redis SETs), whole", "light: p99, ms", 100),
+        Target("Its pause when a node dies, ms", "dies", "light: longest, ms", 5000),
+        Target("Writes done / capacity, %", "^(Sets|Redis)(?!.*dies)", "done / capacity, %", 70, is_minimum=True),
+    ],
     "isolation": [Target("p99 of Gets with / without expensive neighbours", "", "with / without, target 2", 2)],
     "tls": [Target("CPU of a Get with TLS / an echo server's", "^P=1 .*echo", "ShardKV / it, both with TLS", 1.15)],
     "grpc": [Target("CPU of a Get over gRPC, µs", "^16 ", "ShardKV, µs", 10)],

@@ -5,11 +5,7 @@ from __future__ import annotations
 import socket
 
 from harness import Cluster
-
-
-def encode(*words: object) -> bytes:
-    parts = [word if isinstance(word, bytes) else str(word).encode() for word in words]
-    return b"*%d\r\n" % len(parts) + b"".join(b"$%d\r\n%s\r\n" % (len(part), part) for part in parts)
+from harness.floods import command as encode
 
 
 class Wire:

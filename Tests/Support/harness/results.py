@@ -14,7 +14,7 @@ PAGES = {
     "replication": ("Replication", ["replication", "calls", "copies"]),
     "requests": ("The cost of a request", ["requests", "instructions", "growth", "isolation", "tls", "grpc"]),
     "storage": ("Memory and disks", ["memory", "expiry", "storage", "durability", "slow-disk"]),
-    "clients": ("Clients", ["client", "protection", "grpc-faults"]),
+    "clients": ("Clients", ["client", "protection", "overload", "grpc-faults"]),
     "faults": ("Failovers", ["faults", "registry", "stability"]),
     "operations": ("Operations", ["events", "moves", "placement", "containers", "dashboard", "other"]),
     "experiments": ("Stress experiments", ["experiments"]),

@@ -1,0 +1,70 @@
+"""One token's load does no harm to another's, and programs that connect for each request save their handshakes."""
+
+from __future__ import annotations
+
+import resource
+import socket
+import ssl
+from collections.abc import Callable
+
+import pytest
+from harness import Cluster, eventually
+from harness.floods import SET, Flood, Handshakes, command, field, request
+from servers import connect
+
+RELEASE = "if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('del', KEYS[1]) end return 0"
+LOADS: dict[str, Callable[[Cluster, str], Flood | Handshakes]] = {
+    "endless scripts": lambda cluster, token: Flood(cluster, token, [command("EVAL_RO", "while true do end", 0)], 12),
+    "forwarded endless scripts": lambda cluster, token: Flood(
+        cluster, token, [command("EVAL", "while true do end", 0)], 60
+    ),
+    "pipelines": lambda cluster, token: Flood(
+        cluster, token, [command("ZINCRBY", "board", 1, f"p{number}") for number in range(500)], 100
+    ),
+    "writes": lambda cluster, token: Flood(
+        cluster, token, [request(SET, field(1, b"%d" % key) + field(3, 1)) for key in range(512)], 100, waits=False
+    ),
+    "handshakes": lambda cluster, _: Handshakes(cluster, "n1", cluster.nodes["n1"].port, 2000),
+}
+
+
+@pytest.fixture(scope="module")
+def heavy_token(cluster: Cluster) -> str:
+    most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+    assert cluster.credentials
+    token = cluster.credentials.add_token("heavy", "read,write")
+    for node in cluster.nodes:
+        eventually("the token works", lambda node=node: Flood(cluster, token, [command("PING")], 1, nodes=[node]))
+    return token
+
+
+@pytest.mark.parametrize("load", LOADS)
+def test_locks_are_released_beside_an_overload(cluster: Cluster, heavy_token: str, load: str) -> None:
+    def members() -> list[set[str]]:
+        return [set(shard["members"]) for shard in cluster.status()["shards"]]
+
+    clients = [connect(cluster, node) for node in cluster.nodes]
+    assert all(client.ping() for client in clients)
+    with LOADS[load](cluster, heavy_token):
+        for client in clients * 3:
+            assert client.set("lock", "owner", nx=True, px=60_000)
+            assert client.eval(RELEASE, 1, "lock", "owner") == 1
+        assert members() == [set(cluster.nodes)] * len(members())
+    for client in clients:
+        client.close()
+
+
+@pytest.mark.parametrize("version", [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3])
+def test_a_resumed_session_needs_its_token_again(cluster: Cluster, version: ssl.TLSVersion) -> None:
+    assert cluster.credentials
+    context, node, session = cluster.credentials.context(), cluster.nodes["n1"], None
+    context.maximum_version = version
+    for attempt in range(3):
+        plain = socket.create_connection((node.host, node.redis_port), 60)
+        with context.wrap_socket(plain, server_hostname=node.host, session=session) as link:
+            link.sendall(command("GET", "key"))
+            assert link.recv(200).startswith(b"-NOAUTH")
+            link.sendall(command("AUTH", cluster.credentials.token))
+            assert link.recv(200) == b"+OK\r\n" and link.session_reused == (attempt > 0)
+            session = link.session
