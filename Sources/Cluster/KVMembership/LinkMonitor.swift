@@ -56,6 +56,8 @@ struct LinkMonitor: Sendable {
         var isCalled = true
         /// When the next heartbeat is due, or nil while one is in flight.
         var nextHeartbeatAt: MonotonicTime? = .zero
+        /// When the last heartbeat was sent.
+        var askedAt = MonotonicTime.zero
 
         /// The send time of the last heartbeat that the peer answered. The following fields come from that answer.
         var contactAt = MonotonicTime.zero
@@ -100,6 +102,8 @@ struct LinkMonitor: Sendable {
     var now: MonotonicTime { clock.now }
     /// Until this time all heartbeats are padded, to test the other links with large packets after one has gone down.
     private var padsUntil = MonotonicTime.zero
+    /// Until this time heartbeats are sent four times as often.
+    private var probesUntil = MonotonicTime.zero
 
     /// This node's row and the combined matrix, as of the last `refresh`.
     private(set) var row = Row()
@@ -133,6 +137,12 @@ struct LinkMonitor: Sendable {
 
     /// Whether this process has paused for so long that a round trip says nothing about the link's quality.
     private func hasPaused(since time: MonotonicTime) -> Bool { clock.paused(since: time) > times.heartbeat / 2 }
+
+    /// Whether a heartbeat has taken longer than the stalls of healthy nodes explain. Just after a pause of this
+    /// process that is unknown, because the answer may have waited here.
+    private func isOverdue(sentAt: MonotonicTime) -> Bool {
+        now >= sentAt + times.lateness && clock.paused(since: now.earlier(by: ReplicationTimes.tick / 2)) == 0
+    }
 
     /// Runs the periodic checks: which peers get heartbeats, which are slow, and which are lost or back.
     ///
@@ -187,6 +197,9 @@ struct LinkMonitor: Sendable {
         var rows: [(node: String, row: Row)] = []
         for index in links.indices where links[index].isCalled {
             let name = links[index].node
+            if links[index].nextHeartbeatAt == nil, isOverdue(sentAt: links[index].askedAt) {
+                links[index].lateUntil = now + times.isolation
+            }
             if isDown(links[index]) {
                 links[index].downSince = links[index].downSince ?? now
                 if now < links[index].storesFailUntil { links[index].lateUntil = now + times.isolation }
@@ -216,12 +229,15 @@ struct LinkMonitor: Sendable {
 
     // MARK: This node's heartbeats
 
+    /// Sends heartbeats more often for a moment, so that a link which loses only some packets shows that sooner.
+    mutating func probe() { probesUntil = now + times.silence }
+
     /// The heartbeats to send now. Each node has at most one under way.
     mutating func dueHeartbeats(_ roster: Roster, wall: WallTime) -> [(node: String, HeartbeatRequest)] {
         var due: [(node: String, HeartbeatRequest)] = []
         for index in links.indices {
             guard links[index].isCalled, let time = links[index].nextHeartbeatAt, now >= time else { continue }
-            links[index].nextHeartbeatAt = nil
+            (links[index].nextHeartbeatAt, links[index].askedAt) = (nil, now)
             let link = links[index]
             var request = HeartbeatRequest(
                 node: roster.node,
@@ -261,7 +277,7 @@ struct LinkMonitor: Sendable {
         if !hasPaused(since: sentAt) {
             link.quality.noteDelay(roundTrip: now.milliseconds(since: sentAt), flush: UInt64(answer.flushMilliseconds))
         }
-        if now >= sentAt + times.lateness, clock.paused(since: sentAt) == 0 { link.lateUntil = now + times.isolation }
+        if isOverdue(sentAt: sentAt) { link.lateUntil = now + times.isolation }
         news.isFirstContact = link.contactAt == .zero
         news.isReturn = sentAt > link.contactAt + times.silence
         link.contactAt = max(link.contactAt, sentAt)
@@ -275,8 +291,8 @@ struct LinkMonitor: Sendable {
         )
 
         let hasLearned = news.isNewProcess || !answer.views.isEmpty
-        link.nextHeartbeatAt =
-            answer.isGranted ? sentAt + times.heartbeat : hasLearned ? now : now + times.heartbeat / 4
+        let interval = now < probesUntil ? times.heartbeat / 4 : times.heartbeat
+        link.nextHeartbeatAt = answer.isGranted ? sentAt + interval : hasLearned ? now : now + times.heartbeat / 4
 
         let condition = Condition(
             hasRoom: answer.hasRoom,
@@ -348,7 +364,12 @@ struct LinkMonitor: Sendable {
     /// grace period.
     func deservesGrant(_ node: String) -> Bool { self[node].map { !isSilent($0) && !isDown($0) } ?? false }
 
-    private func isSilent(_ link: Link) -> Bool { clock.running(since: link.heardAt) > times.silence }
+    /// The interval between heartbeats and a stall at each end can add up to half a lease. So a link that has not been
+    /// late is not silent while a heartbeat is in flight.
+    private func isSilent(_ link: Link) -> Bool {
+        guard clock.running(since: link.heardAt) > times.silence else { return false }
+        return link.nextHeartbeatAt != nil || now < link.lateUntil
+    }
 
     private func isDown(_ link: Link) -> Bool {
         isSilent(link) && clock.running(since: link.processSince) > times.silence || now < link.storesFailUntil

@@ -480,6 +480,7 @@ package struct ReplicationCoordinator: Sendable {
         let (split, now) = (rules(for: shard).split, now)
         leftOut[shard] = split?.leftOut
         self[shard].noteSplit(split != nil, now: now)
+        if split?.hasRival == true { known.links.probe() }
         if split?.waitLeases ?? 0 > 0, known.registry.ask(now: now) { emit(.readRegistry) }
     }
 

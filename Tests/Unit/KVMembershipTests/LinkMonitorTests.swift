@@ -1,5 +1,6 @@
 import KVCore
 import KVSharding
+import KVWire
 import Testing
 
 @testable import KVMembership
@@ -36,6 +37,35 @@ import Testing
             known.links.storeTimedOut("n3")
             #expect(known.links.isDown("n3") == isDown)
         }
+    }
+
+    /// The heartbeat leaves late, as after a stall of n1, and then meets a stall of n3.
+    @Test mutating func stallsAtBothEndsBreakNoLink() {
+        known.pass(300, heard: ["n2": []])
+        _ = sendHeartbeats()
+        known.pass(250, heard: ["n2": []])
+        #expect(known.links.row == .init() && known.links.deservesGrant("n3"))
+        known.pass(50, heard: ["n2": []])
+        #expect(known.links.row == .init(down: ["n3"]))
+    }
+
+    /// The answer of n2 has waited for the end of n1's pause. That of n3 comes later.
+    @Test mutating func aPauseExcusesOnlyAnAnswerThatWaitedForIt() {
+        known.pass(50)
+        let (sentAt, asked) = (known.now, sendHeartbeats())
+        known.links.advance(to: known.now + 300)
+        for name in asked {
+            known.pass(50)
+            let answer = HeartbeatResponse(process: known.roster.incarnation(of: name), hasRoom: true)
+            _ = known.links.heartbeatAnswered(name, sentAt: sentAt, answer)
+        }
+        _ = known.links.refresh(known.roster)
+        #expect(asked == ["n2", "n3"] && known.links.row == .init(late: ["n3"]))
+    }
+
+    private mutating func sendHeartbeats() -> [String] {
+        let (roster, wall) = (known.roster, known.wall)
+        return known.links.dueHeartbeats(roster, wall: wall).map(\.node).sorted()
     }
 
     @Test mutating func aRowCountsWhileItsNodeAnswers() {

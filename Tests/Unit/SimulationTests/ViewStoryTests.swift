@@ -101,6 +101,26 @@ import Testing
         #expect(members(cluster) == ["n1", "n2"])
     }
 
+    /// R8: one link of n3 is down, and its other one loses one heartbeat in 14. At their usual rate too few are
+    /// sent before the equal groups race.
+    @Test func equalGroupsLookCloselyAtTheirOtherLinks() throws {
+        let (cluster, _) = try makeCluster([["n1", "n2", "n3"]]) { $0.network.conditions.delayMilliseconds = 1...2 }
+        cluster.run(milliseconds: 4000)
+        var count = 0
+        cluster.network.holds = { packet in
+            guard packet.link == Link("n2", "n3"), packet.method == .heartbeat, !packet.isAnswer else { return false }
+            count += 1
+            return count == 14
+        }
+        cluster.network.refused = [Link("n3", "n1")]
+        // So n3 would win that race.
+        cluster.registry.cutOff = ["n1", "n2"]
+        cluster.run(milliseconds: 2600)
+        cluster.registry.cutOff = []
+        cluster.run(milliseconds: 1000)
+        #expect(members(cluster) == ["n1", "n2"])
+    }
+
     /// R8: the healthy nodes cannot change the view for a long time.
     @Test(arguments: [["n1", "n2"], ["n1", "n2", "n3"]])
     func aNodeThatCannotDialOutDropsNobody(nodes: [String]) throws {
