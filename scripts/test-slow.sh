@@ -88,7 +88,7 @@ step "mutation tests of the Python client"
 SHARDKV_FAKE_CLUSTER=$PWD/.build/debug/shardkv-fake-cluster check scripts/test-python.sh --rest
 
 step "reference cluster"
-check "${swift_tests[@]}" --filter ReferenceClusterTests
+check "${swift_tests[@]}" --filter 'ReferenceClusterTests|aClusterAndTheStoreForTestsAgree'
 
 random_histories() {
     # The seeds follow from the commit, so each commit tries new ones, and a second run the same.

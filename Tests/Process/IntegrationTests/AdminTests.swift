@@ -14,12 +14,7 @@ extension ProcessTests {
 
         @Test func answersHealthReadinessAndMetrics() async throws {
             let port = try freePorts(1)[0]
-            let cluster = try Cluster.minimal(
-                nodes: 1,
-                shards: [[1]],
-                options: ["--admin-listen", "127.0.0.1:\(port)"]
-            )
-            try await cluster.waitReady()
+            let cluster = try await Cluster.own(.adminPorts(["n1": port]))
             #expect(try await cluster.set("k", "value").exitCode == 0)
 
             #expect(try ask(port, "GET /healthz").hasPrefix("HTTP/1.1 200 OK\r\n"))
@@ -49,9 +44,7 @@ extension ProcessTests {
         @Test(arguments: ["--shardmap", "--nodes"])
         func theOneSetOfACommandReachesAReplicaDirectlyIfItIsToBeReplicated(source: String) async throws {
             let port = try freePorts(1)[0]
-            let cluster = try Cluster.minimal(nodes: 2, shards: [[1, 2]], starts: false)
-            try cluster.start("n1")
-            try cluster.start("n2", options: ["--admin-listen", "127.0.0.1:\(port)"])
+            let cluster = try await Cluster.own(.mapFile([[1, 2]]), .noTLS, .adminPorts(["n2": port]))
             _ = try await cluster.settledMembers()
             let place = source == "--shardmap" ? cluster.mapPath : "127.0.0.1:\(cluster.port("n1"))"
             #expect(try await shardkv("set", "plain", "value", source, place).exitCode == 0)
@@ -63,12 +56,7 @@ extension ProcessTests {
 
         @Test func prometheusTakesItsMetricsAndItsAlerts() async throws {
             let (port, prometheusPort) = (try freePorts(2)[0], try freePorts(2)[1])
-            let cluster = try Cluster.minimal(
-                nodes: 1,
-                shards: [[1]],
-                options: ["--admin-listen", "127.0.0.1:\(port)"]
-            )
-            try await cluster.waitReady()
+            let cluster = try await Cluster.own(.nodes(1), .adminPorts(["n1": port]))
             for number in 0..<64 { try await cluster.set("k", "\(number)") }
 
             let text = try #require(try ask(port, "GET /metrics").components(separatedBy: "\r\n\r\n").last)
@@ -114,12 +102,7 @@ extension ProcessTests {
         /// All nodes refuse the same map, and still serve.
         @Test func aRefusedMapIsToldAndLeavesItReady() async throws {
             let port = try freePorts(1)[0]
-            let cluster = try Cluster.minimal(
-                nodes: 1,
-                shards: [[1]],
-                options: ["--admin-listen", "127.0.0.1:\(port)"]
-            )
-            try await cluster.waitReady()
+            let cluster = try await Cluster.own(.mapFile([[1]]), .adminPorts(["n1": port]))
             try Data("{}".utf8).write(to: URL(fileURLWithPath: cluster.mapPath), options: .atomic)
             try await eventually("the refusal") {
                 try ask(port, "GET /readyz").contains("\r\nready\n! n1: the newest shard map is refused")
@@ -128,19 +111,9 @@ extension ProcessTests {
         }
 
         @Test func anAddressInUseIsToldBeforeTheNodeJoins() async throws {
-            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]])
-            try await cluster.waitReady()
+            let cluster = try await Cluster.shared()
             let taken = "127.0.0.1:\(cluster.port("n1"))"
-            let ended = try await shardkv(
-                "server",
-                "--shardmap",
-                cluster.mapPath,
-                "--node",
-                "n1",
-                "--admin-listen",
-                taken,
-                environment: cluster.environment
-            )
+            let ended = try await cluster.launch("n1", options: ["--admin-listen", taken]).finish()
             #expect(ended.exitCode == 2 && ended.errors.contains("--admin-listen \(taken): Address already in use"))
         }
     }

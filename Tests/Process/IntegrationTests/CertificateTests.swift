@@ -22,7 +22,7 @@ extension ProcessTests {
             for name in ["n1", "n2", "web"] { try files.issue(name, by: "issuer") }
             try files.issue("foreign", by: "sister")
             try files.append("sister", "ca", to: "foreign")
-            let cluster = try Cluster.minimal(nodes: 2, shards: [[1, 2]], starts: false)
+            let cluster = try await Cluster.unstarted(.mapFile([[1, 2]]), .noTLS)
             for node in cluster.nodes { try cluster.start(node, options: tls(node, files, trusting: "issuer")) }
             let ready = try await status(cluster, tls("web", files, trusting: "issuer") + ["--wait-ready", "60"])
             #expect(ready.exitCode == 0, "\(ready)\n\(cluster.logs)")
@@ -36,7 +36,8 @@ extension ProcessTests {
             try files.issue("n1", by: "issuer")
             try files.append("issuer", to: "n1")
             try files.append("ca", to: "partner")
-            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]], options: tls("n1", files, trusting: "partner"))
+            let cluster = try await Cluster.unstarted(.mapFile([[1]]), .noTLS)
+            try cluster.start("n1", options: tls("n1", files, trusting: "partner"))
             try await eventually("both warnings") {
                 let text = try await status(cluster, tls("web", files, trusting: "ca")).text
                 return [("issuer", "n1"), ("partner", "partner")].allSatisfy { subject, file in
@@ -48,12 +49,12 @@ extension ProcessTests {
         @Test func theCertificatesForEtcdAreWatched() async throws {
             let files = try TestCertificates(["unused"])
             for name in ["etcd", "shardkv"] { try files.issue(name, by: "ca", days: 4) }
-            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]], starts: false)
+            let cluster = try await Cluster.unstarted(.mapFile([[1]]))
             let etcd = try await Etcd.started(certificates: files)
             defer { etcd.signal(SIGKILL) }
             try cluster.start("n1", options: ["--registry", etcd.location] + files.etcdOptions(as: "shardkv"))
             try await eventually("both warnings") {
-                let text = try await status(cluster, []).text
+                let text = try await cluster.run("status").text
                 return text.contains("\"CN=shardkv\" of \(files.certificate("shardkv")) expires in ")
                     && text.contains("\"CN=etcd\" of etcd at 127.0.0.1 expires in ")
             }

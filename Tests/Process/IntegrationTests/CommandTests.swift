@@ -7,17 +7,24 @@ extension ProcessTests {
     @Suite(.serialized)
     struct CommandTests {
         @Test func setGetDelete() async throws {
-            let cluster = try Cluster.minimal(nodes: 3, shards: [[1, 2], [2, 3], [3, 1]])
-            try await cluster.waitReady()
+            let cluster = try await Cluster.shared()
+            let key = uniqueKey()
 
-            #expect(try await cluster.get("color").exitCode == 1)
-            let set = try await cluster.set("color", "green")
+            #expect(try await cluster.get(key).exitCode == 1)
+            let set = try await cluster.set(key, "green")
             #expect(set.exitCode == 0 && set.errors.isEmpty, "\(set.errors)")
-            let get = try await cluster.get("color")
+            let get = try await cluster.get(key)
             #expect(get.exitCode == 0)
             #expect(get.output == Array("green".utf8), "value bytes and nothing else: \(get.text)")
 
-            // Every replica has it, and only the replicas do.
+            #expect(try await cluster.run("delete", key).exitCode == 0)
+            #expect(try await cluster.run("delete", key).exitCode == 0, "idempotent")
+            #expect(try await cluster.get(key).exitCode == 1)
+        }
+
+        @Test func everyReplicaHasAValueAndNoOtherNode() async throws {
+            let cluster = try await Cluster.own(.initOptions(["--replicas", "2"]))
+            #expect(try await cluster.set("color", "green").exitCode == 0)
             var holders = 0
             for node in cluster.nodes {
                 let one = try await cluster.get("color", "--node", node)
@@ -28,90 +35,83 @@ extension ProcessTests {
                 }
             }
             #expect(holders == 2)
-
-            #expect(try await shardkv("delete", "color", "--shardmap", cluster.mapPath).exitCode == 0)
-            #expect(try await shardkv("delete", "color", "--shardmap", cluster.mapPath).exitCode == 0, "idempotent")
-            #expect(try await cluster.get("color").exitCode == 1)
         }
 
         @Test func aServersAddressIsEnough() async throws {
-            let cluster = try Cluster.minimal(nodes: 3, shards: [[1, 2], [2, 3], [3, 1]])
-            try await cluster.waitReady()
+            let cluster = try await Cluster.shared()
+            let key = uniqueKey()
             let nodes = "127.0.0.1:\(cluster.port("n3")),127.0.0.1:\(cluster.port("n1"))"
-            let set = try await shardkv("set", "k", "v", "--nodes", nodes)
+            let set = try await shardkv("set", key, "v", "--nodes", nodes, environment: cluster.credentials)
             #expect(set.exitCode == 0, "\(set.errors)")
-            let get = try await shardkv("get", "k", "--nodes", nodes)
+            let get = try await shardkv("get", key, "--nodes", nodes, environment: cluster.credentials)
             #expect(get.text == "v", "\(get.errors)")
-            let status = try await shardkv("status", "--nodes", nodes)
+            let status = try await shardkv("status", "--nodes", nodes, environment: cluster.credentials)
             #expect(status.exitCode == 0 && status.text.contains("n2"), "\(status.errors)")
-            let failed = try await shardkv("get", "k", "--nodes", "127.0.0.1:1", "--timeout", "300ms")
+            let failed = try await shardkv("get", key, "--nodes", "127.0.0.1:1", "--timeout", "300ms")
             #expect(failed.exitCode > 1 && failed.errors.contains("cannot be reached"), "\(failed.errors)")
         }
 
         @Test func valuesAreBinaryAndMayBeEmpty() async throws {
-            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]])
-            try await cluster.waitReady()
+            let cluster = try await Cluster.shared()
+            let (binary, blank) = (uniqueKey(), uniqueKey())
             let bytes = (0..<100_000).map { UInt8(truncatingIfNeeded: $0) }
-            let set = try await shardkv("set", "bin", "-", "--shardmap", cluster.mapPath, input: bytes)
+            let set = try await cluster.command(["set", binary, "-"], input: bytes).finish()
             #expect(set.exitCode == 0, "\(set.errors)")
-            #expect(try await cluster.get("bin").output == bytes)
-            #expect(try await cluster.set("empty", "").exitCode == 0)
-            let empty = try await cluster.get("empty")
+            #expect(try await cluster.get(binary).output == bytes)
+            #expect(try await cluster.set(blank, "").exitCode == 0)
+            let empty = try await cluster.get(blank)
             #expect(empty.exitCode == 0 && empty.output.isEmpty, "an empty value is a value")
         }
 
         @Test func argumentsAreAnyBytes() async throws {
-            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]])
-            try await cluster.waitReady()
+            let cluster = try await Cluster.shared()
             // A shell, because Foundation passes text only.
             let script = #"""
                 set -e
-                export SHARDKV_SHARDMAP="$1"
-                "$0" set "$(printf '\377')" "$(printf 'a\376')"
-                "$0" get "$(printf '\377')"
-                "$0" get "$(printf '\376')" || printf '%s' "$?"
+                "$0" set "$1$(printf '\377')" "$(printf 'a\376')"
+                "$0" get "$1$(printf '\377')"
+                "$0" get "$1$(printf '\376')" || printf '%s' "$?"
                 """#
             let result = try await RunningProcess(
-                ["-c", script, Binary.path, cluster.mapPath],
-                executable: "/bin/sh"
+                ["-c", script, Binary.path, uniqueKey()],
+                executable: "/bin/sh",
+                environment: cluster.clientEnvironment
             )
             .finish()
             #expect(result.exitCode == 0 && result.output == [UInt8(ascii: "a"), 0xfe, UInt8(ascii: "1")], "\(result)")
         }
 
         @Test func timeToLive() async throws {
-            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]])
-            try await cluster.waitReady()
-            #expect(try await cluster.set("short", "v", "400").exitCode == 0)
-            try await eventually("the value expires") { try await cluster.get("short").exitCode == 1 }
-            #expect(try await cluster.set("long", "v", "--ttl", "1h").exitCode == 0)
-            #expect(try await cluster.get("long").exitCode == 0)
-            #expect(try await cluster.set("forever", "v", "none").exitCode == 0)
-            #expect(try await cluster.get("forever", "--show-ttl").errors == "ttl none\n")
+            let cluster = try await Cluster.shared()
+            let key = uniqueKey()
+            #expect(try await cluster.set(key + "short", "v", "400").exitCode == 0)
+            try await eventually("the value expires") { try await cluster.get(key + "short").exitCode == 1 }
+            #expect(try await cluster.set(key + "long", "v", "--ttl", "1h").exitCode == 0)
+            #expect(try await cluster.get(key + "long").exitCode == 0)
+            #expect(try await cluster.set(key + "forever", "v", "none").exitCode == 0)
+            #expect(try await cluster.get(key + "forever", "--show-ttl").errors == "ttl none\n")
             for none in [["0"], ["--ttl", "0s"]] {
-                let refused = try await RunningProcess(["set", "over", "v", "--shardmap", cluster.mapPath] + none)
-                    .finish()
+                let refused = try await cluster.command(["set", key + "over", "v"] + none).finish()
                 #expect(
                     refused.exitCode >= 2 && refused.errors.contains("the TTL must be above 0"),
                     "\(refused.errors)"
                 )
             }
-            #expect(try await cluster.get("over").exitCode == 1)
-            #expect(try await cluster.set("farthest", "v", "\(Int64.max)").exitCode == 0, "a deadline saturates")
-            let farthest = try await cluster.get("farthest", "--show-ttl")
+            #expect(try await cluster.get(key + "over").exitCode == 1)
+            #expect(try await cluster.set(key + "farthest", "v", "\(Int64.max)").exitCode == 0, "a deadline saturates")
+            let farthest = try await cluster.get(key + "farthest", "--show-ttl")
             #expect(farthest.exitCode == 0 && farthest.errors.hasPrefix("ttl "), "\(farthest.errors)")
-            let negative = try await cluster.set("never", "v", "-5")
+            let negative = try await cluster.set(key + "never", "v", "-5")
             #expect(negative.exitCode >= 2 && negative.errors.contains("INVALID_ARGUMENT"), "\(negative.errors)")
-            #expect(try await cluster.get("never").exitCode == 1)
+            #expect(try await cluster.get(key + "never").exitCode == 1)
         }
 
         /// From the key to the node that a read would ask, and why.
         @Test func explainShowsTheWayOfAKey() async throws {
-            let cluster = try Cluster.minimal(nodes: 3, shards: [[1, 2, 3], [1, 2, 3]])
-            try await cluster.waitReady()
+            let cluster = try await Cluster.own(.mapFile([[1, 2, 3], [1, 2, 3]]))
             #expect(try await cluster.set("a", "value").exitCode == 0)
             func explain() async throws -> [String: String] {
-                let result = try await shardkv("explain", "a", "--shardmap", cluster.mapPath)
+                let result = try await cluster.run("explain", "a")
                 #expect(result.exitCode == 0, "\(result.errors)")
                 let lines = result.text.split(separator: "\n").map { $0.split(separator: " ", maxSplits: 1) }
                 return Dictionary(uniqueKeysWithValues: lines.map { (String($0[0]), String($0.last ?? "")) })
@@ -138,10 +138,9 @@ extension ProcessTests {
         }
 
         @Test func badInputIsExplained() async throws {
-            let cluster = try Cluster.minimal(nodes: 1, shards: [[1], []])
-            try await cluster.waitReady()
+            let cluster = try await Cluster.shared()
             for arguments in [["get", ""], ["set", "", "v"], ["delete", ""]] {
-                let result = try await RunningProcess(arguments + ["--shardmap", cluster.mapPath]).finish()
+                let result = try await cluster.command(arguments).finish()
                 #expect(
                     result.exitCode >= 2 && result.errors.contains("INVALID_ARGUMENT"),
                     "\(arguments): \(result.errors)"
@@ -152,10 +151,14 @@ extension ProcessTests {
             #expect(badURL.exitCode >= 2 && badURL.errors.contains("SHARDKV_URL must be"), "\(badURL.errors)")
             let missingMap = try await shardkv("get", "k", "--shardmap", "/nonexistent/map.json")
             #expect(missingMap.exitCode >= 2 && missingMap.errors.contains("/nonexistent/map.json"))
-            let environment = try await shardkv("get", "k", environment: ["SHARDKV_SHARDMAP": cluster.mapPath])
-            #expect(environment.exitCode != 64, "the environment names the map: \(environment.errors)")
             let unknownNode = try await cluster.get("k", "--node", "n9")
             #expect(unknownNode.exitCode >= 2 && unknownNode.errors.contains("n9"), "\(unknownNode.errors)")
+        }
+
+        @Test func aShardWithoutNodesIsNamed() async throws {
+            let cluster = try await Cluster.own(.mapFile([[1], []]))
+            let environment = try await shardkv("get", "k", environment: cluster.clientEnvironment)
+            #expect(environment.exitCode != 64, "the environment names the map: \(environment.errors)")
 
             // Of two shards only one has a node: some key falls into the other.
             var refusals = 0
@@ -170,12 +173,12 @@ extension ProcessTests {
         }
 
         @Test func shellAnswersLineByLine() async throws {
-            let cluster = try Cluster.minimal(nodes: 2, shards: [[1, 2], [2, 1]])
-            try await cluster.waitReady()
+            let cluster = try await Cluster.shared()
+            let key = uniqueKey()
             let lines = try await cluster.shell([
-                "set a 1", "get a", "get missing", #"set "two words" "x\x00\n\"\\""#, #"get "two words""#,
-                "delete a", "get a", "set b v 100000000", "get b", #"set empty """#, "get empty", "nonsense",
-                "set k v 0",
+                "set \(key)a 1", "get \(key)a", "get \(key)missing", #"set "\#(key) words" "x\x00\n\"\\""#,
+                #"get "\#(key) words""#, "delete \(key)a", "get \(key)a", "set \(key)b v 100000000", "get \(key)b",
+                #"set \#(key)empty """#, "get \(key)empty", "nonsense", "set \(key) v 0",
             ])
             #expect(
                 lines.prefix(11) == [
@@ -188,31 +191,27 @@ extension ProcessTests {
         }
 
         @Test func contentsAndStatus() async throws {
-            let cluster = try Cluster.minimal(nodes: 2, shards: [[1, 2], [2]])
-            try await cluster.waitReady()
+            let cluster = try await Cluster.own(.mapFile([[1, 2], [2]]))
             _ = try await cluster.shell((0..<50).map { "set key\($0) value\($0)" })
             var found = 0
             for shard in ["1", "2"] {
-                let result = try await shardkv("contents", shard, "--shardmap", cluster.mapPath)
+                let result = try await cluster.run("contents", shard)
                 #expect(result.exitCode == 0, "\(result.errors)")
                 found += result.text.split(separator: "\n").count { $0.contains("value") }
             }
             #expect(found == 50)
-            let absent = try await shardkv("contents", "2", "--node", "n1", "--shardmap", cluster.mapPath)
+            let absent = try await cluster.run("contents", "2", "--node", "n1")
             #expect(absent.exitCode >= 2 && absent.errors.contains("NOT_FOUND"), "\(absent.errors)")
-            let status = try await shardkv("status", "--shardmap", cluster.mapPath)
+            let status = try await cluster.run("status")
             #expect(status.exitCode == 0)
             #expect(status.text.contains("n1") && status.text.contains("n2"))
         }
 
         @Test func stressReportsAndChecks() async throws {
-            let cluster = try Cluster.minimal(nodes: 3, shards: [[1, 2], [2, 3], [3, 1]])
-            try await cluster.waitReady()
-            let latencyLog = cluster.mapPath + ".latencies"
-            let result = try await shardkv(
+            let cluster = try await Cluster.shared()
+            let latencyLog = cluster.directory.appending(path: "latencies").path
+            let result = try await cluster.run(
                 "stress",
-                "--shardmap",
-                cluster.mapPath,
                 "--latency-log",
                 latencyLog,
                 "--duration",
@@ -245,10 +244,9 @@ extension ProcessTests {
 
         /// What a cluster holds, copied through the shell, TTLs included.
         @Test func contentsAreTheShellsInput() async throws {
-            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]])
-            try await cluster.waitReady()
+            let cluster = try await Cluster.own(.shards(1))
             _ = try await cluster.shell(["set a 1", "set b 2 3600000"])
-            let contents = try await shardkv("contents", "1", "--shardmap", cluster.mapPath)
+            let contents = try await cluster.run("contents", "1")
             let records = contents.text.split(separator: "\n").map(String.init)
             #expect(records.contains(#""a" "1" none"#), "\(records)")
             #expect(
@@ -260,12 +258,12 @@ extension ProcessTests {
 
         /// A summary that people and scripts search for "100%" has none.
         @Test func stressWithoutServersClaimsNoSuccess() async throws {
-            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]], starts: false)
-            let arguments = ["stress", "--shardmap", cluster.mapPath, "--duration", "500ms", "--timeout", "100ms"]
-            let result = try await RunningProcess(arguments).finish()
+            let cluster = try await Cluster.unstarted(.mapFile([[1]]))
+            let arguments = ["stress", "--duration", "500ms", "--timeout", "100ms"]
+            let result = try await cluster.command(arguments).finish()
             #expect(result.exitCode == 2 && result.errors.contains("no request succeeded"), "\(result.errors)")
             #expect(!result.text.contains("100.0"), "\(result.text)")
-            let explained = try await shardkv("explain", "k", "--shardmap", cluster.mapPath)
+            let explained = try await cluster.run("explain", "k")
             #expect(explained.exitCode == 2 && explained.errors.contains("no replica"), "\(explained.errors)")
         }
     }

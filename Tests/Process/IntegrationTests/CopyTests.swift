@@ -8,14 +8,12 @@ extension ProcessTests {
     @Suite(.serialized)
     struct CopyTests {
         private func recoverWithoutDisks(_ cluster: Cluster) async throws -> String {
-            let words = ["recover", "--without-disks", "--yes", "--shardmap", cluster.mapPath]
-            let result = try await RunningProcess(words, environment: cluster.environment).finish()
+            let result = try await cluster.run("recover", "--without-disks", "--yes")
             return result.text + result.errors
         }
 
         @Test func aVolumeThatWasGivenUpIsSetAsideAndRestored() async throws {
-            let cluster = try Cluster.minimal(nodes: 2, shards: [[1]], keepsData: true)
-            try await cluster.waitReady()
+            let cluster = try await Cluster.own(.mapFile([[1]]), .nodes(2))
             #expect(try await cluster.shell(["set a 1"]) == ["OK"])
             #expect(try await recoverWithoutDisks(cluster).contains("no node says that a shard waits"))
             func stopFirst() async throws -> String {
@@ -40,7 +38,7 @@ extension ProcessTests {
             try cluster.start("n1")
             try await eventually("n1 tells") { try await cluster.status().contains("n1 has set aside records") }
             _ = try await stopFirst()
-            let restored = try await shardkv("restore", path, "--shardmap", cluster.mapPath)
+            let restored = try await cluster.run("restore", path)
             #expect(restored.text.hasPrefix("1 record"), "\(restored)")
             #expect(try await cluster.shell(["get a"]) == ["1"])
         }

@@ -8,8 +8,6 @@ extension ProcessTests {
     /// Clusters that keep their records on disks.
     @Suite(.serialized)
     struct DurabilityTests {
-        private static let owners = [[1, 2], [2, 3], [3, 1]]
-
         private func write(_ cluster: Cluster) async throws {
             let commands = (0..<40).map { "set key\($0) value\($0)" } + (0..<10).map { "set gone\($0) value" }
             var lines = try await cluster.shell(commands)
@@ -29,8 +27,7 @@ extension ProcessTests {
         }
 
         @Test func aStoppedClusterComesBack() async throws {
-            let cluster = try Cluster.minimal(nodes: 3, shards: Self.owners, keepsData: true)
-            try await cluster.waitReady()
+            let cluster = try await Cluster.own()
             try await write(cluster)
             try await cluster.stopAll(SIGTERM)
             for node in cluster.nodes {
@@ -44,13 +41,7 @@ extension ProcessTests {
 
         /// Twice, so that what was read from the disks is on them.
         @Test func aKilledClusterComesBackWithAllDurableWrites() async throws {
-            let cluster = try Cluster.minimal(
-                nodes: 3,
-                shards: Self.owners,
-                options: ["--durability", "durable"],
-                keepsData: true
-            )
-            try await cluster.waitReady()
+            let cluster = try await Cluster.own()
             try await write(cluster)
             for _ in 1...2 {
                 try await cluster.stopAll(SIGKILL)
@@ -61,8 +52,7 @@ extension ProcessTests {
         }
 
         @Test func aClusterComesBackUnderAnotherMap() async throws {
-            let cluster = try Cluster.minimal(nodes: 4, shards: Self.owners, keepsData: true)
-            try await cluster.waitReady()
+            let cluster = try await Cluster.own(.mapFile([[1, 2], [2, 3], [3, 1]]), .nodes(4))
             try await write(cluster)
             try await cluster.stopAll(SIGTERM)
             try cluster.writeMap([[4], [1, 4], [2, 3]])
@@ -73,13 +63,7 @@ extension ProcessTests {
 
         /// Of a shard that came, went and came again, only the last stay counts.
         @Test func aShardThatReturnsBringsNothingOldBack() async throws {
-            let cluster = try Cluster.minimal(
-                nodes: 2,
-                shards: [[1, 2]],
-                options: ["--durability", "durable"],
-                keepsData: true
-            )
-            try await cluster.waitReady()
+            let cluster = try await Cluster.own(.mapFile([[1, 2]]))
             _ = try await cluster.shell(["set old value"])
             for owners in [[[1]], [[1, 2]]] {
                 try cluster.writeMap(owners)
@@ -93,9 +77,8 @@ extension ProcessTests {
         }
 
         @Test func aDurableWriteStaysDurableOnItsWayToThePrimary() async throws {
-            let cluster = try Cluster.minimal(nodes: 3, shards: Self.owners, keepsData: true)
-            try await cluster.waitReady()
-            let client = try ShardKVClient(configuration: .init(shardMap: .file(path: cluster.mapPath)))
+            let cluster = try await Cluster.own(.initOptions(["--replicas", "2"]))
+            let client = try cluster.client()
             for node in cluster.nodes {
                 let replica = try client.replica(node)
                 for index in 0..<6 {
@@ -121,8 +104,7 @@ extension ProcessTests {
         /// A limit on the size of files makes every write to them fail, as a full disk does.
         @Test func aFullDiskRefusesDurableWritesOnly() async throws {
             let logged = ["--durability", "logged"]
-            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]], options: logged, keepsData: true)
-            try await cluster.waitReady()
+            let cluster = try await Cluster.own(.nodes(1), .shards(1), .initOptions(logged))
             func limit(_ size: String) async throws {
                 let pid = "\(cluster.server("n1").identifier)"
                 let set = try await RunningProcess(
@@ -132,7 +114,7 @@ extension ProcessTests {
                 #expect(set.exitCode == 0, "\(set.errors)")
             }
             func problems() async throws -> Bool {
-                try await shardkv("status", "--shardmap", cluster.mapPath).text.contains("the disk of n1")
+                try await cluster.run("status").text.contains("the disk of n1")
             }
             func setLevel(_ level: String) async throws {
                 #expect(try await cluster.run("settings", "--durability", level).exitCode == 0)
@@ -160,13 +142,7 @@ extension ProcessTests {
         }
 
         @Test(arguments: ["logged", "durable"]) func aRemovedDirectoryTakesNoDurableWrite(level: String) async throws {
-            let cluster = try Cluster.minimal(
-                nodes: 1,
-                shards: [[1]],
-                options: ["--durability", level],
-                keepsData: true
-            )
-            try await cluster.waitReady()
+            let cluster = try await Cluster.own(.nodes(1), .initOptions(["--durability", level]))
             try await eventually("it is removed") {
                 (try? FileManager.default.removeItem(atPath: cluster.dataPath("n1"))) != nil
             }
@@ -174,8 +150,12 @@ extension ProcessTests {
         }
 
         @Test func aDirectoryForgetsTheShardsThatHaveMovedAway() async throws {
-            let cluster = try Cluster.minimal(nodes: 2, shards: [[1]], options: ["--log-level=debug"], keepsData: true)
-            try await cluster.waitReady()
+            let cluster = try await Cluster.own(
+                .mapFile([[1]]),
+                .nodes(2),
+                .noTLS,
+                .serverOptions(["--log-level=debug"])
+            )
             #expect(try await cluster.set("k", "v").exitCode == 0)
             try cluster.writeMap([[2]])
             try await eventually("n1 has left") { cluster.server("n1").errors.contains("shard 1: left") }
@@ -187,29 +167,21 @@ extension ProcessTests {
             try await cluster.stopAll(SIGTERM)
             try cluster.start("n2")
             try await eventually("n2 serves") { try await cluster.get("k").text == "v" }
-            let restored = try await shardkv("restore", cluster.dataPath("n1"), "--shardmap", cluster.mapPath)
+            let restored = try await cluster.run("restore", cluster.dataPath("n1"))
             #expect(restored.text == "0 records restored\n", "\(restored)")
         }
 
         @Test func aRestoreCountsWhatHasExpired() async throws {
-            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]], keepsData: true)
-            try await cluster.waitReady()
+            let cluster = try await Cluster.own(.nodes(1), .shards(1))
             #expect(try await cluster.shell(["set a 1", "set b 1 1"]) == ["OK", "OK"])
             try await cluster.stopAll(SIGTERM)
-            let other = try Cluster.minimal(nodes: 1, shards: [[1]])
-            try await other.waitReady()
-            let restored = try await shardkv("restore", cluster.dataPath("n1"), "--shardmap", other.mapPath)
+            let other = try await Cluster.own()
+            let restored = try await other.run("restore", cluster.dataPath("n1"))
             #expect(restored.text == "1 records restored, 1 left out: they have expired\n", "\(restored)")
         }
 
         @Test func aSingleReplicaWithADiskMayStopAtTheLevelMemory() async throws {
-            let cluster = try Cluster.minimal(
-                nodes: 1,
-                shards: [[1]],
-                options: ["--durability", "memory"],
-                keepsData: true
-            )
-            try await cluster.waitReady()
+            let cluster = try await Cluster.own(.nodes(1), .initOptions(["--durability", "memory"]))
             #expect(try await cluster.run("node", "may-stop", "n1").text == "n1 may stop\n")
             #expect(try await cluster.set("k", "v").exitCode == 0)
             try await cluster.stopAll(SIGTERM)
@@ -220,8 +192,7 @@ extension ProcessTests {
         }
 
         @Test func oneCommandRecoversAllShardsThatWaitForANode() async throws {
-            let cluster = try Cluster.minimal(nodes: 2, shards: [[1, 2], [2, 1]], keepsData: true)
-            try await cluster.waitReady()
+            let cluster = try await Cluster.own(.mapFile([[1, 2], [2, 1]]))
             #expect(try await cluster.set("k", "v").exitCode == 0)
             cluster.server("n2").signal(SIGTERM)
             _ = try await cluster.server("n2").finish()
@@ -237,8 +208,7 @@ extension ProcessTests {
             #expect(preview.text.contains(#""outcome":"older_copy","shard":1}"#), "\(preview)")
             #expect(!preview.text.contains(#""applied":true"#), "\(preview)")
             #expect(preview.text.hasPrefix(#"{"shards":[{"applied":false,"#), "\(preview)")
-            let words = ["recover", "--without", "n1", "--yes", "--shardmap", cluster.mapPath]
-            let done = try await RunningProcess(words, environment: cluster.environment).finish()
+            let done = try await cluster.run("recover", "--without", "n1", "--yes")
             #expect(done.text.hasSuffix("\nshards 1, 2 go on without n1\n"), "\(done)")
             #expect(try await cluster.get("k", "--timeout", "20s").text == "v")
         }

@@ -7,7 +7,7 @@ extension ProcessTests {
         @Test func onlyAHolderOfACertificateUsesTheRegistry() async throws {
             let files = try TestCertificates(["etcd@127.0.0.1", "shardkv"])
             let foreign = try TestCertificates(["shardkv"])
-            let cluster = try Cluster.minimal(nodes: 2, shards: [[1, 2]], starts: false)
+            let cluster = try await Cluster.unstarted(.mapFile([[1, 2]]))
             let etcd = try await Etcd.started(certificates: files)
             defer { etcd.signal(SIGKILL) }
             func options(trusts: TestCertificates, shows: TestCertificates) -> [String] {
@@ -22,16 +22,16 @@ extension ProcessTests {
 
             let next = cluster.directory.appendingPathComponent("next.json").path
             try cluster.writeMap([[2]], to: next)
-            let publish = ["shardmap", "publish", next, "--shardmap", cluster.mapPath]
+            let publish = ["shardmap", "publish", next]
             for (bad, reason) in [
                 (Array(good.prefix(2)), "--etcd-ca"), (Array(good.prefix(4)), "certificate"),
                 (options(trusts: foreign, shows: files), "unknown CA"),
                 (options(trusts: files, shows: foreign), "certificate"),
             ] {
-                let result = try await RunningProcess(publish + bad).finish()
+                let result = try await cluster.command(publish + bad).finish()
                 #expect(result.exitCode != 0 && result.errors.contains(reason), "\(result.errors)")
             }
-            #expect(try await RunningProcess(publish + good).finish().exitCode == 0)
+            #expect(try await cluster.command(publish + good).finish().exitCode == 0)
         }
     }
 }

@@ -8,10 +8,9 @@ extension ProcessTests {
     @Suite(.serialized)
     struct FailureTests {
         @Test func aKilledReplicaFailsNoGet() async throws {
-            let cluster = try Cluster.minimal(nodes: 2, shards: [[1, 2], [2, 1]])
-            try await cluster.waitReady()
+            let cluster = try await Cluster.own()
             _ = try await cluster.shell((0..<50).map { "set key\($0) value\($0)" })
-            let client = try ShardKVClient(configuration: .init(shardMap: .file(path: cluster.mapPath)))
+            let client = try cluster.client()
             try await withThrowingTaskGroup(of: Void.self) { group in
                 for reader in 0..<16 {
                     group.addTask {
@@ -30,8 +29,7 @@ extension ProcessTests {
         }
 
         @Test func aHungReplicaCostsAnAttemptAndNotTheCall() async throws {
-            let cluster = try Cluster.minimal(nodes: 2, shards: [[1, 2]])
-            try await cluster.waitReady()
+            let cluster = try await Cluster.own()
             #expect(try await cluster.set("k", "v").exitCode == 0)
             cluster.server("n1").signal(SIGSTOP)
             defer { cluster.server("n1").signal(SIGCONT) }
@@ -50,9 +48,8 @@ extension ProcessTests {
 
         /// More than a server takes in advance of one connection.
         @Test func manyWritesCostNoReplica() async throws {
-            let cluster = try Cluster.minimal(nodes: 2, shards: [[1, 2], [2, 1]])
-            try await cluster.waitReady()
-            let client = try ShardKVClient(configuration: .init(shardMap: .file(path: cluster.mapPath)))
+            let cluster = try await Cluster.own()
+            let client = try cluster.client()
             let value = [UInt8](repeating: 1, count: 1 << 20)
             for count in 0..<75 { try await client.set("key\(count % 25)", value, timeout: .seconds(10)) }
             await client.close()
@@ -60,8 +57,7 @@ extension ProcessTests {
         }
 
         @Test func oneOfTwoReplicasTakesWritesAloneAndTheOtherComesBack() async throws {
-            let cluster = try Cluster.minimal(nodes: 2, shards: [[1, 2]])
-            try await cluster.waitReady()
+            let cluster = try await Cluster.own(.mapFile([[1, 2]]))
             cluster.server("n2").signal(SIGKILL)
             _ = try await cluster.server("n2").finish()
             let set = try await cluster.set("k", "v")
@@ -74,16 +70,16 @@ extension ProcessTests {
         }
 
         @Test func clientsThatRaceLeaveReplicasEqual() async throws {
-            let cluster = try Cluster.minimal(nodes: 3, shards: [[1, 2, 3]])
-            try await cluster.waitReady()
+            let cluster = try await Cluster.shared()
+            let prefix = uniqueKey()
             let clients = try (0..<4).map { _ in
-                try ShardKVClient(configuration: .init(shardMap: .file(path: cluster.mapPath)))
+                try cluster.client()
             }
             try await withThrowingTaskGroup(of: Void.self) { group in
                 for (number, client) in clients.enumerated() {
                     group.addTask {
                         for key in 0..<300 {
-                            try await client.set("key\(key)", "client \(number)", timeout: .seconds(10))
+                            try await client.set("\(prefix)\(key)", "client \(number)", timeout: .seconds(10))
                         }
                     }
                 }
@@ -91,7 +87,7 @@ extension ProcessTests {
             }
             var contents: [String] = []
             for node in cluster.nodes {
-                let keys = (0..<300).map { "get key\($0)" }
+                let keys = (0..<300).map { "get \(prefix)\($0)" }
                 contents.append(try await cluster.shell(keys, "--node", node).joined(separator: "\n"))
             }
             #expect(contents[0] == contents[1] && contents[1] == contents[2])
@@ -100,8 +96,7 @@ extension ProcessTests {
 
         @Test func aHungSourceDoesNotStopAMove() async throws {
             // n3 is to copy from n1 or n2; n1 hangs.
-            let cluster = try Cluster.minimal(nodes: 3, shards: [[1, 2]])
-            try await cluster.waitReady()
+            let cluster = try await Cluster.own(.mapFile([[1, 2]]), .nodes(3))
             _ = try await cluster.shell((0..<100).map { "set key\($0) value\($0)" })
             cluster.server("n1").signal(SIGSTOP)
             defer { cluster.server("n1").signal(SIGCONT) }
@@ -117,9 +112,8 @@ extension ProcessTests {
 
         @Test func aBatchOfWritesMayBeLargerThanOneRequest() async throws {
             let limits = ["--max-key-bytes", "100", "--max-value-bytes", "1000"]
-            let cluster = try Cluster.minimal(nodes: 2, shards: [[1, 2]], options: limits)
-            try await cluster.waitReady()
-            let client = try ShardKVClient(configuration: .init(shardMap: .file(path: cluster.mapPath)))
+            let cluster = try await Cluster.own(.initOptions(limits))
+            let client = try cluster.client()
             let value = String(repeating: "x", count: 1000)
             try await withThrowingTaskGroup(of: Void.self) { group in
                 for number in 0..<200 {

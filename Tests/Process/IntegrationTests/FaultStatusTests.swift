@@ -8,7 +8,7 @@ extension ProcessTests {
     @Suite(.serialized)
     struct FaultStatusTests {
         private func firstLine(_ cluster: Cluster) async throws -> String {
-            let status = try await shardkv("status", "--shardmap", cluster.mapPath)
+            let status = try await cluster.run("status")
             return String(status.text.prefix { $0 != "\n" })
         }
 
@@ -23,9 +23,7 @@ extension ProcessTests {
             } catch { Issue.record("expected \(parts), found: \(line)\n\(cluster.logs)") }
         }
 
-        private func healthy(nodes: Int, shards: [[Int]], options: [String] = []) async throws -> Cluster {
-            let cluster = try Cluster.minimal(nodes: nodes, shards: shards, options: options)
-            try await cluster.waitReady()
+        private func healthy(_ cluster: Cluster) async throws -> Cluster {
             try await eventually("ready") { try await firstLine(cluster) == "ready" }
             return cluster
         }
@@ -36,7 +34,7 @@ extension ProcessTests {
         }
 
         @Test func aNodeHasEnded() async throws {
-            let cluster = try await healthy(nodes: 3, shards: [[1, 2], [2, 3], [3, 1]])
+            let cluster = try await healthy(.own(.mapFile([[1, 2], [2, 3], [3, 1]])))
             try await kill("n2", of: cluster)
             try await expect(
                 cluster,
@@ -66,20 +64,20 @@ extension ProcessTests {
         }
 
         @Test func aNodeHangs() async throws {
-            let cluster = try await healthy(nodes: 3, shards: [[1, 2], [2, 3], [3, 1]])
+            let cluster = try await healthy(.own())
             cluster.server("n3").signal(SIGSTOP)
             defer { cluster.server("n3").signal(SIGCONT) }
-            try await expect(cluster, "n3 does not answer, and 2 shards lack a replica")
+            try await expect(cluster, "n3 does not answer, and \(Cluster.fewShards) shards lack a replica")
         }
 
         @Test func theOnlyNodeOfAShardHasEnded() async throws {
-            let cluster = try await healthy(nodes: 2, shards: [[1], [2], [1]])
+            let cluster = try await healthy(.own(.mapFile([[1], [2], [1]])))
             try await kill("n1", of: cluster)
             try await expect(cluster, "shards 1, 3: out of reach, since n1 does not answer: start n1")
         }
 
         @Test func allRecordsAreLost() async throws {
-            let cluster = try await healthy(nodes: 2, shards: [[1, 2], [2, 1]])
+            let cluster = try await healthy(.own(.shards(2), .nodes(2), .noDisks))
             for node in cluster.nodes { try await kill(node, of: cluster) }
             for node in cluster.nodes { try cluster.start(node) }
             try await cluster.waitReady()
@@ -89,53 +87,54 @@ extension ProcessTests {
         @Test func aShardWaitsForTheRecordsOfADisk() async throws {
             // At `durable` the shard would go on by itself.
             let logged = ["--durability", "logged"]
-            let cluster = try Cluster.minimal(nodes: 2, shards: [[1, 2]], options: logged, keepsData: true)
-            try await cluster.waitReady()
+            let cluster = try await Cluster.own(.mapFile([[1, 2]]), .serverOptions(logged))
             try await cluster.stopAll(SIGKILL)
             try cluster.start("n2")
             try await expect(cluster, "shard 1: waiting for n1", "shardkv recover --without n1")
         }
 
         @Test func aClockIsWrong() async throws {
-            let cluster = try Cluster.minimal(nodes: 3, shards: [[1, 2, 3]], starts: false)
+            let cluster = try await Cluster.unstarted()
             let library = try await cluster.clockLibrary(aheadMilliseconds: 3_600_000)
             for node in ["n1", "n2"] { try cluster.start(node) }
             try cluster.start("n3", by: ["/usr/bin/env", "LD_PRELOAD=\(library)"])
+            try await cluster.bootstrap()
             try await cluster.waitReady()
             try await expect(cluster, "the clock of n3 differs", "NTP")
         }
 
         @Test func aShardMapIsRefused() async throws {
-            let cluster = try await healthy(nodes: 2, shards: [[1, 2]])
+            let cluster = try await healthy(.own(.mapFile([[1, 2]])))
             try Data(#"{"numShards": 1}"#.utf8).write(to: URL(fileURLWithPath: cluster.mapPath), options: .atomic)
             let nodes = cluster.nodes.map { "127.0.0.1:\(cluster.port($0))" }.joined(separator: ",")
             try await eventually("the refusal") {
-                let line = try await shardkv("status", "--nodes", nodes).text.prefix { $0 != "\n" }
+                let status = try await shardkv("status", "--nodes", nodes, environment: cluster.credentials)
+                let line = status.text.prefix { $0 != "\n" }
                 return line.hasPrefix("! n1, n2: the newest shard map is refused: ") && line.contains("missing")
             }
         }
 
         @Test func aDiskIsFull() async throws {
-            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]], starts: false)
-            let directory = cluster.directory.appending(path: "data").path
+            let cluster = try await Cluster.unstarted(.mapFile([[1]]))
+            let directory = cluster.dataPath("n1")
             try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: true)
             // A disk of the server's own, with room for the log's first files.
             let script = "mount -t tmpfs -o size=200m tmpfs \(directory) && exec \"$@\""
             try cluster.start(
                 "n1",
-                options: ["--data-dir", directory, "--max-value-bytes", "32MiB"],
+                options: ["--max-value-bytes", "32MiB"],
                 by: ["/usr/bin/env", "unshare", "--map-root-user", "--mount", "sh", "-c", script, "sh"]
             )
             try await cluster.waitReady()
             let value = [UInt8](repeating: 1, count: 30_000_000)
             for number in 0..<5 {
-                _ = try await shardkv("set", "k\(number)", "-", "--shardmap", cluster.mapPath, input: value)
+                _ = try await cluster.command(["set", "k\(number)", "-"], input: value).finish()
             }
             try await expect(cluster, "the disk of n1")
         }
 
         @Test func memoryIsNearlyFull() async throws {
-            let cluster = try await healthy(nodes: 1, shards: [[1]], options: ["--max-memory", "8MiB"])
+            let cluster = try await healthy(.own(.mapFile([[1]]), .noDisks, .serverOptions(["--max-memory", "8MiB"])))
             let value = String(repeating: "v", count: 100_000)
             _ = try await cluster.shell((0..<100).map { "set k\($0) \(value)" })
             try await expect(cluster, "the memory of n1 is", "% full", "--max-memory", "shardkv shardmap add NEW")
@@ -143,7 +142,7 @@ extension ProcessTests {
 
         /// The network changes a key on its way from the primary to the other replica.
         @Test func replicasDiffer() async throws {
-            let cluster = try Cluster.minimal(nodes: 2, shards: [[1, 2]], proxy: Link.init)
+            let cluster = try await Cluster.own(.mapFile([[1, 2]]), .links)
             let other = try await cluster.settledMembers()[1]
             cluster.links[other]?.state.withLock {
                 $0.alter = { $0.replacing(Array("stray-1".utf8), with: Array("stray-2".utf8)) }
@@ -153,19 +152,16 @@ extension ProcessTests {
         }
 
         @Test func theRegistryIsAway() async throws {
-            let cluster = try Cluster.minimal(nodes: 2, shards: [[1, 2]], starts: false)
-            let etcd = try await Etcd.started()
-            for node in cluster.nodes {
-                try cluster.start(node, options: ["--registry", etcd.location])
-            }
-            try await cluster.waitReady()
-            etcd.signal(SIGKILL)
+            let cluster = try await Cluster.own(.ownEtcd(members: 3))
+            try #require(cluster.etcd).signal(SIGKILL)
             try await expect(cluster, "the registry fails, so no shard can change its nodes")
             #expect(try await cluster.set("k", "v").exitCode == 0)
         }
 
         @Test func aShardHasOneCopyLeft() async throws {
-            let cluster = try await healthy(nodes: 2, shards: [[1, 2]], options: ["--copy-rate", "100KiB"])
+            let cluster = try await healthy(
+                .own(.mapFile([[1, 2]]), .noDisks, .serverOptions(["--copy-rate", "100KiB"]))
+            )
             let value = String(repeating: "v", count: 100_000)
             _ = try await cluster.shell((0..<50).map { "set k\($0) \(value)" })
             try await kill("n2", of: cluster)

@@ -28,10 +28,7 @@ extension ProcessTests {
         }
 
         @Test func theReferenceClusterWorksThroughOnePortAndAFailover() async throws {
-            var options = Cluster.Options()
-            // A restore changes the view of each shard in turn.
-            options.placement = .planned(["--shards", "6"])
-            let cluster = try await Cluster.started(options)
+            let cluster = try await Cluster.own()
             let forwarder = try Link(to: cluster.port("n2"))
             let blackHole = try boundSocket()
             listen(blackHole.socket, 64)
@@ -99,7 +96,7 @@ extension ProcessTests {
         }
 
         @Test func aHungServerBehindALoadBalancerIsPassedOver() async throws {
-            let cluster = try await Cluster.started(.minimal(nodes: 1, shards: [[1]]))
+            let cluster = try await Cluster.own(.nodes(1))
             let hung = try boundSocket()
             listen(hung.socket, 8)
             defer { close(hung.socket) }
@@ -107,16 +104,15 @@ extension ProcessTests {
             // The first connection for the map, and the first one for n1.
             balancer.state.withLock { $0.diverted = [1: hung.port, 3: hung.port] }
             let url = "shardkv://127.0.0.1:\(balancer.port)?routed=true"
-            let status = try await shardkv("status", "--url", url, "--timeout", "60s")
+            let status = try await shardkv("status", "--url", url, "--timeout", "60s", environment: cluster.credentials)
             #expect(status.exitCode == 0, "\(status.errors)\n\(cluster.logs)")
             #expect(balancer.state.withLock { $0.connections } == 4)
         }
 
         @Test func aClientReturnsToANodesOwnAddress() async throws {
-            let cluster = try Cluster.minimal(nodes: 2, shards: [[1]])
-            try await cluster.waitReady()
+            let cluster = try await Cluster.own(.mapFile([[1]]), .nodes(2))
             await cluster.stop("n2")
-            let client = try ShardKVClient(url: "shardkv://" + cluster.address("n1"))
+            let client = try cluster.client(.servers([cluster.address("n1")]))
             _ = try await client.fetchShardMap(timeout: .seconds(60))
             let error = await #expect(throws: ShardKVError.self) {
                 try await client.replica("n2").get("color", timeout: .seconds(60))

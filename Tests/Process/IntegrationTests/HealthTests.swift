@@ -39,7 +39,7 @@ extension ProcessTests {
         }
 
         @Test func aNodeThatIsCutOffSaysNo() async throws {
-            let cluster = try Cluster.minimal(nodes: 3, shards: [[1, 2, 3]], proxy: Link.init, starts: false)
+            let cluster = try await Cluster.unstarted(.mapFile([[1, 2, 3]]), .links)
             let ports = try freePorts(4)
             let (admin, grpc) = (ports.prefix(3), ports[3])
             for (node, port) in zip(cluster.nodes, admin) {
@@ -57,7 +57,7 @@ extension ProcessTests {
                 try admin.map(isReady) == [false, true, true] && health(grpc) == 2
             }
             try await eventually("the status names n1") {
-                try await shardkv("status", "--shardmap", cluster.mapPath).text.hasPrefix(
+                try await cluster.run("status").text.hasPrefix(
                     "! n1 is cut off from n2 and n3"
                 )
             }
@@ -74,7 +74,7 @@ extension ProcessTests {
 
         /// An orchestrator may start the next node only when this one is ready.
         @Test func theFirstNodeIsReadyAloneAndAShardThatWaitsDoesNotChangeThat() async throws {
-            let cluster = try Cluster.minimal(nodes: 2, shards: [[1], [1, 2], [2]], keepsData: true, starts: false)
+            let cluster = try await Cluster.unstarted(.mapFile([[1], [1, 2], [2]]))
             let port = try freePorts(1)[0]
             let options = ["--admin-listen", "127.0.0.1:\(port)"]
             try cluster.start("n1", options: options)
@@ -93,8 +93,12 @@ extension ProcessTests {
 
         /// So a rolling restart that follows `/readyz` stops no second node meanwhile.
         @Test func aNodeThatHasStartedIsNotReadyBeforeItHasItsShards() async throws {
-            let cluster = try Cluster.minimal(nodes: 2, shards: [[1, 2]], options: ["--copy-rate", "10KiB"])
-            try await cluster.waitReady()
+            let cluster = try await Cluster.own(
+                .nodes(2),
+                .shards(1),
+                .noDisks,
+                .serverOptions(["--copy-rate", "10KiB"])
+            )
             _ = try await cluster.shell((0..<30).map { "set k\($0) \(String(repeating: "v", count: 100_000))" })
             cluster.server("n2").signal(SIGKILL)
             _ = try await cluster.server("n2").finish()

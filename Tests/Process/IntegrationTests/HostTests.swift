@@ -7,12 +7,8 @@ extension ProcessTests {
     @Suite(.serialized)
     struct HostTests {
         @Test func aHangupReloadsTheTokensAndEndsNothing() async throws {
-            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]], starts: false)
-            let tokens = cluster.directory.appending(path: "tokens").path
-            _ = try await shardkv("token", "web", "--allow", "read", "--file", tokens)
-            try cluster.start("n1", by: ["env", "SHARDKV_SERVER_TOKENS=\(tokens)"])
+            let cluster = try await Cluster.own()
             let server = cluster.server("n1")
-            try await eventually("it listens") { server.errors.contains("listening on") }
             for number in [SIGUSR1, SIGUSR2, SIGHUP] { server.signal(number) }
             try await eventually("the reload") { server.errors.contains("tokens are in force") }
             server.signal(SIGTERM)
@@ -20,7 +16,7 @@ extension ProcessTests {
         }
 
         @Test func aLogThatNobodyReadsStopsNeitherShardsNorTheEnd() async throws {
-            let cluster = try Cluster.minimal(nodes: 2, shards: [[2, 1]], starts: false)
+            let cluster = try await Cluster.unstarted(.mapFile([[2, 1]]), .noDisks)
             let path = cluster.directory.appending(path: "pipe").path
             try #require(mkfifo(path, 0o600) == 0)
             let pipe = open(path, O_RDWR | O_NONBLOCK)
@@ -48,8 +44,9 @@ extension ProcessTests {
                 var bytes = [UInt8](repeating: 0, count: 4096)
                 return recv(manager, &bytes, bytes.count, 0) > 0 && bytes.starts(with: start.utf8)
             }
-            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]], starts: false)
+            let cluster = try await Cluster.unstarted(.nodes(1))
             try cluster.start("n1", by: ["env", "NOTIFY_SOCKET=@\(name)"])
+            try await cluster.bootstrap()
             try await eventually("READY") { hears("READY=1\n") }
             #expect(try await cluster.set("k", "v").exitCode == 0)
             cluster.server("n1").signal(SIGTERM)
@@ -57,8 +54,7 @@ extension ProcessTests {
         }
 
         @Test func anEndWithoutTheLastFlushIsAFailure() async throws {
-            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]], keepsData: true)
-            try await cluster.waitReady()
+            let cluster = try await Cluster.own(.nodes(1))
             // The server may create a file while the others are removed.
             try await eventually("the loss") {
                 (try? FileManager.default.removeItem(atPath: cluster.dataPath("n1"))) != nil
@@ -70,7 +66,7 @@ extension ProcessTests {
         }
 
         @Test func aFullNodeStartsAgainButNotWithLessMemory() async throws {
-            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]], keepsData: true, starts: false)
+            let cluster = try await Cluster.unstarted(.mapFile([[1]]))
             try cluster.start("n1", options: ["--max-memory", "16MiB"])
             try await cluster.waitReady()
             let value = String(repeating: "v", count: 100_000)

@@ -8,8 +8,7 @@ extension ProcessTests {
     @Suite(.serialized)
     struct HostileTests {
         @Test func garbageHurtsNobody() async throws {
-            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]])
-            try await cluster.waitReady()
+            let cluster = try await Cluster.own(.noTLS)
             let port = cluster.port("n1")
             #expect(try await cluster.set("k", "v").exitCode == 0)
 
@@ -48,8 +47,7 @@ extension ProcessTests {
         }
 
         @Test func aClientThatNeverReadsCostsABoundedAmount() async throws {
-            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]])
-            try await cluster.waitReady()
+            let cluster = try await Cluster.own(.nodes(1), .noTLS)
             let value = String(repeating: "x", count: 4 << 20)
             let stored = try await cluster.shell(["set k \(value)"], "--timeout", "30s")
             #expect(stored == ["OK"])
@@ -66,10 +64,10 @@ extension ProcessTests {
         }
 
         @Test func forwardedWritesEndWithTheirClients() async throws {
-            let cluster = try Cluster.minimal(
-                nodes: 2,
-                shards: [[1, 2]],
-                options: ["--max-memory=128MiB", "--max-value-bytes=8MiB"]
+            let cluster = try await Cluster.own(
+                .mapFile([[1, 2]]),
+                .noTLS,
+                .serverOptions(["--max-memory=128MiB", "--max-value-bytes=8MiB"])
             )
             let members = try await cluster.settledMembers()
             let (primary, other) = (members[0], members[1])
@@ -95,8 +93,7 @@ extension ProcessTests {
             setrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit)
             let count = min(5000, Int(limit.rlim_cur) - 500)
 
-            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]])
-            try await cluster.waitReady()
+            let cluster = try await Cluster.own(.noTLS)
             let before = residentBytes(cluster.server("n1").identifier)
             var connections: [RawConnection] = []
             for index in 0..<count {
@@ -106,7 +103,7 @@ extension ProcessTests {
                 connections.append(connection)
             }
             // A client in this process: starting another one would hand it all these sockets.
-            let client = try ShardKVClient(configuration: .init(shardMap: .file(path: cluster.mapPath)))
+            let client = try cluster.client()
             try await client.set("k", "v", timeout: .seconds(10))
             #expect(try await client.get("k", timeout: .seconds(10)) == Array("v".utf8))
             await client.close()
@@ -115,7 +112,7 @@ extension ProcessTests {
         }
 
         @Test func aConnectionWithoutATokenEnds() async throws {
-            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]], starts: false)
+            let cluster = try await Cluster.unstarted(.mapFile([[1]]), .noTLS)
             let tokens = cluster.directory.path + "/tokens"
             _ = try await shardkv("token", "web", "--allow", "read", "--file", tokens)
             try cluster.start("n1", options: ["--tokens", tokens])

@@ -9,11 +9,11 @@ extension ProcessTests {
     struct KeyCommandTests {
         private func start(_ words: [String], _ cluster: Cluster) throws -> RunningProcess {
             let own = [words[0], "--timeout", "60s"] + words.dropFirst()
-            return try RunningProcess(own, environment: ["SHARDKV_URL": cluster.url])
+            return try RunningProcess(own, environment: cluster.clientEnvironment)
         }
 
         @Test func eachCommandTellsWhatHappened() async throws {
-            let cluster = try await Cluster.withTags()
+            let cluster = try await Cluster.own(.shards(4))
             let steps: [(command: String, exitCode: Int32, output: String)] = [
                 ("touch s 1h", 1, ""), ("set s one --if-present", 1, ""), ("set s one --get", 0, ""),
                 ("ttl s", 0, "none\n"), ("get s --touch 7d", 0, "one"), ("set s two --keep-ttl --get", 0, "one"),
@@ -47,8 +47,9 @@ extension ProcessTests {
         }
 
         @Test func jsonHasAnyBytesAndVersionsAsStrings() async throws {
-            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]])
-            try await cluster.waitReady()
+            let cluster = try await Cluster.own(.shards(1))
+            // Only `shardmap show` reads this file.
+            try cluster.writeMap([[1]])
             _ = try await cluster.command(["set", "a", "-"], input: [0xff]).finish()
             let backup = cluster.directory.appending(path: "backup").path
             let steps: [(command: String, exitCode: Int32, part: String)] = [
@@ -75,10 +76,11 @@ extension ProcessTests {
         }
 
         @Test func aLockedCommandNeverOutlivesItsLock() async throws {
-            let cluster = try await Cluster.withTags()
+            let cluster = try await Cluster.shared()
+            let job = uniqueKey()
             let client = try cluster.patientClient()
             func lock(_ script: String, _ options: String...) throws -> RunningProcess {
-                try start(["lock", "job"] + options + ["--", "sh", "-c", script], cluster)
+                try start(["lock", job] + options + ["--", "sh", "-c", script], cluster)
             }
             /// Starts a holder whose command leaves an orphan in another session.
             func hold(ttl: String) async throws -> (holder: RunningProcess, isAlive: () -> Bool) {
@@ -98,10 +100,10 @@ extension ProcessTests {
             #expect(try await lock("echo ran", "--wait", "0").finish().exitCode == 75)
             stopped.holder.signal(SIGTERM)
             #expect(try await stopped.holder.finish().exitCode == 128 + SIGTERM)
-            #expect(try await client.get("job") == nil)
+            #expect(try await client.get(job) == nil)
 
             let lost = try await hold(ttl: "12s")
-            try await client.delete("job")
+            try await client.delete(job)
             #expect(try await lost.holder.finish().exitCode == 76)
 
             let killed = try await hold(ttl: "5m")

@@ -11,13 +11,13 @@ extension ProcessTests {
     struct LockTests {
         /// A busy machine makes the lock seem longer, never shorter.
         @Test func aLockLastsItsTimeWithASlowClock() async throws {
-            let cluster = try Cluster.minimal(nodes: 2, shards: [[1, 2]])
+            let cluster = try await Cluster.own()
             let library = try await cluster.clockLibrary(aheadMilliseconds: -900)
-            try await cluster.waitReady()
-            let client = try ShardKVClient(configuration: .init(shardMap: .file(path: cluster.mapPath)))
+            let client = try cluster.client()
             let began = ContinuousClock.now
-            let words = ["set", "lock", "first", "--if-absent", "--ttl", "16s", "--shardmap", cluster.mapPath]
-            let first = try await RunningProcess(words, environment: ["LD_PRELOAD": library]).finish()
+            let words = ["set", "lock", "first", "--if-absent", "--ttl", "16s"]
+            let environment = cluster.clientEnvironment.merging(["LD_PRELOAD": library]) { $1 }
+            let first = try await RunningProcess(words, environment: environment).finish()
             try #require(first.exitCode == 0, "\(first.errors)")
             try await eventually("a second client has the lock") {
                 try await client.setIfAbsent("lock", "second", timeout: .seconds(10)) != nil
@@ -28,10 +28,15 @@ extension ProcessTests {
         }
 
         /// While locks expire, their owner extends them on one thread of the server, and another client reads them on
-        /// the other one, in the opposite order.
+        /// the other one, in the opposite order. A flush would take as long as the locks last.
         @Test func anExpiredValueIsNotExtendedByAnotherThread() async throws {
-            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]], options: ["--threads", "2"])
-            try await cluster.waitReady()
+            let cluster = try await Cluster.own(
+                .nodes(1),
+                .shards(1),
+                .noTLS,
+                .noDisks,
+                .serverOptions(["--threads", "2"])
+            )
             let owner = try RawConnection.toServer(at: cluster.port("n1"))
             let reader = try RawConnection.toServer(at: cluster.port("n1"))
             let keys = (0..<200).map { Array("lock\($0)".utf8) }

@@ -9,8 +9,7 @@ extension ProcessTests {
     @Suite(.serialized)
     struct MapChangeTests {
         @Test func oneStepMoveLosesNothing() async throws {
-            let cluster = try Cluster.minimal(nodes: 2, shards: [[1], [1]])
-            try await cluster.waitReady()
+            let cluster = try await Cluster.own(.mapFile([[1], [1]]), .nodes(2), .noDisks)
             // More than 4 MiB a shard: larger than one page.
             let filler = String(repeating: "f", count: 10_000)
             let stored = try await cluster.shell(
@@ -33,9 +32,8 @@ extension ProcessTests {
             // initial-4-node → migrated-4-node, and back.
             let initial = [[1, 2], [1, 2], [2, 3], [2, 3], [3, 4], [3, 4], [4, 1], [4, 1]]
             let migrated = [[2, 3], [2, 3], [3, 4], [3, 4], [4, 1], [4, 1], [1, 2], [1, 2]]
-            let cluster = try Cluster.minimal(nodes: 4, shards: initial)
-            try await cluster.waitReady()
-            let client = try ShardKVClient(configuration: .init(shardMap: .file(path: cluster.mapPath)))
+            let cluster = try await Cluster.own(.mapFile(initial))
+            let client = try cluster.client()
             let following = Task { try await client.run() }
 
             let ledger = Ledger()
@@ -95,8 +93,7 @@ extension ProcessTests {
         }
 
         @Test func badMapsAreRefusedAndTheLastGoodOneStays() async throws {
-            let cluster = try Cluster.minimal(nodes: 2, shards: [[1], [2]])
-            try await cluster.waitReady()
+            let cluster = try await Cluster.own(.mapFile([[1], [2]]))
             #expect(try await cluster.set("k", "v").exitCode == 0)
             let good = cluster.directory.appendingPathComponent("good.json").path
             try cluster.writeMap([[1], [2]], to: good)
@@ -110,10 +107,16 @@ extension ProcessTests {
             for text in bad {
                 try Data(text.utf8).write(to: URL(fileURLWithPath: cluster.mapPath), options: .atomic)
                 try await eventually("n1 reports that it refuses \(text.debugDescription)") {
-                    let status = try await shardkv("status", "--shardmap", good, "--json")
+                    let status = try await shardkv(
+                        "status",
+                        "--shardmap",
+                        good,
+                        "--json",
+                        environment: cluster.credentials
+                    )
                     return status.text.contains("\"map_error\":\"") && !status.text.contains("\"map_error\":\"\"")
                 }
-                #expect(try await shardkv("get", "k", "--shardmap", good).text == "v")
+                #expect(try await shardkv("get", "k", "--shardmap", good, environment: cluster.credentials).text == "v")
             }
             // The next good map is followed.
             try cluster.writeMap([[2], [1]])
@@ -122,7 +125,7 @@ extension ProcessTests {
         }
 
         @Test func mapFilesNamedOrReplacedInAnyWayAreFollowed() async throws {
-            let cluster = try Cluster.minimal(nodes: 2, shards: [[1]], starts: false)
+            let cluster = try await Cluster.unstarted(.mapFile([[1]]), .nodes(2), .noTLS)
             let directory = cluster.directory
             // As Kubernetes does: map.json → data/map.json, data → the newest directory.
             for (version, shards) in [("v1", [[1]]), ("v2", [[2]])] {
@@ -154,8 +157,7 @@ extension ProcessTests {
         }
 
         @Test func aNodeLeftOutOfTheMapHandsOverAndServesNothing() async throws {
-            let cluster = try Cluster.minimal(nodes: 3, shards: [[1, 2], [2, 3], [3, 1]])
-            try await cluster.waitReady()
+            let cluster = try await Cluster.own(.mapFile([[1, 2], [2, 3], [3, 1]]))
             let keys = (0..<300).map { "key\($0)" }
             _ = try await cluster.shell(keys.map { "set \($0) v-\($0)" })
             let before = cluster.directory.appendingPathComponent("before.json").path
@@ -165,20 +167,21 @@ extension ProcessTests {
             #expect(try await cluster.shell(keys.map { "get \($0)" }) == keys.map { "v-\($0)" })
             try await eventually("n1 serves nothing") {
                 try await keys.prefix(5).asyncAllSatisfy {
-                    try await shardkv("get", $0, "--node", "n1", "--shardmap", before).errors.contains("NOT_FOUND")
+                    try await shardkv("get", $0, "--node", "n1", "--shardmap", before, environment: cluster.credentials)
+                        .errors.contains("NOT_FOUND")
                 }
             }
         }
 
         @Test func aShardWithoutNodesIsDroppedAndComesBackEmpty() async throws {
-            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]])
-            try await cluster.waitReady()
+            let cluster = try await Cluster.own(.mapFile([[1]]))
             #expect(try await cluster.set("k", "v").exitCode == 0)
             let before = cluster.directory.appendingPathComponent("before.json").path
             try cluster.writeMap([[1]], to: before)
             try cluster.writeMap([[]])
             try await eventually("the shard is gone") {
-                try await shardkv("get", "k", "--node", "n1", "--shardmap", before).errors.contains("NOT_FOUND")
+                try await shardkv("get", "k", "--node", "n1", "--shardmap", before, environment: cluster.credentials)
+                    .errors.contains("NOT_FOUND")
             }
             try cluster.writeMap([[1]])
             try await cluster.waitReady()
@@ -186,15 +189,13 @@ extension ProcessTests {
         }
 
         @Test func fiveNodesStartTogether() async throws {
-            let cluster = try Cluster.minimal(nodes: 5, shards: (0..<10).map { i in (0..<3).map { (i + $0) % 5 + 1 } })
-            try await cluster.waitReady()
+            let cluster = try await Cluster.own(.mapFile((0..<10).map { i in (0..<3).map { (i + $0) % 5 + 1 } }))
             #expect(try await cluster.set("k", "v").exitCode == 0)
             #expect(try await cluster.get("k").text == "v")
         }
 
         @Test func aMapThatWasRefusedAtTheStartCanBeCorrected() async throws {
-            let cluster = try Cluster.minimal(nodes: 1, shards: [[1], [1]])
-            try await cluster.waitReady()
+            let cluster = try await Cluster.own(.mapFile([[1], [1]]))
             try await cluster.stopAll(SIGTERM)
             try cluster.writeMap([[1]])
             try cluster.start("n1")

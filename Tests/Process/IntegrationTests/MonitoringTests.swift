@@ -3,19 +3,15 @@ import TestCluster
 import Testing
 
 extension ProcessTests {
-    /// The reference cluster with few shards, and with an admin port at n1.
+    /// What the status and the metrics say about etcd, and the dashboard that shows them.
     @Suite(.serialized)
     struct MonitoringTests {
         private let cluster: Cluster
         private let adminPort: Int
 
         init() async throws {
-            let port = try freePorts(1)[0]
-            var options = Cluster.Options()
-            options.placement = .planned(["--shards", "6"])
-            options.launcher = { $0 == "n1" ? ["/usr/bin/env", "SHARDKV_SERVER_ADMIN_LISTEN=127.0.0.1:\(port)"] : [] }
-            cluster = try await Cluster.started(options)
-            adminPort = port
+            adminPort = try freePorts(1)[0]
+            cluster = try await Cluster.own(.ownEtcd(members: 3), .adminPorts(["n1": adminPort]))
         }
 
         private func metrics() async -> String { await http("GET /metrics", port: adminPort) ?? "" }

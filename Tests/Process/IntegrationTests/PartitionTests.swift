@@ -10,7 +10,7 @@ extension ProcessTests {
     struct PartitionTests {
         /// The replicas reach the primary, so the view stays as it is.
         @Test func aWriteGetsToAPrimaryThatOnlyOtherNodesReach() async throws {
-            let cluster = try Cluster.minimal(nodes: 3, shards: [[1, 2, 3]], proxy: Link.init)
+            let cluster = try await Cluster.own(.mapFile([[1, 2, 3]]), .links)
             let members = try await cluster.settledMembers()
             cluster.links[members[0]]?.cut(Link.client)
             let set = try await cluster.set("key", "new", "--timeout", "6s")
@@ -22,12 +22,7 @@ extension ProcessTests {
         /// It answers heartbeats, so only the missing answer shows that it fails. With etcd, nobody knows that the old
         /// primary has ended, so both others seem silent to the new one.
         @Test func aReplicaThatGivesANewPrimaryNoTailIsDropped() async throws {
-            let cluster = try Cluster.minimal(nodes: 3, shards: [[1, 2, 3]], proxy: Link.init, starts: false)
-            let etcd = try await Etcd.started()
-            defer { etcd.signal(SIGKILL) }
-            for node in cluster.nodes {
-                try cluster.start(node, options: ["--registry", etcd.location])
-            }
+            let cluster = try await Cluster.own(.mapFile([[1, 2, 3]]), .links, .ownEtcd(members: 1))
             let members = try await cluster.settledMembers()
             #expect(try await cluster.set("key", "value").exitCode == 0)
             // The type of a request's frame, its flags and its method.
@@ -40,7 +35,7 @@ extension ProcessTests {
 
         /// The primary is cut off from the other node and from etcd, and is dropped. The backup reaches both nodes.
         @Test func aBackupHasWhatWasWrittenBeforeIt() async throws {
-            let cluster = try Cluster.minimal(nodes: 2, shards: [[1, 2]], proxy: Link.init, starts: false)
+            let cluster = try await Cluster.unstarted(.mapFile([[1, 2]]), .links)
             let etcd = try await Etcd.started()
             defer { etcd.signal(SIGKILL) }
             let toEtcd = ["n1": try Link(to: etcd.port), "n2": try Link(to: etcd.port)]
@@ -61,11 +56,10 @@ extension ProcessTests {
             try #require(try await cluster.shell(writes, "--node", other, "--timeout", "10s").allSatisfy { $0 == "OK" })
 
             let backup = cluster.directory.appending(path: "backup").path
-            let made = try await shardkv("backup", backup, "--shardmap", cluster.mapPath)
+            let made = try await cluster.run("backup", backup)
             try #require(made.exitCode == 0, "\(made.errors)")
-            let second = try Cluster.minimal(nodes: 1, shards: [[1]])
-            try await second.waitReady()
-            #expect(try await shardkv("restore", backup, "--shardmap", second.mapPath).exitCode == 0)
+            let second = try await Cluster.own()
+            #expect(try await second.run("restore", backup).exitCode == 0)
             let values = try await second.shell((old + new).map { "get \($0)" })
             #expect(values == old.map { _ in "(nil)" } + new.map { _ in "v" })
         }
@@ -73,17 +67,16 @@ extension ProcessTests {
         /// etcd stands still and a replica dies, so no write can complete. The writers give up and leave. Heartbeats
         /// are the measure: the primary may send little beside them, however many writes wait.
         @Test func writesThatWaitAreNotRepeated() async throws {
-            let cluster = try Cluster.minimal(nodes: 3, shards: [[1, 2, 3]], proxy: Link.init, starts: false)
-            let etcd = try await Etcd.started()
-            defer { etcd.signal(SIGKILL) }
-            let admin = Dictionary(uniqueKeysWithValues: zip(cluster.nodes, try freePorts(3)))
-            for (node, port) in admin {
-                let registry = etcd.location
-                try cluster.start(node, options: ["--registry", registry, "--admin-listen", "127.0.0.1:\(port)"])
-            }
+            let admin = Dictionary(uniqueKeysWithValues: zip(["n1", "n2", "n3"], try freePorts(3)))
+            let cluster = try await Cluster.own(
+                .mapFile([[1, 2, 3]]),
+                .links,
+                .ownEtcd(members: 1),
+                .adminPorts(admin)
+            )
             let members = try await cluster.settledMembers()
             let (living, dead) = (cluster.links[members[1]]!, cluster.links[members[2]]!)
-            etcd.signal(SIGSTOP)
+            try #require(cluster.etcd).signal(SIGSTOP)
             cluster.server(members[2]).signal(SIGKILL)
 
             func requests(_ method: String) throws -> Int {

@@ -31,9 +31,7 @@ extension ProcessTests {
         }
 
         @Test func nodesJoinAndADeadOneIsReplaced() async throws {
-            var options = Cluster.Options.minimal(nodes: 5, shards: [])
-            (options.placement, options.registry) = (.planned([]), .directory)
-            let cluster = try Cluster(options)
+            let cluster = try await Cluster.unstarted(.nodes(5), .directoryRegistry, .noTLS)
             let registry = try #require(cluster.registry)
             // One server starts before the policy is there.
             try cluster.start("n1")
@@ -75,8 +73,7 @@ extension ProcessTests {
 
         @Test func aRunningClusterChangesItsModeInBothDirections() async throws {
             let first = [[1, 2], [1, 2], [1, 2]]
-            let cluster = try Cluster.minimal(nodes: 3, shards: first)
-            try await cluster.waitReady()
+            let cluster = try await Cluster.own(.mapFile(first), .nodes(3), .noTLS)
             try await cluster.set("k", "v")
             #expect(try await run("plan", in: cluster).text.contains("2 replicas move: 2 to n3"))
             #expect(try await run("policy", "--mode", "planned", in: cluster).text.contains("replicas       2"))
@@ -89,7 +86,7 @@ extension ProcessTests {
             }
             #expect(try map(cluster).shards(of: "n1").count == 2)
 
-            let back = try await shardkv("policy", "--mode", "file", "--shardmap", cluster.mapPath)
+            let back = try await cluster.run("policy", "--mode", "file")
             #expect(back.exitCode == 0, "\(back.errors)")
             #expect(try ShardMap(path: cluster.mapPath).shards(of: "n3").count == 2)
             try cluster.writeMap(first)
@@ -98,8 +95,7 @@ extension ProcessTests {
         }
 
         @Test func anOldFileRaisesNoFalseAlarm() async throws {
-            let cluster = try Cluster.minimal(nodes: 3, shards: [[1, 2], [2, 3], [3, 1]])
-            try await cluster.waitReady()
+            let cluster = try await Cluster.own(.mapFile([[1, 2], [2, 3], [3, 1]]))
             let old = cluster.directory.appendingPathComponent("old.json").path
             try FileManager.default.copyItem(atPath: cluster.mapPath, toPath: old)
             // It needs no file.
@@ -109,13 +105,14 @@ extension ProcessTests {
                 "n3",
                 "--url",
                 "shardkv://127.0.0.1:\(cluster.port("n1"))",
+                environment: cluster.credentials,
                 currentDirectory: cluster.directory
             )
             try #require(removed.exitCode == 0, "\(removed.errors)")
             cluster.server("n3").signal(SIGTERM)
             _ = try await cluster.server("n3").finish()
 
-            let status = try await shardkv("status", "--shardmap", old)
+            let status = try await shardkv("status", "--shardmap", old, environment: cluster.credentials)
             #expect(status.exitCode == 0 && !status.text.contains("n3"), "\(status.text)")
             #expect(status.errors.contains("is not the shard map in force"))
         }

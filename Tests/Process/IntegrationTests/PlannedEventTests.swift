@@ -17,7 +17,7 @@ extension ProcessTests {
 
             init(_ cluster: Cluster) throws {
                 self.cluster = cluster
-                client = try ShardKVClient(configuration: .init(shardMap: .file(path: cluster.mapPath)))
+                client = try cluster.client()
             }
 
             /// Runs `events` beside Gets and Sets, and returns how many calls ended and what failed.
@@ -52,7 +52,7 @@ extension ProcessTests {
             }
 
             func change(_ words: String...) async throws {
-                let result = try await RunningProcess(["shardmap"] + words + ["--shardmap", cluster.mapPath]).finish()
+                let result = try await cluster.command(["shardmap"] + words).finish()
                 try #require(result.exitCode == 0, "\(words): \(result.errors)\n\(cluster.logs)")
             }
 
@@ -66,11 +66,7 @@ extension ProcessTests {
         }
 
         @Test func noPlannedEventFailsACall() async throws {
-            let cluster = try Cluster.minimal(
-                nodes: 5,
-                shards: [[1, 2], [2, 3], [3, 1], [1, 2], [2, 3], [3, 1]],
-                starts: false
-            )
+            let cluster = try await Cluster.unstarted(.mapFile([]), .nodes(5))
             try cluster.writeMap([[1, 2], [2, 3], [3, 1], [1, 2], [2, 3], [3, 1]], nodes: ["n1", "n2", "n3"])
             for node in ["n1", "n2", "n3"] { try cluster.start(node) }
             try await cluster.waitReady()
@@ -106,38 +102,35 @@ extension ProcessTests {
         }
 
         @Test func aDryRunTellsWhatMovesAndChangesNothing() async throws {
-            let cluster = try Cluster.minimal(nodes: 3, shards: [[1, 2], [2, 3]])
-            try await cluster.waitReady()
+            let cluster = try await Cluster.own(.mapFile([[1, 2], [2, 3]]))
             try await cluster.set("k", String(repeating: "v", count: 100_000))
             let before = try Data(contentsOf: URL(fileURLWithPath: cluster.mapPath))
-            let plan = try await shardkv("shardmap", "remove", "n2", "--dry-run", "--shardmap", cluster.mapPath)
+            let plan = try await cluster.run("shardmap", "remove", "n2", "--dry-run")
             #expect(plan.exitCode == 0 && !plan.text.contains("\"n2\""), "\(plan)")
             #expect(plan.errors.contains("2 shards are copied, 97.7 KiB: 1 to n1, 1 to n3"), "\(plan.errors)")
             #expect(try Data(contentsOf: URL(fileURLWithPath: cluster.mapPath)) == before)
         }
 
         @Test func thereIsAWayBack() async throws {
-            let cluster = try Cluster.minimal(nodes: 3, shards: [[1, 2], [2, 3]])
-            try await cluster.waitReady()
+            let cluster = try await Cluster.own(.mapFile([[1, 2], [2, 3]]))
             try await cluster.set("k", "v")
             let map = cluster.mapPath
-            let removed = try await shardkv("shardmap", "remove", "n3", "--shardmap", map)
+            let removed = try await cluster.run("shardmap", "remove", "n3")
             #expect(removed.exitCode == 0, "\(removed.errors)")
             #expect(removed.text.contains("to undo: shardkv shardmap publish \(map).before"), "\(removed.text)")
-            let back = try await shardkv("shardmap", "publish", "\(map).before", "--shardmap", map)
+            let back = try await cluster.run("shardmap", "publish", "\(map).before")
             #expect(back.exitCode == 0, "\(back.errors)")
             #expect(try await shardkv("shardmap", "show", map).text.contains("2      n2 n3"))
             #expect(try await cluster.get("k").text == "v")
         }
 
         @Test func aChangeThatCanNotBeIsRefusedBeforeAnythingHappens() async throws {
-            let cluster = try Cluster.minimal(nodes: 2, shards: [[1], [2]])
-            try await cluster.waitReady()
+            let cluster = try await Cluster.own(.mapFile([[1], [2]]))
             for (words, reason) in [
                 (["remove", "n7"], "there is no node n7"), (["add", "n2", "--address", "h:1"], "n2 already exists"),
                 (["replace", "n1", "n3", "--address", "127.0.0.1:\(cluster.port("n2"))"], "has the same address"),
             ] {
-                let result = try await RunningProcess(["shardmap"] + words + ["--shardmap", cluster.mapPath]).finish()
+                let result = try await cluster.command(["shardmap"] + words).finish()
                 #expect(result.exitCode == 2 && result.errors.contains(reason), "\(words): \(result.errors)")
             }
         }

@@ -3,11 +3,11 @@ import TestCluster
 import Testing
 
 extension ProcessTests {
-    /// The Swift program of the README. `ReadmeTextTests` checks that this is its text.
+    /// The Swift program of the README. `ReadmeTextTests` checks that this is its text. It has no credentials.
     @Suite(.serialized, .timeLimit(.minutes(5)))
     struct ReadmeTests {
         @Test func theSwiftProgramRuns() async throws {
-            let cluster = try await Cluster.withTags()
+            let cluster = try await Cluster.own(.noTLS)
             defer { withExtendedLifetime(cluster) {} }
             let (first, second) = ("127.0.0.1:\(cluster.port("n1"))", "127.0.0.1:\(cluster.port("n2"))")
 

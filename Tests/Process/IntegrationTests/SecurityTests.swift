@@ -6,28 +6,16 @@ extension ProcessTests {
     /// Servers that speak TLS and want tokens, as an operator starts them.
     @Suite(.serialized)
     struct SecurityTests {
-        /// A cluster of two, and what its clients need.
+        /// A cluster that has not started, and what its clients need.
         private final class SecureCluster {
             let cluster: Cluster
             let certificates: TestCertificates
             var tokens: String { cluster.directory.appendingPathComponent("tokens").path }
 
-            init() async throws {
-                certificates = try TestCertificates(["n1@127.0.0.1", "n2@127.0.0.1"])
-                cluster = try Cluster.minimal(nodes: 2, shards: [[1, 2], [2, 1]], starts: false)
-            }
-
-            /// - Parameter options: more of them, by the node's place.
-            func start(_ options: (Int) -> [String] = { _ in [] }) throws {
-                for (place, node) in cluster.nodes.enumerated() {
-                    try cluster.start(
-                        node,
-                        options: [
-                            "--tokens", tokens, "--tls-certificate", certificates.certificate(node),
-                            "--tls-key", certificates.key(node), "--tls-ca", certificates.authority,
-                        ] + options(place)
-                    )
-                }
+            /// - Parameter cluster: if it has no certificates, the test gives its nodes those of this object.
+            init(_ cluster: Cluster) throws {
+                self.cluster = cluster
+                certificates = try cluster.certificates ?? TestCertificates(cluster.nodes.map { "\($0)@127.0.0.1" })
             }
 
             /// Makes a token by the command, and returns it.
@@ -38,18 +26,17 @@ extension ProcessTests {
             }
 
             func run(_ arguments: String..., token: String?) async throws -> Finished {
-                try await RunningProcess(
-                    arguments + ["--shardmap", cluster.mapPath],
-                    environment: ["SHARDKV_TLS_CA": certificates.authority, "SHARDKV_TOKEN": token ?? ""]
-                ).finish()
+                let credentials = ["SHARDKV_TLS_CA": certificates.authority, "SHARDKV_TOKEN": token ?? ""]
+                let environment = cluster.clientEnvironment.merging(credentials) { $1 }
+                return try await RunningProcess(arguments, environment: environment).finish()
             }
         }
 
         @Test func tokensAllowWhatTheySayOverTLS() async throws {
-            let secure = try await SecureCluster()
+            let secure = try await SecureCluster(.unstarted())
             let writer = try await secure.makeToken("web", "--allow", "read,write")
             let reader = try await secure.makeToken("report", "--allow", "read")
-            try secure.start()
+            try await secure.cluster.start()
             let status = try await secure.run("status", "--wait-ready", "60", token: reader)
             try #require(status.exitCode == 0, "\(status.text)\(status.errors)\n\(secure.cluster.logs)")
 
@@ -67,7 +54,7 @@ extension ProcessTests {
             #expect(unknown.errors.contains("UNAUTHENTICATED") && unknown.errors.contains("has sent no token"))
             let recovery = try await secure.run("recover", "--shard", "1", "--without", "n2", "--yes", token: writer)
             #expect(recovery.errors.contains("kv.AdminService.Recover needs the permission administer"))
-            let plain = try await secure.cluster.get("color")
+            let plain = try await shardkv("get", "color", "--url", secure.cluster.url)
             #expect(plain.errors.contains("the server speaks TLS at this port"), "\(plain.errors)")
 
             // The second one is valid beside the first; a third ends the first.
@@ -86,7 +73,7 @@ extension ProcessTests {
 
         /// The servers run, so the status must name the cause, and not advise to start or replace them.
         @Test func mistakesWithCertificatesAreNamed() async throws {
-            let secure = try await SecureCluster()
+            let secure = try await SecureCluster(.unstarted(.mapFile([[1, 2], [2, 1]]), .noTLS))
             let (cluster, files) = (secure.cluster, secure.certificates)
             let token = try await secure.makeToken("web", "--allow", "read")
             func start(_ node: String, as name: String, _ more: String...) throws {
@@ -109,10 +96,10 @@ extension ProcessTests {
         }
 
         @Test func aCertificateForAnotherAddressIsNamedAtTheStart() async throws {
-            let secure = try await SecureCluster()
+            let secure = try await SecureCluster(.unstarted(.mapFile([[1, 2], [2, 1]])))
             let token = try await secure.makeToken("web", "--allow", "read")
             try secure.certificates.make(["n2@10.0.0.2"])
-            try secure.start()
+            try await secure.cluster.start()
             try await eventually("n2 logs it") { secure.cluster.logs.contains("it is not for 127.0.0.1: make one") }
             try await eventually("the status blames n2") {
                 try await secure.run("status", token: token).errors.contains("refused by n2: check their --tls")
@@ -121,13 +108,13 @@ extension ProcessTests {
 
         /// As scripts that call the commands need it.
         @Test func aClientsCertificateMayComeFromTheEnvironment() async throws {
-            let secure = try await SecureCluster()
+            let secure = try await SecureCluster(.unstarted())
             let files = secure.certificates
             try files.make(["ops"])
             try "ops read certificate\n".write(toFile: secure.tokens, atomically: true, encoding: .utf8)
-            try secure.start()
+            try await secure.cluster.start()
             let status = try await RunningProcess(
-                ["status", "--wait-ready", "60", "--shardmap", secure.cluster.mapPath],
+                ["status", "--wait-ready", "60", "--url", secure.cluster.url],
                 environment: [
                     "SHARDKV_TLS_CA": files.authority, "SHARDKV_TLS_CERTIFICATE": files.certificate("ops"),
                     "SHARDKV_TLS_KEY": files.key("ops"),
@@ -137,29 +124,26 @@ extension ProcessTests {
         }
 
         @Test func aThirdTokenSaysThatItRevokesTheFirst() async throws {
-            let secure = try await SecureCluster()
+            let file = FileManager.default.temporaryDirectory.appending(path: "shardkv-\(UUID())")
+            defer { try? FileManager.default.removeItem(at: file) }
             for count in 1...3 {
-                let command = try RunningProcess(["token", "web", "--allow", "read", "--file", secure.tokens])
+                let command = try RunningProcess(["token", "web", "--allow", "read", "--file", file.path])
                 #expect(try await command.finish().errors.contains("is revoked") == (count == 3))
             }
         }
 
         /// As any other program sees the port.
         @Test func onlyStrongProtocolsAreSpoken() async throws {
-            let secure = try await SecureCluster()
-            _ = try await secure.makeToken("web", "--allow", "read")
-            try secure.start()
-            let port = secure.cluster.port("n1")
+            let cluster = try await Cluster.shared()
+            let (port, authority) = (cluster.port("n1"), try #require(cluster.certificates).authority)
             func connect(_ options: String...) async throws -> Finished {
                 try await RunningProcess(
-                    ["s_client", "-connect", "127.0.0.1:\(port)", "-CAfile", secure.certificates.authority] + options,
+                    ["s_client", "-connect", "127.0.0.1:\(port)", "-CAfile", authority] + options,
                     executable: "/usr/bin/openssl"
                 ).finish()
             }
-            try await eventually("the server listens") {
-                try await connect("-tls1_3").text.contains("Verification: OK")
-            }
             let modern = try await connect("-tls1_3")
+            #expect(modern.text.contains("Verification: OK"))
             #expect(modern.text.contains("TLSv1.3, Cipher is TLS_AES_"))
             #expect(try await connect("-tls1_2").text.contains("TLSv1.2, Cipher is ECDHE-"))
             // The client would speak them: its own rules are off.
@@ -176,14 +160,15 @@ extension ProcessTests {
 
         /// Tests/Process/GRPC has the calls.
         @Test func theGRPCPortSpeaksHTTP2InsideOfTLSAndTakesNewCertificates() async throws {
-            let secure = try await SecureCluster()
-            _ = try await secure.makeToken("web", "--allow", "read")
-            let ports = try freePorts(2)
-            try secure.start { ["--grpc-listen", "127.0.0.1:\(ports[$0])"] }
+            let secure = try await SecureCluster(.unstarted())
+            let port = try freePorts(1)[0]
+            try secure.cluster.start("n1", options: ["--grpc-listen", "127.0.0.1:\(port)"])
+            for node in ["n2", "n3"] { try secure.cluster.start(node) }
+            try await secure.cluster.bootstrap()
             func connect(_ protocols: String) async throws -> Finished {
                 let options = ["-CAfile", secure.certificates.authority, "-alpn", protocols]
                 return try await RunningProcess(
-                    ["s_client", "-connect", "127.0.0.1:\(ports[0])"] + options,
+                    ["s_client", "-connect", "127.0.0.1:\(port)"] + options,
                     executable: "/usr/bin/openssl"
                 ).finish()
             }
@@ -203,7 +188,7 @@ extension ProcessTests {
         }
 
         @Test func otherMachinesNeedProofs() async throws {
-            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]], starts: false)
+            let cluster = try await Cluster.unstarted(.mapFile([[1]]), .noTLS)
             let certificates = try TestCertificates(["n1@127.0.0.1"])
             let tls = ["--tls-certificate", certificates.certificate("n1"), "--tls-key", certificates.key("n1")]
             for options in [

@@ -8,18 +8,16 @@ extension ProcessTests {
     @Suite(.serialized)
     struct ServerLifeTests {
         @Test func drainsAndExitsZeroOnTerm() async throws {
-            let cluster = try Cluster.minimal(nodes: 2, shards: [[1, 2]])
-            try await cluster.waitReady()
+            let cluster = try await Cluster.own()
             cluster.server("n1").signal(SIGTERM)
             let ended = try await cluster.server("n1").finish()
             #expect(ended.exitCode == 0, "\(ended.errors)")
-            // The other replica goes on answering.
+            // The other replicas go on answering.
             #expect(try await cluster.get("k").exitCode == 1)
         }
 
         @Test func refusesToStartWithOneClearLine() async throws {
-            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]])
-            try await cluster.waitReady()
+            let cluster = try await Cluster.own(.mapFile([[1]]), .noTLS)
 
             func start(_ node: String, map: String) async throws -> Finished {
                 try await shardkv("server", "--shardmap", map, "--node", node, environment: cluster.environment)
@@ -47,14 +45,14 @@ extension ProcessTests {
         }
 
         @Test func listensOnItsAddressOnly() async throws {
-            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]])
-            try await cluster.waitReady()
+            let cluster = try await Cluster.shared()
             #expect(canConnect("127.0.0.1", cluster.port("n1")))
             #expect(!canConnect("127.0.0.2", cluster.port("n1")))
         }
 
+        /// No certificate is for localhost.
         @Test func hostNamesAndListenOverride() async throws {
-            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]], starts: false)
+            let cluster = try await Cluster.unstarted(.mapFile([[1]]), .noTLS)
             let port = cluster.port("n1")
             let text = cluster.mapText([[1]]).replacingOccurrences(of: "127.0.0.1", with: "localhost")
             try Data(text.utf8).write(to: URL(fileURLWithPath: cluster.mapPath))
@@ -65,8 +63,7 @@ extension ProcessTests {
         }
 
         @Test func restartCopiesBeforeItServes() async throws {
-            let cluster = try Cluster.minimal(nodes: 2, shards: [[1, 2], [1, 2]])
-            try await cluster.waitReady()
+            let cluster = try await Cluster.own(.noDisks)
             _ = try await cluster.shell((0..<200).map { "set key\($0) value\($0)" })
             cluster.server("n1").signal(SIGKILL)
             _ = try await cluster.server("n1").finish()
@@ -77,8 +74,7 @@ extension ProcessTests {
         }
 
         @Test func memoryLimitRefusesSetsOnly() async throws {
-            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]], options: ["--max-memory", "8MiB"])
-            try await cluster.waitReady()
+            let cluster = try await Cluster.own(.nodes(1), .shards(1), .serverOptions(["--max-memory", "8MiB"]))
             let value = String(repeating: "x", count: 100_000)
             let lines = try await cluster.shell((0..<200).map { "set key\($0) \(value)" })
             #expect(lines.first == "OK")
@@ -94,9 +90,8 @@ extension ProcessTests {
         }
 
         @Test func expiredValuesGiveTheirMemoryBack() async throws {
-            let cluster = try Cluster.minimal(nodes: 1, shards: [[1], [1]])
-            try await cluster.waitReady()
-            let client = try ShardKVClient(configuration: .init(shardMap: .file(path: cluster.mapPath)))
+            let cluster = try await Cluster.own(.nodes(1), .noDisks)
+            let client = try cluster.client()
             let value = [UInt8](repeating: 1, count: 1 << 20)
             let before = residentBytes(cluster.server("n1").identifier)
             for key in 0..<100 { try await client.set("key\(key)", value, ttl: .seconds(15), timeout: .seconds(30)) }
@@ -110,7 +105,7 @@ extension ProcessTests {
 
         /// R12: it would begin a second, empty cluster beside the running one, or act on old views.
         @Test(arguments: [false, true]) func aRegistryThatLostWritesStartsNoServer(hasBackup: Bool) async throws {
-            let cluster = try Cluster.minimal(nodes: 2, shards: [[1, 2]], starts: false)
+            let cluster = try await Cluster.unstarted(.mapFile([[1, 2]]), .noDisks)
             let (files, path) = (FileManager.default, cluster.directory.path + "/registry")
             for node in cluster.nodes { try cluster.start(node, options: ["--registry", path]) }
             try await cluster.waitReady()
@@ -134,18 +129,18 @@ extension ProcessTests {
 
         /// A copy of the registry has no locks, as on another machine.
         @Test func aSecondProcessOfARunningNodeDoesNotStart() async throws {
-            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]], starts: false)
+            let cluster = try await Cluster.unstarted(.mapFile([[1]]), .noDisks)
             let path = cluster.directory.path + "/registry"
             try cluster.start("n1", options: ["--registry", path])
             try await cluster.waitReady()
             try FileManager.default.copyItem(atPath: path, toPath: path + ".copy")
-            let words = ["server", "--shardmap", cluster.mapPath, "--node", "n1", "--registry", path + ".copy"]
-            let second = try await RunningProcess(words + ["--listen", "127.0.0.1:\(freePorts(1)[0])"]).finish()
+            let options = ["--registry", path + ".copy", "--listen", "127.0.0.1:\(try freePorts(1)[0])"]
+            let second = try await cluster.launch("n1", options: options).finish()
             #expect(second.exitCode != 0 && second.errors.contains("n1 is running already"), "\(second)")
         }
 
         @Test func aSecretFromAFileStaysOutOfTheRegistry() async throws {
-            let cluster = try Cluster.minimal(nodes: 2, shards: [[1, 2]], starts: false)
+            let cluster = try await Cluster.unstarted(.mapFile([[1, 2]]), .noTLS)
             func option(_ secret: String) throws -> [String] {
                 let file = cluster.directory.appendingPathComponent(UUID().uuidString)
                 try Data("\(secret)\n".utf8).write(to: file)

@@ -7,7 +7,7 @@ extension ProcessTests {
     @Suite(.serialized)
     struct SingleNodeTests {
         @Test(arguments: [false, true]) func itTakesAFirstWriteAndStartsAgain(keepsData: Bool) async throws {
-            let place = try Cluster.minimal(nodes: 1, shards: [[1]], starts: false)
+            let place = try await Cluster.unstarted(.nodes(1), .directoryRegistry, .noTLS)
             let address = "127.0.0.1:\(place.port("n1"))"
             let words = ["server", "--listen", address] + (keepsData ? ["--data-dir", place.dataPath("n1")] : [])
             for isFirst in [true, false] {

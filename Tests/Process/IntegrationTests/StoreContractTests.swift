@@ -4,33 +4,15 @@ import ShardKVTesting
 import TestCluster
 import Testing
 
-extension Cluster {
-    /// Three replicas of four shards, whose keys have tags. Each node is the primary of a shard.
-    static func withTags() async throws -> Cluster {
-        let shards = [[1, 2, 3], [2, 3, 1], [3, 1, 2], [1, 3, 2]]
-        let cluster = try Cluster.minimal(nodes: 3, shards: shards, starts: false)
-        let map = #"{"hashTags": true, "# + cluster.mapText(shards).dropFirst()
-        try map.write(toFile: cluster.mapPath, atomically: true, encoding: .utf8)
-        for node in cluster.nodes { try cluster.start(node) }
-        try await cluster.waitReady()
-        return cluster
-    }
-
-    func patientClient() throws -> ShardKVClient {
-        var configuration = try ShardKVClient.Configuration(url: url)
-        configuration.timeout = .seconds(60)
-        return try ShardKVClient(configuration: configuration)
-    }
-}
-
 extension ProcessTests {
     /// The Swift library on real servers. The store for tests must give the same answers.
     @Suite(.serialized, .timeLimit(.minutes(5)))
     struct StoreContractTests {
         private let hour = Duration.seconds(3600)
 
+        /// Only this test has keys of the shared cluster that are not from `uniqueKey`.
         @Test(arguments: [false, true]) func aClusterAndTheStoreForTestsAgree(isReal: Bool) async throws {
-            let cluster = isReal ? try await Cluster.withTags() : nil
+            let cluster = isReal ? try await Cluster.shared() : nil
             let client = try cluster?.patientClient()
             let store: any KeyValueStore = client ?? InMemoryStore()
             try await sessions(store)
@@ -38,7 +20,6 @@ extension ProcessTests {
             try await transactions(store)
             try await scansAndWatches(store)
             await client?.close()
-            withExtendedLifetime(cluster) {}
         }
 
         private func code(of call: () async throws -> Any) async -> ShardKVError.Code? {
@@ -124,9 +105,9 @@ extension ProcessTests {
             #expect(found.isSuperset(of: keys.dropFirst()) && !found.contains(keys[0]))
         }
 
-        /// n1 is the primary of two shards, and dies while it holds watches and the claims of waiters.
+        /// Each tag has a shard. n1 is the primary of at least one, and dies while it holds watches and the claims of waiters.
         @Test(arguments: [SIGKILL, SIGSTOP]) func callsGoOnWhenAPrimaryFails(signal: Int32) async throws {
-            let cluster = try await Cluster.withTags()
+            let cluster = try await Cluster.own(.shards(4))
             defer { cluster.server("n1").signal(SIGKILL) }
             let client = try cluster.patientClient()
             let tags = ["a", "b", "c", "d"]

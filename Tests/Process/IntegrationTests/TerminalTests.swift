@@ -7,18 +7,18 @@ extension ProcessTests {
     @Suite(.serialized)
     final class TerminalTests {
         private let cluster: Cluster
+        private let key = uniqueKey()
         private let historyPath: String
 
         init() async throws {
-            cluster = try Cluster.minimal(nodes: 1, shards: [[1]])
-            historyPath = cluster.mapPath + ".history"
-            try await cluster.waitReady()
+            cluster = try await Cluster.shared()
+            historyPath = cluster.directory.appending(path: "\(key).history").path
         }
 
         private func terminal(_ arguments: String...) throws -> Terminal {
             try Terminal(
                 arguments,
-                environment: ["SHARDKV_SHARDMAP": cluster.mapPath, "SHARDKV_HISTORY": historyPath, "TERM": "xterm"]
+                environment: cluster.clientEnvironment.merging(["SHARDKV_HISTORY": historyPath, "TERM": "xterm"]) { $1 }
             )
         }
 
@@ -29,18 +29,18 @@ extension ProcessTests {
         }
 
         @Test func aValueEndsItsLine() async throws {
-            try await cluster.set("color", "green")
-            let get = try terminal("get", "color")
+            try await cluster.set(key, "green")
+            let get = try terminal("get", key)
             #expect(try await get.end().exitCode == 0)
             try await get.shows("green\n")
-            #expect(try await cluster.get("color").text == "green", "a pipe gets its bytes")
+            #expect(try await cluster.get(key).text == "green", "a pipe gets its bytes")
         }
 
         @Test func linesAreEditedAndKept() async throws {
             let first = try await shell()
-            try first.type("set color grey\u{7f}\u{7f}een\n")
+            try first.type("set \(key) grey\u{7f}\u{7f}een\n")
             try await first.shows("OK")
-            try first.type("get color\n")
+            try first.type("get \(key)\n")
             try await first.shows("\ngreen\n")
             try first.type("\u{1b}[A\n")
             try await first.shows("\ngreen\n", times: 2)
@@ -60,20 +60,20 @@ extension ProcessTests {
         @Test func pastedLinesAreStoredWhole() async throws {
             let value = (0..<2000).map { "\($0)-é日 " }.joined()
             let shell = try await shell()
-            try shell.type("set first \"\(value)\"\nset second \"a\t\(value)\"\nget none\n")
+            try shell.type("set \(key)1 \"\(value)\"\nset \(key)2 \"a\t\(value)\"\nget \(key)\n")
             try await shell.shows("(nil)")
-            #expect(try await cluster.get("first").text == value)
-            #expect(try await cluster.get("second").text == "a\t" + value)
+            #expect(try await cluster.get(key + "1").text == value)
+            #expect(try await cluster.get(key + "2").text == "a\t" + value)
         }
 
         /// Outside of the shell nothing edits: a line that the terminal cut is not stored.
         @Test func aCutLineIsRefused() async throws {
-            let set = try terminal("set", "key", "-")
+            let set = try terminal("set", key, "-")
             try await Task.sleep(for: .milliseconds(200))
             try set.type(String(repeating: "x", count: 5000) + "\n")
             #expect(try await set.end().exitCode == 2)
             try await set.shows("too long for a terminal")
-            #expect(try await cluster.get("key").exitCode == 1)
+            #expect(try await cluster.get(key).exitCode == 1)
         }
 
         @Test func controlCEndsTheShellAndGivesTheTerminalBack() async throws {

@@ -6,6 +6,8 @@ extension ProcessTests {
     /// How commands behave whatever the cluster does: help, wrong arguments, and streams that are closed, full or left.
     @Suite(.serialized)
     struct UsageTests {
+        private let key = uniqueKey()
+
         @Test func everythingHasHelp() async throws {
             let overview = try await shardkv("--help").text
             let names = overview.matches(of: #/\n  ([a-z][a-z-]*)  /#).map { String($0.output.1) }
@@ -39,18 +41,17 @@ extension ProcessTests {
             #expect(option.errors.contains("Did you mean '--timeout'?") && !option.errors.contains(" -- "))
         }
 
-        /// - Parameter script: `$0` is the command; SHARDKV_SHARDMAP is set.
+        /// - Parameter script: `$0` is the command, which finds the cluster by variables, and `$1` is `key`.
         private func run(_ script: String, _ cluster: Cluster) async throws -> Finished {
             try await RunningProcess(
-                ["-c", script, Binary.path],
+                ["-c", script, Binary.path, key],
                 executable: "/bin/bash",
-                environment: ["SHARDKV_SHARDMAP": cluster.mapPath]
+                environment: cluster.clientEnvironment
             ).finish()
         }
 
         @Test func aReaderThatEndsEarlyIsNoError() async throws {
-            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]])
-            try await cluster.waitReady()
+            let cluster = try await Cluster.own(.shards(1))
             #expect(try await run(#"head -c 4000000 /dev/zero | "$0" set large -"#, cluster).exitCode == 0)
             for command in [
                 #""$0" get large"#, #""$0" contents 1"#, #""$0" shardmap make --nodes 9 --shards 30000 --replicas 9"#,
@@ -65,19 +66,20 @@ extension ProcessTests {
         }
 
         @Test func closedAndFullStreamsAreErrors() async throws {
-            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]])
-            try await cluster.waitReady()
-            #expect(try await run(#""$0" set k v <&- >&- 2>&-"#, cluster).exitCode == 0, "it needs none of them")
-            #expect(try await run(#""$0" get k 2>&-"#, cluster).text == "v")
+            let cluster = try await Cluster.shared()
+            let map = Repository.file("shardmaps/test-3-node.json").path
+            #expect(try await run(#""$0" set "$1" v <&- >&- 2>&-"#, cluster).exitCode == 0, "it needs none of them")
+            #expect(try await run(#""$0" get "$1" 2>&-"#, cluster).text == "v")
             for (command, reason) in [
-                (#""$0" get k >&-"#, "cannot write"), (#""$0" get k >/dev/full"#, "No space left on device"),
-                (#""$0" set k - <&-"#, "cannot read standard input"), (#""$0" shell </"#, "cannot read standard input"),
-                (#""$0" shardmap show "$SHARDKV_SHARDMAP" >/dev/full"#, "No space left on device"),
+                (#""$0" get "$1" >&-"#, "cannot write"), (#""$0" get "$1" >/dev/full"#, "No space left on device"),
+                (#""$0" set "$1" - <&-"#, "cannot read standard input"),
+                (#""$0" shell </"#, "cannot read standard input"),
+                (#""$0" shardmap show "\#(map)" >/dev/full"#, "No space left on device"),
             ] {
                 let result = try await run(command, cluster)
                 #expect(result.exitCode == 2 && result.errors.contains(reason), "\(command): \(result)")
             }
-            #expect(try await cluster.get("k").text == "v", "what could not be read is not stored")
+            #expect(try await cluster.get(key).text == "v", "what could not be read is not stored")
         }
     }
 }

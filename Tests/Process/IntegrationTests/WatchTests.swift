@@ -59,9 +59,8 @@ extension ProcessTests {
 
         @Test func aWatchersCopyEqualsTheStoreAfterKillsMovesAndExpiry() async throws {
             let shards = [[1, 2, 3], [2, 3, 4], [3, 4, 1], [4, 1, 2]]
-            let cluster = try Cluster.minimal(nodes: 4, shards: shards, options: ["--threads", "2"])
-            try await cluster.waitReady()
-            let client = try ShardKVClient(configuration: .init(shardMap: .file(path: cluster.mapPath)))
+            let cluster = try await Cluster.own(.mapFile(shards), .noTLS, .serverOptions(["--threads", "2"]))
+            let client = try cluster.client()
             let following = Task { try await client.run() }
             let ports = cluster.nodes.map(cluster.port)
             let followers = [Follower("busy/", ports: ports), Follower("busy/", ports: ports.reversed())]
@@ -114,8 +113,7 @@ extension ProcessTests {
 
         /// The connections of a server with two threads go to both of them.
         @Test func aClosedConnectionLeavesTheQueueAndADrainEndsAWatch() async throws {
-            let cluster = try Cluster.minimal(nodes: 1, shards: [[1]], options: ["--threads", "2"])
-            try await cluster.waitReady()
+            let cluster = try await Cluster.own(.nodes(1), .shards(1), .noTLS, .serverOptions(["--threads", "2"]))
             let connections = try (0..<4).map { _ in try RawConnection.toServer(at: cluster.port("n1")) }
             func lock(_ owner: UInt8) -> LockRequest {
                 LockRequest(

@@ -29,6 +29,8 @@ package final class Cluster: Sendable {
         package enum Registry: Sendable {
             /// Each member has the name of a node, beginning with n1.
             case etcd(members: Int)
+            /// An etcd that runs already, with the options that reach it. The location ends in a prefix for the keys.
+            case existing(location: String, options: [String])
             /// A directory that `--registry` names.
             case directory
             /// No `--registry`: the servers choose a directory below the cluster's own.
@@ -60,17 +62,6 @@ package final class Cluster: Sendable {
         package var directory: URL?
 
         package init() {}
-
-        /// The cheapest cluster: a map file, a registry in a directory, no disks, no TLS and no tokens.
-        package static func minimal(nodes: Int, shards: [[Int]]) -> Options {
-            var options = Options()
-            options.nodeCount = nodes
-            options.placement = .mapFile(shards)
-            options.registry = .unspecified
-            options.hasDisks = false
-            options.isSecure = false
-            return options
-        }
     }
 
     /// The port of a node that has a machine of its own.
@@ -140,29 +131,6 @@ package final class Cluster: Sendable {
         return cluster
     }
 
-    /// The cheapest cluster, for tests of what neither etcd nor TLS affects: see `Options.minimal`. It does not wait
-    /// until the servers are ready.
-    /// - Parameters:
-    ///   - options: more options of the servers.
-    ///   - keepsData: the servers have disks after all.
-    ///   - proxy: makes the proxy before a server's port.
-    package static func minimal(
-        nodes: Int,
-        shards: [[Int]],
-        options: [String] = [],
-        keepsData: Bool = false,
-        proxy: (@Sendable (Int) throws -> any ServerProxy)? = nil,
-        starts: Bool = true
-    ) throws -> Cluster {
-        var all = Options.minimal(nodes: nodes, shards: shards)
-        all.serverOptions = options
-        all.hasDisks = keepsData
-        if let proxy { all.proxy = { _, port in try proxy(port) } }
-        let cluster = try Cluster(all)
-        if starts { for node in cluster.nodes { try cluster.start(node) } }
-        return cluster
-    }
-
     private static func makeToken(_ binary: String, in folder: Folder) throws -> String {
         let file = folder.url.appending(path: "tokens").path
         let command = try Child(
@@ -183,14 +151,25 @@ package final class Cluster: Sendable {
     package var environment: [String: String] { ["XDG_STATE_HOME": directory.path] }
     package var url: String { "shardkv://" + nodes.map(address).joined(separator: ",") }
 
+    /// The variables that give a client the permission to do everything.
+    package var credentials: [String: String] {
+        ["SHARDKV_TLS_CA": certificates?.authority, "SHARDKV_TOKEN": token].compactMapValues { $0 }
+    }
+
     /// The value of `--registry`, or nil if the servers get none.
     package var registry: String? {
-        if case .directory = options.registry { directory.appending(path: "registry").path } else { etcd?.location }
+        switch options.registry {
+        case .etcd: etcd?.location
+        case .existing(let location, _): location
+        case .directory: directory.appending(path: "registry").path
+        case .unspecified: nil
+        }
     }
 
     /// The options with which servers and commands reach the registry.
     package var registryOptions: [String] {
         let location = registry.map { ["--registry", $0] } ?? []
+        if case .existing(_, let more) = options.registry { return location + more }
         guard etcd != nil, let certificates else { return location }
         return location + certificates.etcdOptions(as: "operator")
     }
@@ -310,14 +289,11 @@ package final class Cluster: Sendable {
     /// - Parameter isLogged: its output and its errors go to one file in the cluster's directory.
     package func command(_ words: [String], input: [UInt8]? = nil, isLogged: Bool = false) throws -> RunningProcess {
         let target = if case .planned = options.placement { ["--url", url] } else { ["--shardmap", mapPath] }
-        var environment = environment
-        environment["SHARDKV_TLS_CA"] = certificates?.authority
-        environment["SHARDKV_TOKEN"] = token
         return try RunningProcess(
             words + target,
             executable: options.binary,
             input: input,
-            environment: environment,
+            environment: environment.merging(credentials) { $1 },
             log: isLogged ? folder.newLog("command-\(words[0])") : nil
         )
     }

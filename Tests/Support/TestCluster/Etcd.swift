@@ -68,6 +68,8 @@ package final class Etcd: Sendable {
     package var location: String { location(at: \.clientPort) }
     /// The same registry through ports without TLS.
     package var observerLocation: String { location(at: \.observerPort) }
+    /// The ids of the members' processes.
+    package var identifiers: [Int32] { processes.withLock { $0 }.values.map(\.identifier) }
     /// The members that exited though they were not stopped.
     package var died: [String] { processes.withLock { $0 }.filter { !$0.value.isRunning }.keys.sorted() }
 

@@ -35,7 +35,10 @@ final class FuzzCluster: Sendable {
         self.directory = directory
         // `FuzzSecurity` has certificates and tokens of its own, because it replaces them during the run.
         let shards = (1...Self.shardCount).map { [$0 % 3 + 1, ($0 + 1) % 3 + 1] }
-        var options = Cluster.Options.minimal(nodes: Self.nodes.count, shards: shards)
+        var options = Cluster.Options()
+        options.isSecure = false
+        options.nodeCount = Self.nodes.count
+        options.placement = .mapFile(shards)
         options.registry = .directory
         options.hasHashTags = true
         options.hasDisks = security != nil
