@@ -1,3 +1,4 @@
+internal import KVClient
 internal import KVWire
 
 /// A client that sends every call to one node, without routing, failover or retries. Use it to inspect a cluster.
@@ -16,7 +17,7 @@ public struct ReplicaClient: KeyValueStore {
 
     /// See `KeyValueStore`.
     public func getEntry(_ key: [UInt8], options: ReadOptions) async throws(ShardKVError) -> Entry? {
-        Entry(try await client.send(GetRequest(key, options, withMetadata: true), to: node, timeout: options.timeout))
+        Entry(try await send(GetRequest(key, options, withMetadata: true), timeout: options.timeout))
     }
 
     /// See `KeyValueStore`.
@@ -24,7 +25,7 @@ public struct ReplicaClient: KeyValueStore {
         -> KeyOperation.Outcome
     {
         let request = try operation.mutation()
-        return KeyOperation.Outcome(try await write(request, options.timeout), of: operation)
+        return KeyOperation.Outcome(try await send(request, timeout: options.timeout), of: operation)
     }
 
     /// See `KeyValueStore`.
@@ -32,30 +33,35 @@ public struct ReplicaClient: KeyValueStore {
         -> Transaction.Outcome
     {
         let request = try TransactRequest(transaction)
-        return try Transaction.Outcome(await write(request, options.timeout), of: transaction)
+        return try Transaction.Outcome(await send(request, timeout: options.timeout), of: transaction)
     }
 
     /// See `KeyValueStore`.
     public func claim(_ claim: LockClaim, options: CallOptions) async throws(ShardKVError) -> LockClaim.Outcome {
         let timeout = claim.wait + (options.timeout ?? client.configuration.timeout)
-        return LockClaim.Outcome(try await write(LockRequest(claim), timeout))
+        return LockClaim.Outcome(try await send(LockRequest(claim), timeout: timeout))
     }
 
     /// See `KeyValueStore`.
     public func page(of scan: Scan.Position, timeout: Duration?) async throws(ShardKVError) -> Scan.Page {
-        Scan.Page(try await client.send(ScanRequest(scan), to: node, timeout: timeout), of: scan)
+        Scan.Page(try await send(ScanRequest(scan), timeout: timeout), of: scan)
     }
 
     /// See `KeyValueStore`.
     public func changes(of watch: Watch.Position) async throws(ShardKVError) -> Watch.Batch {
         let request = WatchRequest(watch)
         let timeout = .milliseconds(request.waitMilliseconds) + client.configuration.timeout
-        return Watch.Batch(try await client.send(request, to: node, timeout: timeout))
+        return Watch.Batch(try await send(request, timeout: timeout))
     }
 
-    private func write(_ request: some MutationRequest, _ timeout: Duration?) async throws(ShardKVError)
-        -> MutationResponse
+    private func send<Request: RequestMessage>(_ request: Request, timeout: Duration?) async throws(ShardKVError)
+        -> Request.Response
     {
-        try await client.send(request, to: node, timeout: timeout)
+        // A client that gets its map from the servers learns the node's address only with that.
+        do throws(CallFailure) {
+            let milliseconds = (timeout ?? client.configuration.timeout).milliseconds
+            _ = try await client.cluster.fetchedMap(timeoutMilliseconds: milliseconds)
+        } catch { throw ShardKVError(error) }
+        return try await client.send(request, to: node, timeout: timeout)
     }
 }
