@@ -104,9 +104,9 @@ package final class MemoryBudget: Sendable {
         clientBytes == 0 || 16 * clientBytes <= maxCallBytes - calls.load(ordering: .relaxed)
     }
 
-    /// The bytes still available to watchers and lock waiters. A connection whose waiters already use this much may not
-    /// add another.
-    var roomForWaiters: Int { min(256 << 20, workingBytes / 8) - waiters.load(ordering: .relaxed) }
+    /// The memory for watchers and lock waiters, and the part of it that is still free.
+    var maxWaiterBytes: Int { min(256 << 20, workingBytes / 8) }
+    var roomForWaiters: Int { maxWaiterBytes - waiters.load(ordering: .relaxed) }
 
     /// Whether watchers may buffer more changes ahead of their next request.
     var admitsChanges: Bool { waiters.load(ordering: .relaxed) < min(512 << 20, workingBytes / 4) }

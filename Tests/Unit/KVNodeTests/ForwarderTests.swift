@@ -152,6 +152,15 @@ import Testing
         #expect(first.response?.values.count == 1 && second.response?.values.count == 2)
     }
 
+    @Test func oneCallerLeavesRoomForTheRequestsOfOthers() throws {
+        let replicas = Replicas(memoryLimitBytes: 8 << 20)
+        let (forwarder, callers) = (replicas.n2.node.forwarder, replicas.n2.node.context.callers)
+        let other = try #require(callers.caller(encodedGrant: CallerGrant(name: "other").encoded()))
+        let write = SetRequest(key: [1], value: Array(repeating: 1, count: 20_000))
+        #expect((0..<100).map { _ in replicas.n2.submit(write) }.last?.error?.reason == .overloaded)
+        #expect(forwarder.hasRoom(for: 20_000, of: other))
+    }
+
     @Test func largeRequestsThatWaitKeepOutOnlyLargeOnes() {
         let replicas = Replicas(memoryLimitBytes: 8 << 20)
         let large = SetRequest(key: [1], value: Array(repeating: 1, count: 400_000))

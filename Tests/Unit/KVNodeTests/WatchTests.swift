@@ -196,10 +196,43 @@ extension Server {
         let server = Server(shardCount: 64, memoryLimitBytes: 4 << 20)
         let watches = (0..<200).map { Watch("k\($0)", at: server) }
         #expect((1..<200).contains(watches.count { $0.pending.error?.reason == .overloaded }))
-        #expect(server.handler.waiting.room.hasRoom(for: 2, now: server.now))
+        #expect(
+            server.handler.waiting.room.hasRoom(for: 2, of: server.node.context.callers.unrestricted, now: server.now)
+        )
         server.maintain(milliseconds: 40_000)
         server.run()
         #expect(server.node.budget.waiters.load(ordering: .relaxed) == 0)
+    }
+
+    @Test func oneCallerLeavesRoomForTheWaitersOfOthersAndTakesTurnsWithThem() throws {
+        let server = Server(memoryLimitBytes: 4 << 20)
+        let (room, callers) = (server.handler.waiting.room, server.node.context.callers)
+        let other = try #require(callers.caller(encodedGrant: CallerGrant(name: "other").encoded()))
+        var queue = RunQueue()
+        func add(of caller: Caller, on connection: UInt64) -> Bool {
+            guard room.hasRoom(for: connection, of: caller, now: server.now) else { return false }
+            let waiter = Waiter(in: room)
+            waiter.owner = (connection, caller)
+            room.book(1024, for: waiter)
+            queue.append(waiter)
+            return true
+        }
+        #expect((2..<5000).count { add(of: callers.unrestricted, on: $0) } < 1000)
+        #expect((0..<50).allSatisfy { _ in add(of: other, on: 1) })
+        #expect((0..<100).count { _ in queue.next()?.owner?.caller.id == other.id } == 50)
+    }
+
+    @Test func keysThatNobodyWaitsForGiveWayToNewOnes() throws {
+        let server = Server(shardCount: 1, memoryLimitBytes: 64 << 20)
+        let watch = Watch("kept", isPrefix: false, at: server)
+        try watch.next()
+        for number in 0..<10_000 {
+            let key = Array("k\(number)".utf8)
+            _ = server.handler.waiting.room.interests.interest(in: key, isPrefix: false, shards: 1...1, now: server.now)
+        }
+        #expect(server.node.budget.waiters.load(ordering: .relaxed) < server.node.budget.maxWaiterBytes / 15)
+        server.set("kept", "1")
+        #expect(try watch.next() == ["kept=1"])
     }
 
     @Test(arguments: [0, 100]) func aWatcherLearnsWhenTheExistingValuesAreComplete(count: Int) throws {

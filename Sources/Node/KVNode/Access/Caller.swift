@@ -13,6 +13,17 @@ struct Caller: BitwiseCopyable, @unchecked Sendable {
         let grant: CallerGrant
         let encodedGrant: [UInt8]
         let isUnlimited: Bool
+        let usage = Usage()
+    }
+
+    /// The bytes that a caller holds of the pools that all callers of a node share.
+    final class Usage: Sendable {
+        let waiters = Atomic(0)
+        let forwarded = Atomic(0)
+
+        /// Returns what a caller that holds `ownBytes` may still take of a pool. It must leave a quarter of that free,
+        /// so it never takes more than four fifths of what the others have left.
+        static func room(ownBytes: Int, freeBytes: Int) -> Int { freeBytes - ownBytes / 4 }
     }
 
     fileprivate let details: UnsafeMutablePointer<Details>
@@ -20,6 +31,7 @@ struct Caller: BitwiseCopyable, @unchecked Sendable {
     /// Depends only on the name, so it is the same at every node, and before and after the rotation of a token.
     var id: CallerID { details.pointee.id }
     var name: String { details.pointee.grant.name }
+    var usage: Usage { details.pointee.usage }
     var encodedGrant: [UInt8] { details.pointee.encodedGrant }
     /// Whether the caller may read and write every key.
     var isUnlimited: Bool { details.pointee.isUnlimited }

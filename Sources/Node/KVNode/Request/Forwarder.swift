@@ -77,8 +77,15 @@ final class Forwarder: Sendable {
 
     /// Whether there is memory to forward a request of `added` bytes. Small requests have twice the limit, so that
     /// large ones cannot crowd them out.
-    func hasRoom(for added: Int) -> Bool {
-        budget.forwarded.load(ordering: .relaxed) < budget.maxForwardedBytes * (added > Self.requestBytes ? 1 : 2)
+    func hasRoom(for added: Int, of caller: Caller) -> Bool {
+        let limit = budget.maxForwardedBytes * (added > Self.requestBytes ? 1 : 2)
+        let free = limit - budget.forwarded.load(ordering: .relaxed)
+        return Caller.Usage.room(ownBytes: caller.usage.forwarded.load(ordering: .relaxed), freeBytes: free) > 0
+    }
+
+    private func charge(_ bytes: Int, to caller: Caller) {
+        budget.forwarded.add(bytes, ordering: .relaxed)
+        caller.usage.forwarded.add(bytes, ordering: .relaxed)
     }
 
     /// Sends a request to the given node without retries, and passes the response or error on to `address`.
@@ -91,12 +98,12 @@ final class Forwarder: Sendable {
         bytes: Int,
         _ address: ReplyAddress
     ) {
-        budget.forwarded.add(bytes, ordering: .relaxed)
+        charge(bytes, to: caller)
         // Time out earlier than the caller does, so that it gets an error about the other node instead of blaming this
         // one.
         let timeout = UInt32(clamping: max(1, timeoutMilliseconds * 3 / 4))
-        environment.forward(request, for: caller, to: node, timeoutMilliseconds: timeout) { [budget] result in
-            budget.forwarded.subtract(bytes, ordering: .relaxed)
+        environment.forward(request, for: caller, to: node, timeoutMilliseconds: timeout) { [self] result in
+            charge(-bytes, to: caller)
             switch result {
             case .success(let response): address.send(response)
             case .failure(let error): address.send(error)
@@ -108,7 +115,7 @@ final class Forwarder: Sendable {
 
     /// Forwards a read. The request must be marked so that its recipient does not forward it again.
     func read(_ request: some RequestMessage, for origin: Origin) {
-        budget.forwarded.add(origin.bytes + Self.requestBytes, ordering: .relaxed)
+        charge(origin.bytes + Self.requestBytes, to: origin.caller)
         attemptRead(request, origin, lastError: nil)
     }
 
@@ -140,7 +147,7 @@ final class Forwarder: Sendable {
     /// Forwards a write.
     /// - Parameter repeated: the write's id, if this node already executed it while it was the primary.
     func write<Request: MutationRequest>(_ request: Request, repeating repeated: CallID? = nil, for origin: Origin) {
-        budget.forwarded.add(origin.bytes + Self.requestBytes, ordering: .relaxed)
+        charge(origin.bytes + Self.requestBytes, to: origin.caller)
         var write = ForwardedWrite(request: request, isNamedHere: request.callerID.isNone, isInDoubt: repeated != nil)
         write.request.view = View.Number.unknown
         if write.isNamedHere { write.request.call = repeated ?? beginCall(of: origin.shard) }
@@ -289,12 +296,12 @@ final class Forwarder: Sendable {
     }
 
     private func end(_ origin: Origin, _ response: some Message) {
-        budget.forwarded.subtract(origin.bytes + Self.requestBytes, ordering: .relaxed)
+        charge(-origin.bytes - Self.requestBytes, to: origin.caller)
         origin.address.send(response)
     }
 
     private func end(_ origin: Origin, _ error: RPCError) {
-        budget.forwarded.subtract(origin.bytes + Self.requestBytes, ordering: .relaxed)
+        charge(-origin.bytes - Self.requestBytes, to: origin.caller)
         origin.address.send(error)
     }
 }

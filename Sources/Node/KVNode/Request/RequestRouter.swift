@@ -43,7 +43,7 @@ final class RequestRouter {
     func forward(_ request: NodeRequest, of shard: Int, answerBytes: Int = 0, now: MonotonicTime) -> Refusal? {
         guard node.directory.view(of: shard)?.members.isEmpty != true else { return .notHosted(shard: shard) }
         let (bytes, forwarder) = (request.payload.count + answerBytes, node.forwarder)
-        guard forwarder.hasRoom(for: bytes) else { return .overloaded }
+        guard forwarder.hasRoom(for: bytes, of: request.caller) else { return .overloaded }
         func origin() -> Forwarder.Origin {
             loop.responder.expectLate(bytes: answerBytes)
             return Forwarder.Origin(
@@ -105,7 +105,7 @@ final class RequestRouter {
         if name.isEmpty || name == node.name { return false }
         // Reserve memory for the largest relayed response: a status, which has an item for each shard.
         let bytes = 4096 + 128 * loop.table.shardCount
-        guard node.forwarder.hasRoom(for: bytes) else { throw Overload.error }
+        guard node.forwarder.hasRoom(for: bytes, of: frame.caller) else { throw Overload.error }
         loop.responder.expectLate(bytes: bytes)
         let timeout = loop.responder.deadline(of: frame, now: now).milliseconds(since: now)
         node.forwarder.relay(

@@ -28,7 +28,7 @@ struct ScanService {
             return ScanAnswer(loop, service: self, request, frame, at: place, shards: shards, now: now)
         }
         if token.isForwarded { throw node.directory.notReady(token.shard) }
-        guard node.forwarder.hasRoom(for: request.maxPageBytes) else { throw Overload.error }
+        guard node.forwarder.hasRoom(for: request.maxPageBytes, of: frame.caller) else { throw Overload.error }
         token.isForwarded = true
         request.pageToken = numeric?.encode(token) ?? token.bytes
         loop.responder.expectLate(bytes: request.maxPageBytes)

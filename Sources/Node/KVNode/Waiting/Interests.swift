@@ -46,6 +46,8 @@ final class Interests: @unchecked Sendable {
     /// The bytes that one write may add to all journals together. Watchers of further prefixes must scan the shard
     /// instead.
     private static let maxBytesOfWrite = 128 << 10
+    /// How many interests `forgetUnused` examines at once.
+    private static let maxExaminations = 500
     private static let filterWords = 8192
     /// The number of leading bytes of a prefix that are hashed for the Bloom filter.
     private static let filteredBytes = 62
@@ -54,7 +56,14 @@ final class Interests: @unchecked Sendable {
     private struct State {
         /// The interests, by the hash of their key or prefix.
         var interests: [UInt64: [Interest]] = [:]
+        /// The keys of `interests`, in the order in which they are examined for interests that nobody uses.
+        var examinations: ArraySlice<UInt64> = []
+        /// The lengths of all prefixes, and how many interests have each.
         var prefixLengths: [Int] = []
+        var prefixCounts: [Int: Int] = [:]
+        /// How many interests need each bit that is set in the filter, or in `lengths`, which counts as its word -1.
+        var bitCounts: [Int: Int] = [:]
+        var interestBytes = 0
         var journalBytes = 0
     }
 
@@ -142,14 +151,13 @@ final class Interests: @unchecked Sendable {
                 known.usedAt = now
                 return known
             }
+            // New interests displace unused ones faster than they arrive.
+            if state.interestBytes > budget.maxWaiterBytes / 16 { examine(2, in: &state, now: now, isCrowded: true) }
             let interest = Interest(key: key, isPrefix: isPrefix, shards: shards)
             interest.usedAt = now
+            if state.interests[hash] == nil { state.examinations.append(hash) }
             state.interests[hash, default: []].append(interest)
-            if isPrefix, !state.prefixLengths.contains(key.count) { state.prefixLengths.append(key.count) }
-            let (word, bit, length) = filterBits(of: interest)
-            filter[word].bitwiseOr(bit, ordering: .relaxed)
-            lengths.bitwiseOr(length, ordering: .relaxed)
-            budget.waiters.add(interest.bytes, ordering: .relaxed)
+            count(interest, by: 1, in: &state)
             return interest
         }
     }
@@ -178,52 +186,66 @@ final class Interests: @unchecked Sendable {
         }
     }
 
-    /// Forgets the interests that nobody has used for the time of `retention`.
-    /// - Parameter isCrowded: whether memory is short, in which case all interests without a current waiter are
+    /// Examines some interests, and forgets those that nobody has used for the time of `retention`.
+    /// - Parameter isCrowded: whether memory is short, in which case those without a current waiter are
     ///   forgotten too.
     func forgetUnused(now: MonotonicTime, isCrowded: Bool = false) {
         guard lengths.load(ordering: .relaxed) != 0 else { return }
-        state.withLock { state in
-            var unused: [Interest] = []
-            for hash in Array(state.interests.keys) {
-                for index in 0..<state.interests[hash, default: []].count
-                where isCrowded && isKnownUniquelyReferenced(&state.interests[hash, default: []][index])
-                    || now > state.interests[hash, default: []][index].usedAt + Self.retention
-                {
-                    unused.append(state.interests[hash, default: []][index])
-                }
+        state.withLock { examine(Self.maxExaminations, in: &$0, now: now, isCrowded: isCrowded) }
+    }
+
+    private func examine(_ most: Int, in state: inout State, now: MonotonicTime, isCrowded: Bool) {
+        for _ in 0..<min(most, state.examinations.count) {
+            let hash = state.examinations.removeFirst()
+            var interests = state.interests.removeValue(forKey: hash) ?? []
+            for index in interests.indices.reversed()
+            where isCrowded && isKnownUniquelyReferenced(&interests[index])
+                || now > interests[index].usedAt + Self.retention
+            {
+                forget(interests.remove(at: index), in: &state)
             }
-            if unused.isEmpty { return }
-            for interest in unused {
-                interest.isForgotten = true
-                interest.listeners = []
-                state.journalBytes -= interest.journals.reduce(0) { $0 + ($1?.bytes ?? 0) }
-                budget.waiters.subtract(interest.bytes, ordering: .relaxed)
-                let hash = interest.key.withUnsafeBytes { self.hash($0, length: $0.count) }
-                state.interests[hash]?.removeAll { $0 === interest }
-                if state.interests[hash]?.isEmpty == true { state.interests[hash] = nil }
-            }
-            rebuildFilter(&state)
-            budget.journals.store(state.journalBytes, ordering: .relaxed)
+            if interests.isEmpty { continue }
+            state.interests[hash] = interests
+            state.examinations.append(hash)
         }
+        if state.examinations.startIndex > state.examinations.count {
+            state.examinations = Array(state.examinations)[...]
+        }
+    }
+
+    private func forget(_ interest: Interest, in state: inout State) {
+        interest.isForgotten = true
+        interest.listeners = []
+        state.journalBytes -= interest.journals.reduce(0) { $0 + ($1?.bytes ?? 0) }
+        budget.journals.store(state.journalBytes, ordering: .relaxed)
+        count(interest, by: -1, in: &state)
     }
 
     // MARK: The filter
 
-    /// Rebuilds the Bloom filter. Writes read it concurrently, so the new filter is computed separately and then stored
-    /// word by word, which never clears a bit that is still needed.
-    private func rebuildFilter(_ state: inout State) {
-        var (words, allLengths) = ([UInt64](repeating: 0, count: Self.filterWords), UInt64(0))
-        var prefixLengths: Set<Int> = []
-        for interest in state.interests.values.joined() {
-            let (word, bit, length) = filterBits(of: interest)
-            words[word] |= bit
-            allLengths |= length
-            if interest.isPrefix { prefixLengths.insert(interest.key.count) }
+    /// Adds an interest to the Bloom filter and to the memory budget, or with a `change` of -1 removes it. Writes read
+    /// the filter concurrently, and never miss a bit that is still needed.
+    private func count(_ interest: Interest, by change: Int, in state: inout State) {
+        state.interestBytes += change * interest.bytes
+        budget.waiters.add(change * interest.bytes, ordering: .relaxed)
+        if interest.isPrefix, Self.count(interest.key.count, by: change, in: &state.prefixCounts) {
+            state.prefixLengths = state.prefixCounts.keys.sorted()
         }
-        for index in words.indices { filter[index].store(words[index], ordering: .relaxed) }
-        lengths.store(allLengths, ordering: .relaxed)
-        state.prefixLengths = prefixLengths.sorted()
+        let (word, bits, length) = filterBits(of: interest)
+        for bit in Set([bits.trailingZeroBitCount, 63 - bits.leadingZeroBitCount])
+        where Self.count(64 * word + bit, by: change, in: &state.bitCounts) {
+            filter[word].bitwiseXor(1 << UInt64(bit), ordering: .relaxed)
+        }
+        if Self.count(length.trailingZeroBitCount - 64, by: change, in: &state.bitCounts) {
+            lengths.bitwiseXor(length, ordering: .relaxed)
+        }
+    }
+
+    /// Changes a count. Returns whether it was zero before, or is now.
+    private static func count(_ key: Int, by change: Int, in counts: inout [Int: Int]) -> Bool {
+        let before = counts[key, default: 0]
+        counts[key] = before + change == 0 ? nil : before + change
+        return before == 0 || before + change == 0
     }
 
     private func filterBits(of interest: Interest) -> (word: Int, bit: UInt64, length: UInt64) {

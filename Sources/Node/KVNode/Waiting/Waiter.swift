@@ -13,6 +13,8 @@ class Waiter {
         case callerLeft
     }
 
+    typealias Owner = (connection: UInt64, caller: Caller)
+
     unowned let room: WaitingRoom
     /// Waiters run in the order of their numbers, so that a simulation is repeatable.
     let number: Int
@@ -26,8 +28,8 @@ class Waiter {
     var awaited: Interest?
     /// The bytes that the waiter has charged to the node's memory budget.
     var bytes = 0
-    /// The connection of the waiter's last request, to which `bytes` is attributed.
-    var owner: UInt64?
+    /// The connection and the caller of the waiter's last request, to which `bytes` is attributed.
+    var owner: Owner?
 
     init(in room: WaitingRoom) {
         self.room = room

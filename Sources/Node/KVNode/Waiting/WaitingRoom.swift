@@ -51,6 +51,8 @@ final class WaitingRoom {
 
     /// The limit on the estimated time that all waiters together run in one pass, in nanoseconds.
     private static let passBudget = 200_000
+    /// The most idle watchers that are evicted at once.
+    private static let maxEvictions = 1000
 
     let loop: LoopContext
     let interests: Interests
@@ -68,7 +70,7 @@ final class WaitingRoom {
     private var bytesByConnection: [UInt64: Int] = [:]
     /// The earliest time for the next attempt to free memory by evicting idle watchers.
     private var reliefAt = MonotonicTime.zero
-    private var scheduled: ArraySlice<Waiter> = []
+    private var scheduled = RunQueue()
     /// The waiting requests, by connection and request id.
     private var requests: [UInt64: [UInt32: Waiter]] = [:]
     private var listeners: [ObjectIdentifier: [Int: Waiter]] = [:]
@@ -101,8 +103,8 @@ final class WaitingRoom {
     /// Attaches a request to a waiter, and schedules the waiter to run at the end of this pass.
     func park(_ waiter: Waiter, for frame: NodeRequest) {
         waiters[waiter.number] = waiter
-        if waiter.owner != frame.connection {
-            charge(-waiter.bytes, to: exchange(&waiter.owner, with: frame.connection))
+        if waiter.owner?.connection != frame.connection {
+            charge(-waiter.bytes, to: exchange(&waiter.owner, with: (frame.connection, frame.caller)))
             charge(waiter.bytes, to: waiter.owner)
         }
         waiter.request = (frame.connection, frame.requestID)
@@ -131,23 +133,27 @@ final class WaitingRoom {
         charge(bytes, to: waiter.owner)
     }
 
-    private func charge(_ bytes: Int, to connection: UInt64?) {
-        guard let connection, bytes != 0 else { return }
+    private func charge(_ bytes: Int, to owner: Waiter.Owner?) {
+        guard let (connection, caller) = owner, bytes != 0 else { return }
+        caller.usage.waiters.add(bytes, ordering: .relaxed)
         let sum = bytesByConnection[connection, default: 0] + bytes
         bytesByConnection[connection] = sum == 0 ? nil : sum
     }
 
-    /// Whether there is memory for another waiter of this connection. The connections that use the most are refused
-    /// first. Before refusing, it evicts the watchers without a request, and the keys and prefixes that nobody waits
-    /// for.
-    func hasRoom(for connection: UInt64, now: MonotonicTime) -> Bool {
+    /// Whether there is memory for another waiter. The callers that use the most are refused first, and among theirs
+    /// the connections that do. Before refusing, it evicts watchers without a request, and keys and prefixes that
+    /// nobody waits for.
+    func hasRoom(for connection: UInt64, of caller: Caller, now: MonotonicTime) -> Bool {
         var fits: Bool {
-            let own = loop.access.isMember(connection) ? 0 : bytesByConnection[connection] ?? 0
-            return own < loop.node.budget.roomForWaiters
+            let (own, free) = (caller.usage.waiters.load(ordering: .relaxed), loop.node.budget.roomForWaiters)
+            let ofConnection = loop.access.isMember(connection) ? 0 : bytesByConnection[connection] ?? 0
+            return ofConnection < Caller.Usage.room(ownBytes: own, freeBytes: free)
         }
         if fits || now < reliefAt { return fits }
         reliefAt = now + loop.node.times.heartbeat
-        for watcher in exchange(&restingWatchers, with: [:]).values { remove(watcher) }
+        for name in Array(restingWatchers.keys.prefix(Self.maxEvictions)) {
+            restingWatchers.removeValue(forKey: name).map(remove)
+        }
         interests.forgetUnused(now: now, isCrowded: true)
         return fits
     }
@@ -258,14 +264,12 @@ final class WaitingRoom {
         if !waiters.isEmpty, now >= routesDueAt { refreshRoutes(now: now) }
         if now >= searchAt { findDueWaiters(now: now) }
         var budget = Self.passBudget
-        while budget > 0, let waiter = scheduled.popFirst() {
+        while budget > 0, let waiter = scheduled.next() {
             waiter.isScheduled = false
             guard waiters[waiter.number] === waiter else { continue }
             budget -= 1000
             waiter.run(now: now, budget: &budget)
         }
-        // An ArraySlice retains its removed elements. Copy it to free them.
-        if scheduled.startIndex > scheduled.count { scheduled = Array(scheduled)[...] }
     }
 
     /// The time at which the event loop should next run the waiters.

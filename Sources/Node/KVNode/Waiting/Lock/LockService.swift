@@ -22,19 +22,10 @@ final class LockService {
             let refusal = writes.write(.lock(request, .unqueued), at: target.place, of: target.shard, exchange)
             guard case .lockIsHeld? = refusal else { return refusal }
         }
-        let lock = LockRequest(request.pointee)
-        guard
-            lock.waitMilliseconds == 0
-                || waiting.room.hasRoom(for: exchange.request.pointee.connection, now: exchange.now)
+        let (lock, frame, now) = (LockRequest(request.pointee), exchange.request.pointee, exchange.now)
+        guard lock.waitMilliseconds == 0 || waiting.room.hasRoom(for: frame.connection, of: frame.caller, now: now)
         else { return .tooManyWaiters }
-        _ = LockWaiter(
-            lock,
-            exchange.request.pointee,
-            of: target.shard,
-            in: waiting.room,
-            service: self,
-            now: exchange.now
-        )
+        _ = LockWaiter(lock, frame, of: target.shard, in: waiting.room, service: self, now: now)
         return nil
     }
 

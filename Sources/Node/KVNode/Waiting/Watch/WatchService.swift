@@ -31,7 +31,7 @@ struct WatchService {
             room.remove(resting)
             watcher = nil
         }
-        guard watcher != nil || room.hasRoom(for: frame.connection, now: now) else {
+        guard watcher != nil || room.hasRoom(for: frame.connection, of: frame.caller, now: now) else {
             node.budget.noteRefusal()
             throw Refusal.tooManyWaiters.error(method: .watch, node: node)
         }

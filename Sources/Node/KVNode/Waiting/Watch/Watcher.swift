@@ -103,7 +103,7 @@ final class Watcher: Waiter {
         parts = cursor.shards.map { Part(shard: $0.number, position: $0.position) }
         nextPart = Int(room.random.next() % UInt64(parts.count))
         super.init(in: room)
-        room.book(1024 + parts.count * (MemoryLayout<Part>.stride + 16), for: self)
+        room.book(1024 + interest.key.count + parts.count * (MemoryLayout<Part>.stride + 16), for: self)
     }
 
     private var node: Node { room.loop.node }
