@@ -115,7 +115,10 @@ struct Acceptor {
     private func refuse(_ socket: Int32, of listener: Listener, _ sockets: inout ClientSockets) {
         let output = sockets.output
         gauges.turnedAway.add(1, ordering: .relaxed)
-        if listener.port == nil { ServerConnection.goAway(sockets.slots.refusal(now: sockets.clock.now), to: output) }
+        // A client that expects TLS would take the reason for a sign that this port has none.
+        if listener.port == nil, listener.credentials == nil {
+            ServerConnection.goAway(sockets.slots.refusal(now: sockets.clock.now), to: output)
+        }
         _ = linux_send(socket, output.base, output.count)
         output.clear()
         // Discard the input first. Closing a socket with unread bytes resets it, and the client could miss the reason.

@@ -141,6 +141,15 @@ struct ClientSockets: ~Copyable {
         }
     }
 
+    /// Whether the turn belongs to the caller whose token a session has presented last. A port may change its token
+    /// with each request, which must then wait for that token's turn.
+    func isTurnOfCaller(of connection: Connection.Pointer, _ handler: some RequestHandler) -> Bool {
+        guard case .caller(let id) = handler.account(of: connection.pointee.protocolState.number),
+            id != connection.pointee.schedule.callerID
+        else { return true }
+        return connection.pointee.isAnonymous && staysAnonymous(connection, handler)
+    }
+
     /// Queues a connection whose long response needs another turn.
     mutating func requeue(_ connection: Connection.Pointer) {
         guard chargeMemory(of: connection) else { return endForMemory(connection) }
@@ -166,8 +175,10 @@ struct ClientSockets: ~Copyable {
         let isIdle = !hasUnsent && connection.pointee.phase == .open
         let isPaused = isIdle && connection.pointee.isPaused
         let hasWork = isIdle && (connection.pointee.awaitsTurn || connection.pointee.hasWaitingFrames && !isPaused)
-        if isPaused, connection.pointee.session == nil, connection.pointee.hasWaitingFrames {
-            connection.pointee.schedule.wasHeldBack = true
+        if isPaused {
+            let hasWaitingFrames = connection.pointee.session == nil && connection.pointee.hasWaitingFrames
+            connection.pointee.schedule.wasHeldBack = hasWaitingFrames
+            scheduleDeadlineCheck(at: clock.passStart)
         }
         if hasWork { scheduler.request(turnFor: connection, now: clock.passStart) }
         var wanted = hasWork || isPaused ? Epoll.none : hasUnsent ? Epoll.writable : Epoll.readable
@@ -270,12 +281,25 @@ struct ClientSockets: ~Copyable {
         {
             if slots.hasSlot(for: connection) || handler.isMember(connection: connection.pointee.protocolState.number) {
                 slots.endTrial(connection)
+                if slots.isReserveShort { displaceClient() }
             } else if connection.pointee.trial == .proved {
                 connection.pointee.trial = .greeted
             } else {
                 rejectTrial(connection)
             }
         }
+    }
+
+    /// Closes the newest connection of the caller that has the most. Nodes open connections for each caller, and would
+    /// otherwise use up the reserved slots.
+    private mutating func displaceClient() {
+        let clients = table.all.filter { !$0.pointee.isOfNode && $0.pointee.trial == .none }
+        let byCaller = Dictionary(grouping: clients) { $0.pointee.schedule.callerID }
+        let most = byCaller.values.max { $0.count < $1.count }
+        guard let newest = most?.max(by: { $0.pointee.protocolState.number < $1.pointee.protocolState.number })
+        else { return }
+        gauges.turnedAway.add(1, ordering: .relaxed)
+        close(newest)
     }
 
     /// Keeps or rejects an authenticated client in a reserved slot. Returns false if it was rejected.

@@ -141,20 +141,24 @@ struct Connection: ~Copyable {
         }
     }
 
-    /// Records requests whose responses the handler will deliver later.
+    /// Records that the handler will answer some of the frames in `bytes` later.
     /// - Parameter lateBytes: the size of the records that those requests keep in memory.
-    mutating func owe(answers: Int, to requests: UnsafeRawBufferPointer, lateBytes: Int) {
-        guard requests.count >= FrameHeader.byteCount else { return }
-        let method = Method(rawValue: FrameHeader(reading: requests.baseAddress!).code)
-        owe(answers: answers, bytes: requests.count + lateBytes, beginningWith: method)
+    mutating func owe(answers: Int, to bytes: UnsafeRawBufferPointer, lateBytes: Int) {
+        var (offset, waiting) = (0, (count: 0, bytes: 0))
+        while offset + FrameHeader.byteCount <= bytes.count {
+            let header = FrameHeader(reading: bytes.baseAddress! + offset)
+            let size = FrameHeader.byteCount + Int(header.payloadLength)
+            if Method(rawValue: header.code).mayWait { waiting = (waiting.count + 1, waiting.bytes + size) }
+            offset += size
+        }
+        owe(answers: answers - waiting.count, bytes: max(0, bytes.count - waiting.bytes) + lateBytes)
     }
 
-    /// Counts pending responses towards `isPaused`, except for watches and locks, which may wait for a long time.
-    /// Another node is never paused: it has counted what it forwards, and other responses depend on its Stores.
+    /// Counts pending responses towards `isPaused`. Another node is never paused: it has counted what it forwards, and
+    /// other responses depend on its Stores.
     /// - Parameter bytes: the size of the requests, and of the records that they keep in memory.
-    mutating func owe(answers: Int, bytes: Int, beginningWith method: Method? = nil) {
-        if isOfNode || method == .watch || method == .lock { return }
-        schedule.changeDebts { $0.add(count: answers, bytes: bytes) }
+    mutating func owe(answers: Int, bytes: Int) {
+        if answers > 0, !isOfNode { schedule.changeDebts { $0.add(count: answers, bytes: bytes) } }
     }
 
     /// Records that pending responses have been delivered.
@@ -188,4 +192,9 @@ struct Connection: ~Copyable {
         connection.deinitialize(count: 1)
         connection.deallocate()
     }
+}
+
+extension Method {
+    /// Whether a request may wait for seconds at a healthy node. It must then not hold up its connection.
+    var mayWait: Bool { self == .watch || self == .lock }
 }

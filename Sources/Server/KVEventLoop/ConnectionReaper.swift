@@ -49,6 +49,8 @@ struct ConnectionReaper {
             return sockets.close(connection)
         }
         sockets.setDeadline(of: connection, to: deadline)
+        // The responses to other connections may have opened the window of a caller whose connection was held back.
+        if connection.pointee.interest == Epoll.none, !connection.pointee.hasEnded { sockets.rearm(connection) }
         guard let session = connection.pointee.session else { return }
         if connection.pointee.nextStallCheck <= sockets.clock.passStart {
             return endStalledCalls(of: connection, session, &sockets)

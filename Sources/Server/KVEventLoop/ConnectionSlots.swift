@@ -7,7 +7,8 @@ internal import Synchronization
 ///
 /// A connection in a reserved slot is on trial. It stays if its first request proves that it is another node, or asks
 /// for the status. An authenticated client also stays if anonymous clients hold the ordinary slots. Any other client
-/// loses its slot to the next new connection, so a slot is always available.
+/// loses its slot to the next new connection, and other nodes displace clients before they have taken the whole
+/// reserve. So a slot is always available.
 struct ConnectionSlots {
     let limit: Int
     /// The part of `limit` that is open to all clients.
@@ -24,6 +25,11 @@ struct ConnectionSlots {
 
     /// Whether all unreserved slots are taken.
     var isCrowded: Bool { gauges.connectionCount.load(ordering: .relaxed) >= unreserved }
+
+    /// Whether fewer than a quarter of the reserved slots are left for connections on trial.
+    var isReserveShort: Bool {
+        limit - (gauges.connectionCount.load(ordering: .relaxed) - trials.count) < (limit - unreserved) / 4
+    }
 
     mutating func insert(_ connection: Connection.Pointer) {
         if connection.pointee.trial != .none { trials.append(connection) }

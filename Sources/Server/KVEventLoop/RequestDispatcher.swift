@@ -251,7 +251,7 @@ struct RequestDispatcher: ~Copyable {
         events: UInt32,
         handler: some RequestHandler
     ) {
-        let (interest, wasAnonymous) = (connection.pointee.interest, connection.pointee.isAnonymous)
+        let interest = connection.pointee.interest
         // A session that waits to write is read only if the socket is readable but not writable: sending comes first.
         if interest == Epoll.readable || interest & events == Epoll.readable {
             let room = connection.pointee.isAnonymous ? sockets.anonymousReadBuffer(of: connection) : sockets.readBuffer
@@ -262,10 +262,7 @@ struct RequestDispatcher: ~Copyable {
         if connection.pointee.trial != .none && !connection.pointee.isAnonymous {
             guard sockets.concludeTrial(connection) else { return }
         }
-        // A request that has brought its token along waits for that token's turn.
-        if connection.pointee.output.isEmpty, connection.pointee.isAnonymous == wasAnonymous {
-            execute(connection, session, handler)
-        }
+        if connection.pointee.output.isEmpty { execute(connection, session, handler) }
         if connection.pointee.isAnonymous { _ = sockets.staysAnonymous(connection, handler) }
         for id in session.takeCancelled() { handler.cancel(id, of: connection.pointee.protocolState.number) }
         sockets.finish(connection, session)
@@ -282,7 +279,7 @@ struct RequestDispatcher: ~Copyable {
         withUnsafeTemporaryAllocation(of: RequestFrame.self, capacity: ServerConnection.batchLimit) { requests in
             while !connection.pointee.isPaused && !connection.pointee.awaitsTurn {
                 let ready = requests[..<session.peekRequests(into: requests, now: now, turn: turn)]
-                guard let first = ready.first else { return }
+                guard let first = ready.first, sockets.isTurnOfCaller(of: connection, handler) else { return }
                 let count =
                     first.method.isSimple
                     ? ready.firstIndex { !$0.method.isSimple || shedding.refuses($0) } ?? ready.count
@@ -294,9 +291,10 @@ struct RequestDispatcher: ~Copyable {
                     taken = handler.handle(batch, now: now, outputLimit: outputLimitBytes, output: sockets.output)
                     let answers = handler.lateCount - lateCount
                     if answers > 0 {
-                        let bytes = batch[..<taken].reduce(handler.lateBytes) { $0 + $1.payload.count }
+                        let waitingCount = batch[..<taken].count { $0.method.mayWait }
+                        let bytes = batch[..<taken].reduce(0) { $0 + ($1.method.mayWait ? 0 : $1.payload.count) }
                         connection.pointee.protocolState.owedCount += answers
-                        connection.pointee.owe(answers: answers, bytes: bytes, beginningWith: first.method)
+                        connection.pointee.owe(answers: answers - waitingCount, bytes: bytes + handler.lateBytes)
                     }
                 } else if shedding.refuses(first) {
                     Overload.refuse(first.requestID, to: sockets.output)

@@ -133,6 +133,9 @@ struct ServerLoop: ~Copyable {
                     continue
                 }
                 dispatcher.handleUrgent(connection, events: event.events, handler: handler)
+            } else if LoopMailbox.firstListenerToken...LoopMailbox.lastToken ~= event.data.u64 {
+                readyListeners.append(Int(event.data.u64 - LoopMailbox.firstListenerToken))
+                continue
             } else {
                 // This may close a connection, and none must be freed while its request is in the batch.
                 dispatcher.answerBatch(handler: handler)
@@ -160,16 +163,12 @@ struct ServerLoop: ~Copyable {
         return max(0, pause)
     }
 
-    /// Handles an event that does not belong to a client's connection.
+    /// Handles an event of a dialled connection, or a wake-up.
     private mutating func handle(token: UInt64, events: UInt32) {
-        switch token {
-        case LoopDialer.tokenBit...: dialer.handle(token: token, events: events)
-        case LoopMailbox.firstListenerToken...: readyListeners.append(Int(token - LoopMailbox.firstListenerToken))
-        default:
-            mailbox.clearWakeup()
-            dispatcher.sockets.giveMemory()
-            noticeHealth()
-        }
+        if token >= LoopDialer.tokenBit { return dialer.handle(token: token, events: events) }
+        mailbox.clearWakeup()
+        dispatcher.sockets.giveMemory()
+        noticeHealth()
     }
 
     private func waitMilliseconds(_ nextMaintenance: LoopTime) -> Int {

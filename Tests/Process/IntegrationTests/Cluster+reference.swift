@@ -36,8 +36,8 @@ extension Cluster {
         case ports([Int])
     }
 
-    /// The one departure that tests do not name: six shards instead of 256, so each node is the primary of two. With 256,
-    /// debug servers take half a second of CPU each to start, and a sixth of a core together while they idle. Only
+    /// The one departure that tests do not name: six shards instead of 256, so each node is the primary of two. With
+    /// 256, debug servers take half a second of CPU each to start, and a sixth of a core together while they idle. Only
     /// the shared cluster of a release build has them all.
     static let fewShards = 6
 

@@ -105,7 +105,8 @@ extension ProcessTests {
             #expect(found.isSuperset(of: keys.dropFirst()) && !found.contains(keys[0]))
         }
 
-        /// Each tag has a shard. n1 is the primary of at least one, and dies while it holds watches and the claims of waiters.
+        /// Each tag has a shard. n1 is the primary of at least one, and dies while it holds watches and the claims of
+        /// waiters.
         @Test(arguments: [SIGKILL, SIGSTOP]) func callsGoOnWhenAPrimaryFails(signal: Int32) async throws {
             let cluster = try await Cluster.own(.shards(4))
             defer { cluster.server("n1").signal(SIGKILL) }

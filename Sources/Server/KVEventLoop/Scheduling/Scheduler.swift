@@ -25,6 +25,9 @@ struct Schedule {
 
     var isQueued: Bool { share.isQueued }
 
+    /// Whose turns the connection takes. Nil = those of the connections that have not authenticated.
+    var callerID: CallerID? { caller?.state.pointee.id }
+
     /// Whether the connection must wait for its responses before it gets another turn. One request never holds it up.
     var isHeldBack: Bool { debts.count > 1 && caller?.isWindowFull == true }
 

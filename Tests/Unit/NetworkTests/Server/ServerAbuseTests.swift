@@ -249,6 +249,22 @@ struct ServerAbuseTests {
     }
 
     /// Other nodes and operators find a place where clients have taken all, and go on to take what becomes free.
+    @Test func nodesDisplaceClientsBeforeTheyUseUpTheReserve() throws {
+        let server = try TestServer { ($0.threadCount, $0.maxConnections, $0.reservedConnections) = (1, 24, 4) }
+        let clients = try (0..<20).map { _ in try server.client() }
+        let introduce = TestClient.frame(FrameHeader(type: .request, code: Method.introduce.rawValue, requestID: 7), [])
+        let nodes = try (0..<10).map { _ in
+            let node = try server.client()
+            try node.send(introduce)
+            #expect(try node.receive()?.header.requestID == 7)
+            try node.get("a", requestID: 8)
+            #expect(try node.receive()?.header.requestID == 8)
+            return node
+        }
+        #expect(try clients[19].receive() == nil)
+        withExtendedLifetime(nodes) {}
+    }
+
     @Test func someConnectionsAreReserved() throws {
         let server = try TestServer {
             $0.maxConnections = 6

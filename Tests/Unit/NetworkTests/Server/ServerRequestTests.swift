@@ -240,6 +240,21 @@ struct ServerRequestTests {
         #expect(server.counters.deletes.withLock(\.count) <= 48)
     }
 
+    @Test func aConnectionGoesOnWhenOthersHaveOpenedTheWindow() throws {
+        let server = try TestServer { $0.threadCount = 1 }
+        let (waiting, heavy) = (try server.client(), try server.client())
+        func receiveDeletes(_ count: Int) throws {
+            try eventually("they arrive") { server.counters.deletes.withLock(\.count) == count }
+        }
+        try heavy.send(Self.delete(1, bytes: Scheduler.windowBytes))
+        try receiveDeletes(1)
+        try waiting.send(Self.delete(2) + Self.delete(3))
+        try receiveDeletes(3)
+        try waiting.get("a", requestID: 4)
+        server.counters.deletes.withLock { $0[0] }.send(MutationResponse())
+        #expect(try waiting.receive()?.header.requestID == 4)
+    }
+
     @Test func whatWasAskedBeforeTheClientStoppedSendingIsAnswered() throws {
         let server = try TestServer()
         let client = try server.client()
