@@ -11,7 +11,8 @@ struct FileWindow: ~Copyable {
 
     /// More unreadable pages than this are the fault of the device or its connection, and not of a few sectors.
     private static let maxBadPages = 16
-    private static let attempts = 3
+    /// A page that is given up costs its records, so a device that fails only some reads must get through.
+    private static let attempts = 10
     static let usualBytes = 1 << 20
     static let pageBytes = 4096
 

@@ -85,6 +85,13 @@ import Testing
         #expect(try Loaded(disk).faults.isEmpty && Loaded(disk).rows.count == rows.count)
     }
 
+    /// A start may fail, if both manifests do.
+    @Test func aDiskThatFailsSomeReadsLosesNoShard() {
+        disk.setFaults { $0.readFailures = 0.3 }
+        let outcomes = (1...50).compactMap { _ in try? damagedShards() }
+        #expect(outcomes.count > 25 && outcomes.allSatisfy(\.isEmpty))
+    }
+
     @Test func anIdleLogConfirmsItsLastFlushOnce() throws {
         log.setNote("in the same page", to: [1])
         log.flush(now: 200)
