@@ -115,7 +115,7 @@ package struct Scenario: Sendable {
             readShare: random.chance(0.8) ? 0.5 : 0.1,
             deleteShare: random.chance(0.7) ? 0.2 : 0,
             conditionalShare: random.chance(0.5) ? 0.3 : 0,
-            expiringShare: random.chance(0.3) ? 0.2 : 0,
+            expiringShare: [0, 0, 0.2, 0.9].randomElement(using: &random)!,
             callMilliseconds: random.chance(0.7) ? 3000 : random.number(20...1000)
         )
         if random.chance(0.05) { load.contents.valueBytesMax = random.number(1...70) * 1000 }

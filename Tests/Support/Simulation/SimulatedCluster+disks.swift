@@ -38,9 +38,11 @@ extension SimulatedCluster {
             return
         }
         // One step at a time, with requests between them.
-        _ = process.node.advanceCheckpoint(
+        let goesOn = process.node.advanceCheckpoint(
             isWanted: random.chance(unaskedCheckpoints?.contains(name) == false ? 0 : 0.02)
         )
+        if process.isCheckpointing, !goesOn { checkers?.noteCheckpoint(on: disk(name), of: name) }
+        process.isCheckpointing = goesOn
         if random.chance(0.2) { _ = log.tidy() }
     }
 

@@ -76,6 +76,9 @@ extension SimulatedCluster {
                     case .success(let response) where Request.method == .get || Self.writes.contains(Request.method):
                         checkers?.note(response, to: request, by: connected)
                         onMoment?(.answer, name)
+                        if isClientWrite, let write = request as? any MutationRequest {
+                            onAnsweredWrite?(write, sender)
+                        }
                     case .failure(let error) where isClientWrite: checkers?.note(error)
                     default: break
                     }
@@ -147,6 +150,13 @@ extension SimulatedCluster {
             while delay < 2 * times.lease, random.chance(0.3) { delay += delay + times.lease / 5 }
         }
         if delay > times.lease / 2 { checkers?.ledger.noteLoss(on: packet.link) }
+        if let pageMilliseconds, !packet.isAnswer {
+            if pageOfCopy(packet.request) != nil {
+                return after(delay + UInt64.random(in: pageMilliseconds, using: &random), arrive)
+            }
+            // A Gather shares the connection of the pages. It waits no longer than for a healthy node's stall.
+            if packet.method == .gather { delay += UInt64.random(in: 0..<times.lease / 4, using: &random) }
+        }
         after(network.arrival(of: packet, at: now + delay) - now, arrive)
         if mayRepeat, random.chance(network.conditions.duplicationProbability) {
             after(UInt64.random(in: network.delay(packet.link), using: &random), arrive)

@@ -64,6 +64,10 @@ package final class SimulatedCluster: @unchecked Sendable {
     var onMoment: ((FaultSchedule.Moment, _ node: String) -> Void)?
     /// Is told of each write that an honest client sends.
     var onClientWrite: ((any MutationRequest) -> Void)?
+    /// The same for each write that has succeeded.
+    var onAnsweredWrite: ((any MutationRequest, _ sender: String) -> Void)?
+    /// For how many milliseconds the request for a page of a copy waits before it is served.
+    var pageMilliseconds: ClosedRange<UInt64>?
     /// The newest view of each shard that a node has written.
     private(set) var views: [Int: ShardView] = [:]
     /// If false, records are flushed only when a write waits for the disk.
@@ -175,7 +179,7 @@ package final class SimulatedCluster: @unchecked Sendable {
         for process in processes.values { process.forgetWaiting() }
         agenda = Agenda()
         network = Network()
-        (checkers, onMoment, onClientWrite) = (nil, nil, nil)
+        (checkers, onMoment, onClientWrite, onAnsweredWrite) = (nil, nil, nil, nil)
         processes = [:]
         twins = [:]
         // A call that is under way may keep the cluster itself alive.
@@ -309,6 +313,7 @@ package final class SimulatedCluster: @unchecked Sendable {
         if let found = data?.found {
             let counts = found.liveCounts.sorted { $0.key < $1.key }.map { "\($0.key): \($0.value)" }
             log("\(name) finds live records by shard [\(counts.joined(separator: ", "))]")
+            checkers?.note(found, on: name)
         }
         let process = SimulatedProcess(
             name: name,

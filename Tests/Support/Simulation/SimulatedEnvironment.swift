@@ -53,10 +53,13 @@ final class SimulatedEnvironment: NodeEnvironment, StreamObserver, @unchecked Se
                 if Request.method == .getShardContents, let page = try? result.get() as? GetShardContentsResponse {
                     self.cluster.note(page, after: self.cluster.now - sent, isBlind: isBlindCopy)
                 }
+                if Request.method == .getShardContents { self.cluster.onMoment?(.page, self.name) }
+                if Request.method == .getPositions { self.cluster.onMoment?(.recoveryReport, node) }
                 if Request.method == .heartbeat, case .success = result {
                     self.cluster.checkers?.clocks.noteAnswer(of: node, to: self.process, after: self.cluster.now - sent)
                 }
                 completion(result)
+                if Request.method == .heartbeat { self.cluster.checkers?.noteGrant() }
                 self.cluster.living(self.process)?.planPasses()
             }
         }
@@ -73,7 +76,11 @@ final class SimulatedEnvironment: NodeEnvironment, StreamObserver, @unchecked Se
                 return cluster.after(delay()) { self.then { completion(.failure(error)) } }
             }
             let outcomes = cluster.replace(changes)
-            if cluster.random.chance(cluster.registry.lossProbability) {
+            if cluster.registry.failsAtNextChange {
+                cluster.log("the registry is away")
+                (cluster.registry.failsAtNextChange, cluster.registry.cutOff) = (false, nil)
+            }
+            if cluster.random.chance(cluster.registry.lossProbability) || cluster.registry.isAway(for: name, process) {
                 let error = RegistryError(.unavailable, "the answer is lost", isInDoubt: true)
                 return cluster.after(1000) { self.then { completion(.failure(error)) } }
             }

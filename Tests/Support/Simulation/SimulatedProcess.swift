@@ -40,6 +40,7 @@ package final class SimulatedProcess {
     var nextFlush: UInt64 = 0
     var diskBusyUntil: UInt64 = 0
     var isFlushPlanned = false
+    var isCheckpointing = false
     /// The flush that is under way. It holds the lock of the log's writer.
     var slowFlush: SlowFlush?
 

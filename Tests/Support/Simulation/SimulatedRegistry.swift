@@ -6,6 +6,10 @@ package struct SimulatedRegistry {
     package var delayMilliseconds: ClosedRange<UInt64> = 1...5
     /// The nodes that cannot reach the registry, or nil if no node can.
     package var cutOff: Set<String>? = []
+    /// How many faults of its own network keep each node from the registry.
+    var brokenLinks: [String: Int] = [:]
+    /// The registry makes one more change, and goes away before it tells anybody.
+    var failsAtNextChange = false
     /// How often the answer to a change is lost after it was made.
     package var lossProbability = 0.0
 
@@ -18,10 +22,11 @@ package struct SimulatedRegistry {
         delayMilliseconds = 1...5
         cutOff = []
         lossProbability = 0
+        failsAtNextChange = false
     }
 
     /// A process refuses to use a registry that is older than what it has seen.
     func isAway(for node: String, _ process: UInt64) -> Bool {
-        cutOff?.contains(node) ?? true || lost?.witnesses.contains(process) == true
+        cutOff?.contains(node) ?? true || brokenLinks[node, default: 0] > 0 || lost?.witnesses.contains(process) == true
     }
 }

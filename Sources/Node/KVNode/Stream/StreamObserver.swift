@@ -62,10 +62,35 @@ extension ShardStream {
     /// Reports all live records to the observer, if there is one, before the primary's first entry in a view.
     func showCopy(stream: UInt64, now: MonotonicTime) {
         guard let observer = settings.observer, let store else { return }
+        observer.willOpen(shard: shard, stream: stream, after: last, values: store.observedValues(now: now))
+    }
+}
+
+extension Node {
+    /// The live records of the node's replica or kept copy of a shard, or nil if it has neither. It is too slow for a
+    /// server.
+    package func observedValues(of shard: Int) -> [ObservedRecord]? {
+        guard let store = membership.copy(of: shard)?.store else { return nil }
+        return replicas.withStores { store.observedValues(now: environment.now) }
+    }
+
+    /// Whether the node would now answer a read of the shard without asking another node.
+    package func hasLease(_ shard: Int) -> Bool { table.hasLease(shard, now: environment.now) }
+}
+
+extension FoundRecords {
+    /// The live records of a shard's copy. Their deadlines are still those of the log.
+    package func observedValues(of shard: Int) -> [ObservedRecord] {
+        copies[shard]?.store.observedValues(now: .zero) ?? []
+    }
+}
+
+extension ShardStore {
+    fileprivate func observedValues(now: MonotonicTime) -> [ObservedRecord] {
         var values: [ObservedRecord] = []
         var cursor: ScanCursor? = .start
         while let position = cursor {
-            cursor = store.scan(from: position, maxBytes: 1 << 30, budget: 1 << 30) { found in
+            cursor = scan(from: position, maxBytes: 1 << 30, budget: 1 << 30) { found in
                 guard found.kind == .live else { return false }
                 let record = StreamEntry.Record(
                     key: found.key,
@@ -77,7 +102,7 @@ extension ShardStream {
                 return true
             }
         }
-        observer.willOpen(shard: shard, stream: stream, after: last, values: values)
+        return values
     }
 }
 

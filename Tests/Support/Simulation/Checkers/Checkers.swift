@@ -1,7 +1,10 @@
 internal import KVCore
+internal import KVDiskLog
 internal import KVNode
 internal import KVSharding
+internal import KVStorage
 internal import KVWire
+internal import SimulatedDisk
 
 /// The checkers that watch one history while it runs. The cluster tells them what happens.
 final class Checkers {
@@ -42,6 +45,28 @@ final class Checkers {
         self[shard].note(view)
         clocks.note(view)
         if let old { progress.note(view, of: shard, after: old) }
+    }
+
+    func noteGrant() { for checker in shards { checker.checkLeases() } }
+
+    /// A process has loaded these copies from a node's disk.
+    func note(_ found: FoundRecords, on node: String) {
+        for (shard, position) in found.positions.sorted(by: { $0.key < $1.key }) {
+            self[shard].checkCopy(found.observedValues(of: shard), at: position, on: "the disk of \(node)")
+        }
+    }
+
+    /// A checkpoint has replaced a part of the log. Checks the copies that a power cut would now leave.
+    func noteCheckpoint(on disk: SimulatedDisk, of node: String) {
+        guard let replay = try? LogReplay(disk: disk.flushedCopy(), identity: nil),
+            let found = try? FoundRecords(
+                replay,
+                pool: MemoryPool(hashSeed: 1),
+                routing: cluster.identity.routing,
+                bucketCount: SimulatedProcess.bucketCount
+            )
+        else { return }
+        note(found, on: node)
     }
 
     /// A process has answered a request with success. That is a promise, even if the answer does not arrive.

@@ -8,6 +8,7 @@ internal import KVWire
 /// Checks one shard against the entries that its primaries have appended, and the answers that they have given:
 /// - Whenever a primary opens a view, its copy is the shard after one entry, and no deadline has moved forward. After a
 ///   recovery it may be a mixed copy instead, if the view reports that and no better copy is left.
+/// - So is the copy of each new member, and each copy on a disk that claims an exact position.
 /// - A durable shard loses a write that a caller has seen only if an operator has run `recover`.
 /// - Any shard loses such a write only in a recovery that reports it, and only if no copy is left that must have it.
 final class ShardChecker {
@@ -47,6 +48,7 @@ final class ShardChecker {
     private var tree = StreamTree()
     private var holders = Holders()
     var holderChecker = HolderChecker()
+    private var leases = LeaseChecker()
     private var views: [UInt64: ShardView] = [:]
     private var newestView: ShardView?
     /// The newest stream that a primary has opened.
@@ -84,11 +86,18 @@ final class ShardChecker {
             pending.isTolerated = ledger.promisesDurability
             if mustRecover { verdict.count(.recovery) }
         }
+        if let old = newestView {
+            leases.note(view, after: old)
+            for member in view.members where old.joining.contains(member) { checkCopy(of: member) }
+        }
         (views[view.number], newestView) = (view, view)
         holders.note(view, of: shard, isOpen: view.streamStart == openStream, in: cluster)
         holderChecker.note(view)
         checkHolders()
+        checkLeases()
     }
+
+    func checkLeases() { if let text = leases.violation(of: shard, in: cluster) { fail(.staleLease, text) } }
 
     private func checkHolders() { if let text = holderChecker.violation(in: cluster) { fail(.tooFewHolders, text) } }
 
@@ -112,6 +121,26 @@ final class ShardChecker {
         if mustRecover { fail(.needlessWait, "waits for an operator; lost disks: \(ledger.harmedDisks.sorted())") }
     }
 
+    // MARK: Copies
+
+    private func checkCopy(of member: ShardView.Replica) {
+        guard let node = cluster.living(member.process)?.node, let position = node.loggedPosition(of: shard),
+            let values = node.observedValues(of: shard)
+        else { return }
+        checkCopy(values, at: position, on: member.node)
+    }
+
+    /// A copy that is not mixed is the shard after the entry at its position (R10).
+    func checkCopy(_ values: [ObservedRecord], at position: CopyPosition, on place: String) {
+        guard !position.isMixed, let entry = tree.entries[position.version] else { return }
+        guard let copy = tree.state(of: values) else {
+            return fail(.wrongCopy, "has a value on \(place) that no entry wrote")
+        }
+        let keys = tree.differences(of: copy, from: entry.state, now: expiryTime)
+        if keys.isEmpty { return }
+        fail(.wrongCopy, "differs on \(place) from its stream at \(position.version.place) in \(tree.names(of: keys))")
+    }
+
     // MARK: Entries
 
     func willOpen(stream: UInt64, after last: Version, values: [ObservedRecord], on node: String) {
@@ -119,10 +148,8 @@ final class ShardChecker {
             return fail(.wrongCopy, "has a value on \(node) that no entry wrote")
         }
         for value in values where value.ttlMilliseconds != 0 { checkDeadline(of: value, on: node) }
-        guard let entry = tree.entries[last] else { return begin(stream, at: last, with: copy, on: node) }
-        let keys = tree.differences(of: copy, from: entry.state, now: expiryTime)
-        if keys.isEmpty { return }
-        fail(.wrongCopy, "differs on \(node) from its stream at \(last.place) in \(tree.names(of: keys))")
+        guard tree.entries[last] != nil else { return begin(stream, at: last, with: copy, on: node) }
+        checkCopy(values, at: CopyPosition(version: last), on: node)
     }
 
     private func checkDeadline(of record: ObservedRecord, on node: String) {

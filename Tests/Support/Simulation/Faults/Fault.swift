@@ -33,6 +33,10 @@ package enum Fault: String, Sendable, CaseIterable {
     case slowLinks, partition
     /// All links lose or delay messages throughout.
     case badNetwork
+    /// Each page of a copy takes a good part of a lease, as if the shards were large.
+    case slowCopies
+    /// A write with an id arrives once more, long after its answer.
+    case lateRetries
 
     // Disks.
     case writeErrors, readErrors, fullDisk, slowFlushes, stalledFlushes, flippedBit, replacedDisk
@@ -90,18 +94,20 @@ package enum Fault: String, Sendable, CaseIterable {
 
     /// Whether the fault is a condition of the whole history, and so has no rate.
     var isStanding: Bool {
-        [.shortStalls, .costlyRequests, .littleMemory, .badNetwork, .narrowDisk, .clockSkew, .hostileToken]
-            .contains(self)
+        switch self {
+        case .shortStalls, .costlyRequests, .littleMemory, .badNetwork, .slowCopies, .lateRetries, .narrowDisk,
+            .clockSkew, .hostileToken:
+            true
+        default: false
+        }
     }
 
     /// How likely a history is to draw the fault, relative to the others.
     var weight: Double {
         switch self {
-        case .crash, .powerCut: 3
-        case .mapChange, .shortStalls, .slowFlushes, .flippedBit: 2
-        case .hang, .stalledFlushes, .replacedDisk, .badNetwork,
-            .registryOutage, .secondProcess:
-            1.5
+        case .crash, .powerCut, .slowCopies, .registryOutage: 3
+        case .mapChange, .shortStalls, .slowFlushes, .flippedBit, .lateRetries: 2
+        case .hang, .stalledFlushes, .replacedDisk, .badNetwork, .secondProcess: 1.5
         case .suspension, .sendsNothing, .receivesNothing, .cannotDial, .cannotBeDialled, .flapping, .messageLoss,
             .unanswered, .retransmissions, .wrongMTU, .throttling, .pausesInTurn, .missingVolume:
             0.4

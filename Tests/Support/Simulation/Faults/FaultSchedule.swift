@@ -5,7 +5,7 @@ internal import KVSharding
 final class FaultSchedule {
     /// A step of the protocol. A fault that is aimed at one strikes within two milliseconds after it.
     enum Moment: CaseIterable {
-        case delivery, flush, viewChange, answer
+        case delivery, flush, viewChange, answer, page, recoveryReport
     }
 
     let cluster: SimulatedCluster
@@ -47,11 +47,11 @@ final class FaultSchedule {
 
     func later(_ range: ClosedRange<Int>, _ body: @escaping () -> Void) { later(random.number(range), body) }
 
-    /// Strikes at the next moment of a random kind, or after two leases if none comes.
+    /// Strikes at the next moment of a random kind, or after four leases if none comes.
     func aim(_ strike: @escaping () -> Void) {
         lastAimed += 1
         aimed.append((lastAimed, Moment.allCases.randomElement(using: &random)!, strike))
-        later(2 * lease) { [self, number = lastAimed] in
+        later(4 * lease) { [self, number = lastAimed] in
             if let index = aimed.firstIndex(where: { $0.number == number }) { aimed.remove(at: index).strike() }
         }
     }

@@ -77,6 +77,8 @@ final class Faults {
         case .slowLinks: network.slowDown()
         case .partition: network.partition()
         case .badNetwork: network.degradeAll()
+        case .slowCopies: network.slowDownCopies()
+        case .lateRetries: network.repeatWrites()
         case .registryOutage: network.disturbRegistry()
 
         case .powerCut: machines.cutPower()
@@ -123,6 +125,7 @@ final class Faults {
         schedule.ledger.begin([.cluster])
         cluster.log("all is mended")
         (cluster.onMoment, cluster.onClientWrite, cluster.requestCost) = (nil, nil, nil)
+        (cluster.onAnsweredWrite, cluster.pageMilliseconds, cluster.registry.brokenLinks) = (nil, nil, [:])
         cluster.mendAll()
         cluster.registry.heal()
         cluster.repairRegistry()

@@ -1,5 +1,7 @@
+internal import KVCore
 internal import KVHistory
 internal import KVSharding
+internal import KVWire
 
 /// Links that fail, between nodes and to clients and the registry. Faults may overlap on a link.
 final class NetworkFaults {
@@ -24,6 +26,18 @@ final class NetworkFaults {
     func cut(sending: Bool, receiving: Bool) {
         let node = schedule.target()
         schedule.hold([.node(node)], mend: apply(.cut, to: links(of: node, sending, receiving)))
+        if schedule.random.chance(0.5) { cutFromRegistry(node) }
+    }
+
+    /// This link heals at its own time, so a node may reach its peers again before it hears from the registry.
+    private func cutFromRegistry(_ node: String) {
+        cluster.log("\(node) does not reach the registry")
+        cluster.registry.brokenLinks[node, default: 0] += 1
+        schedule.hold([.node(node)], for: schedule.duration() + schedule.duration()) { [cluster] in
+            cluster.log("a fault of the link from \(node) to the registry ends")
+            cluster.registry.brokenLinks[node]! -= 1
+            cluster.tellNodes()
+        }
     }
 
     /// No connection begins: it is refused, or its packets are dropped.
@@ -115,8 +129,31 @@ final class NetworkFaults {
         cluster.log("\(cluster.network.conditions)")
     }
 
+    func slowDownCopies() {
+        let longest = scenario.leaseMilliseconds / (scenario.hasSmallPages ? 4 : 1)
+        cluster.pageMilliseconds = longest / 4...longest
+    }
+
+    /// Wrong clocks on most nodes may make a shard forget a call (S5). `History` allows for that only in open calls.
+    func repeatWrites() {
+        cluster.onAnsweredWrite = { [self] write, sender in
+            guard !write.callerID.isNone, type(of: write).method != .lock, schedule.random.chance(0.2) else { return }
+            schedule.later(0...scenario.milliseconds) { [self] in
+                if schedule.ledger.hasCorrectClocks { resend(write, from: sender) }
+            }
+        }
+    }
+
+    private func resend(_ write: some MutationRequest, from sender: String) {
+        var write = write
+        write.view = 0
+        let node = scenario.nodes.randomElement(using: &schedule.random)!
+        cluster.send(write, from: sender, to: node, timeoutMilliseconds: 1000) { _ in }
+    }
+
     func disturbRegistry() {
-        switch schedule.random.number(1...4) {
+        var milliseconds = schedule.duration()
+        switch schedule.random.number(1...6) {
         case 1:
             cluster.log("the registry is away")
             cluster.registry.cutOff = nil
@@ -127,11 +164,15 @@ final class NetworkFaults {
         case 3:
             cluster.log("the registry's answers get lost")
             cluster.registry.lossProbability = 0.5
+        case 4, 5:
+            cluster.log("the registry will fail at its next change")
+            cluster.registry.failsAtNextChange = true
+            milliseconds += 6 * lease
         default:
             cluster.log("the registry is slow")
             cluster.registry.delayMilliseconds = 10...scenario.leaseMilliseconds
         }
-        schedule.hold([.cluster]) { [cluster] in
+        schedule.hold([.cluster], for: milliseconds) { [cluster] in
             cluster.log("the registry is well")
             cluster.registry.heal()
             cluster.tellNodes()
