@@ -15,6 +15,7 @@ final class ShardChecker {
     /// A caller has been told of an entry: its writer, or a reader.
     private struct Acknowledgement {
         var version: Version
+        /// Each recovery after this stream must keep the entry.
         var stream: UInt64
         var isRead: Bool
         var isDurable: Bool
@@ -243,13 +244,19 @@ final class ShardChecker {
         let isDurable = cluster.durableSince ?? .max < entry.time
         acknowledgements[version] = Acknowledgement(
             version: version,
-            stream: entry.stream,
+            stream: acknowledgements[version]?.stream ?? streamThatShows(version, writtenIn: entry.stream),
             isRead: isRead,
             isDurable: isDurable,
             instant: cluster.instant()
         )
         guard !isGivenUp, let tip = tree.entries[tree.tip], tree.lasting(key, in: tip.state) == version else { return }
         disks.check(tree.keys[key], at: version, isRead: isRead)
+    }
+
+    /// The stream from which callers first learn of an entry. A recovery may leave out a write in doubt, and the next
+    /// one bring it back from another disk if nothing was committed between them. No caller can tell.
+    private func streamThatShows(_ version: Version, writtenIn stream: UInt64) -> UInt64 {
+        stream < openStream && tree.contains(version, in: tree.branch(to: tree.tip)) ? openStream : stream
     }
 
     // MARK: The end
