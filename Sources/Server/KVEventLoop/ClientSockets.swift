@@ -175,12 +175,10 @@ struct ClientSockets: ~Copyable {
         let isIdle = !hasUnsent && connection.pointee.phase == .open
         let isPaused = isIdle && connection.pointee.isPaused
         let hasWork = isIdle && (connection.pointee.awaitsTurn || connection.pointee.hasWaitingFrames && !isPaused)
-        if isPaused {
-            let hasWaitingFrames = connection.pointee.session == nil && connection.pointee.hasWaitingFrames
-            connection.pointee.schedule.wasHeldBack = hasWaitingFrames
-            scheduleDeadlineCheck(at: clock.passStart)
-        }
         if hasWork { scheduler.request(turnFor: connection, now: clock.passStart) }
+        connection.pointee.schedule.wasHeldBack =
+            isPaused && connection.pointee.session == nil && connection.pointee.hasWaitingFrames
+        if isPaused { scheduleDeadlineCheck(at: clock.passStart) }
         var wanted = hasWork || isPaused ? Epoll.none : hasUnsent ? Epoll.writable : Epoll.readable
         if let session = connection.pointee.session, wanted != Epoll.none {
             let wantsInput = session.wantsInput(hasUnsentOutput: hasUnsent)
