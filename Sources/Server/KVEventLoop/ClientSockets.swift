@@ -96,7 +96,7 @@ struct ClientSockets: ~Copyable {
     @inline(never)
     private func parkIfLate(_ connection: Connection.Pointer) {
         let waited = clock.passStart.milliseconds(since: connection.pointee.schedule.waitingSince)
-        guard waited >= LoadShedder.targetMilliseconds, !connection.pointee.isParked else { return }
+        guard waited >= Scheduler.longWaitMilliseconds, !connection.pointee.isParked else { return }
         connection.pointee.isParked = true
         epoll.modify(connection.pointee.socket, events: Epoll.quiet, token: UInt64(UInt(bitPattern: connection)))
     }

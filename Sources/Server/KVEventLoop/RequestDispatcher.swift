@@ -77,7 +77,7 @@ struct RequestDispatcher: ~Copyable {
     @inline(__always)
     private mutating func serve(_ connection: Connection.Pointer, now: StopwatchTime, handler: some RequestHandler) {
         let waited = LoopTime(now).milliseconds(since: connection.pointee.schedule.waitingSince)
-        if waited >= LoadShedder.targetMilliseconds { handler.loopWasBusy(milliseconds: waited) }
+        if waited >= Scheduler.longWaitMilliseconds { handler.loopWasBusy(milliseconds: waited) }
         turn = sockets.scheduler.turn
         let (batchCount, wasAnonymous) = (sockets.batch.count, connection.pointee.isAnonymous)
         handle(connection, events: sockets.takeEvents(of: connection), handler: handler)

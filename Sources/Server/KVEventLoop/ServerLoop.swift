@@ -80,7 +80,7 @@ struct ServerLoop: ~Copyable {
             let lastPassStart = clock.passStart
             dispatcher.sockets.poll(timeoutMilliseconds: min(pause, waitMilliseconds(nextMaintenance)))
             handler.beginPass()
-            if case let gap = clock.passStart.milliseconds(since: lastPassStart), gap >= LoadShedder.targetMilliseconds
+            if case let gap = clock.passStart.milliseconds(since: lastPassStart), gap >= Scheduler.longWaitMilliseconds
             {
                 // Report the gap as busy time, unless the loop slept between the two passes.
                 let hasSlept = extraPolls == 0 && clock.now > passEndedAt + 1

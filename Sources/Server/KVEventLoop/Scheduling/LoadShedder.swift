@@ -5,15 +5,14 @@ import KVWire
 /// I/O.
 ///
 /// After a burst or a short stall it is best to answer all requests. So, as in CoDel, shedding starts only when
-/// requests have been late for a while: then they arrive faster than the server answers. In that state, a request is
-/// refused when it has waited for a quarter of its timeout. The margin allows for the unmeasured time that it spent in
-/// the socket's buffer: a response after the timeout would be wasted work.
+/// requests have been late for a while: then they arrive faster than the server answers. A request is late after half
+/// of the longest wait, since many callers that each wait for their answer make a shorter queue stand too. In overload,
+/// a request is refused when it has waited for a quarter of its timeout. The margin allows for the unmeasured time that
+/// it spent in the socket's buffer: a response after the timeout would be wasted work.
 ///
 /// A refusal costs time too. Refusals get a fifth of the caller's time at most, so that an overload never leaves a node
 /// doing nothing else. Beyond that share, the callers are slowed down instead.
 struct LoadShedder {
-    /// A request that has waited this long is late.
-    static let targetMilliseconds: UInt64 = 10
     /// The caller is overloaded when its requests have been late for this long. The overload ends when they have been
     /// on time for as long.
     static let intervalMilliseconds: UInt64 = 100
@@ -37,7 +36,7 @@ struct LoadShedder {
     @inline(__always)
     mutating func shedding(waited: UInt64, isForwarded: Bool = false, now: LoopTime) -> Shedding {
         guard maxWaitMilliseconds > 0 else { return .none }
-        guard waited >= Self.targetMilliseconds else {
+        guard 2 * waited >= maxWaitMilliseconds else {
             if now.milliseconds(since: lateAt) >= Self.intervalMilliseconds { lateSince = nil }
             return Shedding(timeouts: waited)
         }

@@ -103,6 +103,8 @@ private struct CallerQueue: Contender, Equatable {
 struct Scheduler: ~Copyable {
     static let roundNanoseconds: UInt64 = 2_000_000
     static let turnNanoseconds: UInt64 = 1_000_000
+    /// A wait of this length is reported to the handler, for its log of slow requests.
+    static let longWaitMilliseconds: UInt64 = 10
     static let windowBytes = 2 << 20
     /// The most time that is charged for one turn. No request takes longer, so the process must have stood still.
     private static let maxChargeNanoseconds: UInt64 = 200_000_000

@@ -11,7 +11,7 @@ import Testing
     private func overloaded() -> LoadShedder {
         var shedder = LoadShedder(maxWaitMilliseconds: 100)
         for now: UInt64 in 0...100 {
-            _ = shedder.shedding(waited: 10, now: Self.start + now)
+            _ = shedder.shedding(waited: 50, now: Self.start + now)
             shedder.noteTurn(nanoseconds: 1_000_000, refusing: 0, isDrained: false)
         }
         return shedder
@@ -29,10 +29,19 @@ import Testing
         }
     }
 
+    @Test func aStallRefusesNothingInAShortQueueThatStands() {
+        var shedder = LoadShedder(maxWaitMilliseconds: 100)
+        for now: UInt64 in 0..<1000 {
+            let waited: UInt64 = (500..<520).contains(now) ? 150 : 20
+            #expect(shedder.shedding(waited: waited, now: Self.start + now) == Shedding(timeouts: waited))
+            shedder.noteTurn(nanoseconds: 1_000_000, refusing: 0, isDrained: false)
+        }
+    }
+
     @Test func inAQueueThatStandsAQuarterOfTheirTimeoutIsEnough() {
         var shedder = overloaded()
         let now = Self.start + 101
-        #expect(shedder.shedding(waited: 9, now: now) == Shedding(timeouts: 9), "what came in just now is answered")
+        #expect(shedder.shedding(waited: 49, now: now) == Shedding(timeouts: 49), "what is on time is answered")
         #expect(shedder.shedding(waited: 99, now: now) == Shedding(timeouts: 396))
         #expect(shedder.shedding(waited: 100, now: now) == Shedding(timeouts: 400, allSimple: true))
         _ = shedder.shedding(waited: 0, now: now + 100)
