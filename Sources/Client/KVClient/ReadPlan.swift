@@ -93,7 +93,9 @@ package struct ReadPlan<Request: RequestMessage>: CallPlan {
             error = fault
         }
         let node = asked[number]
-        failures.removeAll { $0.node == node }
+        // The call's own deadline may have cut the attempt short. The node's earlier answer then tells the real cause.
+        let isCutShort = error.code == .deadlineExceeded && context.now + 1 >= deadline
+        failures.removeAll { $0.node == node && !(isCutShort && $0.error.isTransient) }
         failures.append(CallFailure.Replica(node: node, error: error))
         if error.endsCall { outcome = .failure(.unanswered(failures)) }
         isRetry = !error.isRedirect && !error.isUnsent
