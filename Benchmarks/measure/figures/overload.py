@@ -126,8 +126,10 @@ def run(cluster: Cluster, load: str, seconds: int) -> dict[str, object]:
 
 
 def measure(report: Report, options: Namespace, parts: dict[str, tuple[str, str]]) -> None:
-    prefer(os.getpid())
     with Cluster(program=shardkv(), redis=True, start=False) as cluster:
+        # The floods run in this process. Its priority is that of the user's whole session, so it must not last.
+        cluster.callback(prefer, os.getpid(), 0)
+        prefer(os.getpid())
         assert cluster.credentials
         for name in ("light", "heavy"):
             cluster.credentials.add_token(name, "read,write")
