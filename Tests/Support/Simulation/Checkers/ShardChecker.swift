@@ -206,8 +206,10 @@ final class ShardChecker {
     private func remains(after recovery: Recovery, opening: Version) -> Loss.Remains {
         guard let old = tree.entries[recovery.oldTip], let new = tree.entries[opening] else { return .all }
         let changed = tree.branch(to: recovery.oldTip).versions.symmetricDifference(tree.branch(to: opening).versions)
+        // A reported loss also takes the values that are about to expire.
+        let now = recovery.circumstances.reported > .nothing ? 0 : expiryTime
         let keys = Set(changed.flatMap { tree.entries[$0]!.keys })
-            .union(tree.differences(of: new.state, from: old.state, now: expiryTime))
+            .union(tree.differences(of: new.state, from: old.state, now: now))
         if keys.isEmpty { return .all }
         let values = keys.map { (tree.keys[$0], tree.value(of: $0, new.state[$0])) }
         return .exactly(Dictionary(uniqueKeysWithValues: values), isMixed: recovery.isMixed)
