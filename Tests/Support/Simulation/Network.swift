@@ -76,6 +76,8 @@ package struct Network {
     package var refused: Set<Link> = []
     /// Links that lose packets, which TCP sends again.
     var retransmitting: Set<Link> = []
+    /// The share of the ReportFlushes that are lost.
+    var reportLossProbability = 0.0
     /// Links that are cut, with what they deliver when they are mended, or nil if what was sent meanwhile is lost.
     private var cuts: [Link: [() -> Void]?] = [:]
 

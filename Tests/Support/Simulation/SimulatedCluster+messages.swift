@@ -79,6 +79,9 @@ extension SimulatedCluster {
                         if isClientWrite, let write = request as? any MutationRequest {
                             onAnsweredWrite?(write, sender)
                         }
+                    case .success(let response) where Request.method == .heartbeat:
+                        guard let asker, (response as? HeartbeatResponse)?.isGranted == true else { break }
+                        checkers?.noteGrant(of: connected, to: asker)
                     case .failure(let error) where isClientWrite: checkers?.note(error)
                     default: break
                     }
@@ -144,12 +147,17 @@ extension SimulatedCluster {
             checkers?.ledger.noteLoss(on: packet.link)
             return
         }
+        if packet.method == .reportFlushes, network.reportLossProbability > 0,
+            random.chance(network.reportLossProbability)
+        {
+            return
+        }
         var delay = UInt64.random(in: network.delay(packet.link), using: &random)
         if network.retransmitting.contains(packet.link) {
             // The timeout doubles with each loss in a row.
             while delay < 2 * times.lease, random.chance(0.3) { delay += delay + times.lease / 5 }
         }
-        if delay > times.lease / 2 { checkers?.ledger.noteLoss(on: packet.link) }
+        if delay > times.lease / 2 { checkers?.ledger.noteLoss(on: packet.link, delay: delay) }
         if let pageMilliseconds, !packet.isAnswer {
             if pageOfCopy(packet.request) != nil {
                 return after(delay + UInt64.random(in: pageMilliseconds, using: &random), arrive)
@@ -182,7 +190,7 @@ extension SimulatedCluster {
 
     /// No link is cut or slow any more, and no message is lost.
     package func mendAll() {
-        network.conditions.lossProbability = 0
+        (network.conditions.lossProbability, network.reportLossProbability) = (0, 0)
         network.slow = [:]
         (network.refused, network.retransmitting) = ([], [])
         release()

@@ -111,6 +111,8 @@ package final class SimulatedCluster: @unchecked Sendable {
     private var lastInstant: UInt64 = 0
     /// For how long nothing happened, anywhere.
     private var slept: UInt64 = 0
+    /// When processes started, in milliseconds.
+    private(set) var starts: [UInt64: UInt64] = [:]
     /// When processes ended, as instants.
     var ends: [UInt64: UInt64] = [:]
     package private(set) var losses: [Loss] = []
@@ -237,7 +239,8 @@ package final class SimulatedCluster: @unchecked Sendable {
         registry.table.entries(since: 0).first { $0.key == "shard/\(shard)" }.flatMap { try? ShardView(json: $0.value) }
     }
 
-    func replace(_ changes: [RegistryChange]) -> [RegistryOutcome] {
+    /// - Parameter author: the process that asks for the changes, if it is a node's.
+    func replace(_ changes: [RegistryChange], by author: UInt64? = nil) -> [RegistryOutcome] {
         let outcomes = registry.table.replace(changes)
         for (change, outcome) in zip(changes, outcomes) {
             if case .written = outcome, change.key == "map", let planned = try? ShardMap(json: change.value) {
@@ -247,7 +250,7 @@ package final class SimulatedCluster: @unchecked Sendable {
             guard case .written = outcome, change.key.hasPrefix("shard/"), let shard = Int(change.key.dropFirst(6)),
                 let view = try? ShardView(json: change.value)
             else { continue }
-            changed(shard, from: views.updateValue(view, forKey: shard), to: view)
+            changed(shard, from: views.updateValue(view, forKey: shard), to: view, by: author)
         }
         tellNodes()
         return outcomes
@@ -335,6 +338,7 @@ package final class SimulatedCluster: @unchecked Sendable {
         )
         if hasDisks { process.node.onWaitingForDisk { [unowned self] in flushSoon(name, number) } }
         processes[name] = process
+        starts[number] = now
         darkMachines.remove(name)
         checkers?.clocks.noteStart(of: number, on: name)
         log("\(name) starts as process \(number)")
@@ -423,7 +427,7 @@ package final class SimulatedCluster: @unchecked Sendable {
     // MARK: What is true
 
     /// A view was written.
-    func changed(_ shard: Int, from old: ShardView?, to view: ShardView) {
+    func changed(_ shard: Int, from old: ShardView?, to view: ShardView, by author: UInt64?) {
         viewCount += 1
         log("shard \(shard): view \(view.number) of \(names(view.members)), joining \(names(view.joining))")
         if let old, view.streamStart != old.streamStart, !old.members.isEmpty {
@@ -435,7 +439,7 @@ package final class SimulatedCluster: @unchecked Sendable {
                 endTwin(member.node)
             }
         }
-        checkers?.note(view, of: shard, after: old)
+        checkers?.note(view, of: shard, after: old, by: author)
         if let primary = view.primary { onMoment?(.viewChange, primary.node) }
     }
 

@@ -75,14 +75,16 @@ final class SimulatedEnvironment: NodeEnvironment, StreamObserver, @unchecked Se
                 let error = RegistryError(.unavailable, "the registry can't be reached")
                 return cluster.after(delay()) { self.then { completion(.failure(error)) } }
             }
-            let outcomes = cluster.replace(changes)
+            let outcomes = cluster.replace(changes, by: process)
             if cluster.registry.failsAtNextChange {
                 cluster.log("the registry is away")
                 (cluster.registry.failsAtNextChange, cluster.registry.cutOff) = (false, nil)
             }
             if cluster.random.chance(cluster.registry.lossProbability) || cluster.registry.isAway(for: name, process) {
                 let error = RegistryError(.unavailable, "the answer is lost", isInDoubt: true)
-                return cluster.after(1000) { self.then { completion(.failure(error)) } }
+                // The call times out, or its connection breaks.
+                let isBroken = cluster.checkers != nil && cluster.random.chance(0.5)
+                return cluster.after(isBroken ? delay() : 1000) { self.then { completion(.failure(error)) } }
             }
             cluster.after(delay()) { self.then { completion(.success(outcomes)) } }
         }

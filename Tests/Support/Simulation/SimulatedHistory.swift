@@ -73,6 +73,7 @@ package struct SimulatedHistory: Sendable {
         calls.start()
         faults.start()
         checkers.progress.start()
+        checkers.commits.start()
         if let standstill = scenario.standstill { run(through: standstill, cluster, load, faults) }
         cluster.run(milliseconds: UInt64(scenario.milliseconds) - (scenario.standstill?.startMilliseconds ?? 0))
         checkers.progress.stop()

@@ -1,4 +1,5 @@
 package import KVCore
+import KVMembership
 import KVStorage
 import KVWire
 
@@ -23,6 +24,8 @@ package struct ObservedEntry {
     /// The client and the number of the call that made the entry. The client is 0 if no call made it.
     package let call: (client: UInt64, number: UInt64)
     package let isOpening: Bool
+    /// The time to which the entry raises the floor of the call table, or 0.
+    package let callFloor: UInt64
     package let records: [ObservedRecord]
 }
 
@@ -33,6 +36,19 @@ package struct ObservedRecord {
     package let version: Version
     /// The remaining time to live, or 0 if the value never expires.
     package let ttlMilliseconds: Int64
+}
+
+/// How far one node's replica of a shard has come.
+package struct ObservedReplica {
+    /// The number of its view, or 0 if the node has no replica.
+    package let view: UInt64
+    package let delivered: Version
+    package let commit: Version
+    /// The newest entry on the node's disk, if it is a member of a durable view.
+    package let flushed: Version
+    /// Whether it is the primary of a durable view that has the members and the working disks for a commit.
+    package let mayCommit: Bool
+    package let callFloor: UInt64
 }
 
 extension ShardStream {
@@ -54,6 +70,7 @@ extension ShardStream {
             previous: header.previous,
             call: (header.call.client, header.call.number),
             isOpening: header.flags.contains(.opening),
+            callFloor: header.call.isNone ? header.call.began : 0,
             records: records
         )
         settings.observer?.didAppend(observed, shard: shard)
@@ -72,6 +89,19 @@ extension Node {
     package func observedValues(of shard: Int) -> [ObservedRecord]? {
         guard let store = membership.copy(of: shard)?.store else { return nil }
         return replicas.withStores { store.observedValues(now: environment.now) }
+    }
+
+    package func observedReplica(of shard: Int) -> ObservedReplica {
+        replicas.withStream(shard) { stream in
+            ObservedReplica(
+                view: stream.view,
+                delivered: stream.delivered,
+                commit: stream.commit,
+                flushed: stream.flushed,
+                mayCommit: stream.role.isPrimary && stream.isDurable && !stream.isBlocked,
+                callFloor: stream.calls.floor
+            )
+        }
     }
 
     /// Whether the node would now answer a read of the shard without asking another node.

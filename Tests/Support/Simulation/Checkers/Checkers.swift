@@ -12,6 +12,7 @@ final class Checkers {
     let clocks: ClockLedger
     let verdict: Verdict
     let progress: ProgressChecker
+    let commits: CommitChecker
     let shards: [ShardChecker]
     private unowned let cluster: SimulatedCluster
     private let hasDefaultMinimum: Bool
@@ -26,6 +27,7 @@ final class Checkers {
         clocks = ClockLedger(cluster)
         hasDefaultMinimum = scenario.minMembers == nil
         progress = ProgressChecker(scenario, cluster, ledger, verdict)
+        commits = CommitChecker(cluster, ledger, verdict)
         shards = (1...scenario.shardCount).map { ShardChecker(shard: $0, cluster, ledger, verdict, disks) }
         cluster.checkers = self
     }
@@ -41,13 +43,18 @@ final class Checkers {
         for checker in shards { checker.note(map) }
     }
 
-    func note(_ view: ShardView, of shard: Int, after old: ShardView?) {
-        self[shard].note(view)
+    func note(_ view: ShardView, of shard: Int, after old: ShardView?, by author: UInt64?) {
+        self[shard].note(view, by: author)
         clocks.note(view)
         if let old { progress.note(view, of: shard, after: old) }
     }
 
     func noteGrant() { for checker in shards { checker.checkLeases() } }
+
+    /// A process gives a grant, which may never arrive.
+    func noteGrant(of giver: SimulatedProcess, to receiver: SimulatedProcess) {
+        for checker in shards { checker.checkGrant(of: giver, to: receiver) }
+    }
 
     /// A process has loaded these copies from a node's disk.
     func note(_ found: FoundRecords, on node: String) {

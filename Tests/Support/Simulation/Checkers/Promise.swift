@@ -8,22 +8,22 @@ package enum Promise: String, Sendable, CaseIterable {
 package struct Finding: Sendable, CustomStringConvertible {
     /// What a checker has seen.
     package enum Symptom: String, Sendable {
-        case wrongAnswer, wrongCopy, staleLease
+        case wrongAnswer, wrongCopy, staleLease, lowCallFloor
         case tooFewHolders, writeOnTooFewDisks, readOnTooFewDisks, lostWrite, undoneRead
         case needlessWait
         case earlyExpiry, lateExpiryAfterRecovery, refusedRequestID
-        case lateCall, droppedHealthyNode
+        case lateCall, lateCommit, droppedHealthyNode
         case exceededPermissions, stolenCallID
         case unhealed
         case unaskedLoss, unreportedLoss, avoidableLoss
 
         package var promise: Promise {
             switch self {
-            case .wrongAnswer, .wrongCopy, .staleLease: .linearizability
+            case .wrongAnswer, .wrongCopy, .staleLease, .lowCallFloor: .linearizability
             case .tooFewHolders, .writeOnTooFewDisks, .readOnTooFewDisks, .lostWrite, .undoneRead: .durability
             case .needlessWait: .recovery
             case .earlyExpiry, .lateExpiryAfterRecovery, .refusedRequestID: .clocks
-            case .lateCall: .progress
+            case .lateCall, .lateCommit: .progress
             case .droppedHealthyNode: .membership
             case .exceededPermissions, .stolenCallID: .isolation
             case .unhealed: .convergence

@@ -9,6 +9,7 @@ internal import KVWire
 /// - Whenever a primary opens a view, its copy is the shard after one entry, and no deadline has moved forward. After a
 ///   recovery it may be a mixed copy instead, if the view reports that and no better copy is left.
 /// - So is the copy of each new member, and each copy on a disk that claims an exact position.
+/// - A new member refuses the calls that its stream has forgotten.
 /// - A durable shard loses a write that a caller has seen only if an operator has run `recover`.
 /// - Any shard loses such a write only in a recovery that reports it, and only if no copy is left that must have it.
 final class ShardChecker {
@@ -54,6 +55,8 @@ final class ShardChecker {
     private var newestView: ShardView?
     /// The newest stream that a primary has opened.
     private var openStream: UInt64 = 0
+    /// When the youngest process started that has ever been a member. Earlier values may have come from its disk.
+    private var lastStart: UInt64 = 0
     private var pending = Circumstances()
     private var recoveries: [Recovery] = []
     /// An operator has run `recover` for this shard.
@@ -78,7 +81,7 @@ final class ShardChecker {
 
     // MARK: Views
 
-    func note(_ view: ShardView) {
+    func note(_ view: ShardView, by author: UInt64?) {
         if let old = newestView, view.streamStart != old.streamStart {
             pending.reported = max(pending.reported, view.reportedLoss)
             pending.copies = holders.copies(in: cluster)
@@ -88,9 +91,10 @@ final class ShardChecker {
             if mustRecover { verdict.count(.recovery) }
         }
         if let old = newestView {
-            leases.note(view, after: old)
+            leases.note(view, after: old, by: author)
             for member in view.members where old.joining.contains(member) { checkCopy(of: member) }
         }
+        for member in view.members { lastStart = max(lastStart, cluster.starts[member.process] ?? 0) }
         (views[view.number], newestView) = (view, view)
         holders.note(view, of: shard, isOpen: view.streamStart == openStream, in: cluster)
         holderChecker.note(view)
@@ -99,6 +103,10 @@ final class ShardChecker {
     }
 
     func checkLeases() { if let text = leases.violation(of: shard, in: cluster) { fail(.staleLease, text) } }
+
+    func checkGrant(of giver: SimulatedProcess, to receiver: SimulatedProcess) {
+        if let text = leases.violation(of: shard, byGrantOf: giver, to: receiver) { fail(.staleLease, text) }
+    }
 
     private func checkHolders() { if let text = holderChecker.violation(in: cluster) { fail(.tooFewHolders, text) } }
 
@@ -129,6 +137,11 @@ final class ShardChecker {
             let values = node.observedValues(of: shard)
         else { return }
         checkCopy(values, at: position, on: member.node)
+        // Each replica lowers a floor that only a wrong clock explains.
+        guard ledger.wrongClocks.isEmpty, !position.isMixed, let entry = tree.entries[position.version] else { return }
+        let floor = node.observedReplica(of: shard).callFloor
+        guard floor < entry.callFloor else { return }
+        fail(.lowCallFloor, "has the call floor \(entry.callFloor), but its new member \(member.node) has \(floor)")
     }
 
     /// A copy that is not mixed is the shard after the entry at its position (R10).
@@ -154,11 +167,21 @@ final class ShardChecker {
     }
 
     private func checkDeadline(of record: ObservedRecord, on node: String) {
-        guard ledger.promisesDeadlines, let earliest = tree.earliestEnd(of: record) else { return }
+        guard ledger.promisesDeadlines, let value = tree.value(of: record) else { return }
         if !ledger.wrongClocks.isEmpty { verdict.count(.clocks) }
         let end = cluster.now + UInt64(max(0, record.ttlMilliseconds))
+        let earliest = max(value.earliestEnd, earliestEndInMemory(of: value) ?? 0)
         guard end < earliest else { return }
         fail(.earlyExpiry, "ends \(String(decoding: record.key, as: UTF8.self)) \(earliest - end) ms early on \(node)")
+    }
+
+    /// A deadline that has never been read from a disk does not depend on wall clocks. Its time to live has shrunk at
+    /// most at the pace of the fastest steady clock, and by some rounding. Returns nil for other deadlines.
+    private func earliestEndInMemory(of value: StreamTree.Value) -> UInt64? {
+        guard value.ttlMilliseconds > 0, !cluster.hasDisks || value.writtenAt > lastStart else { return nil }
+        let pace = cluster.clocks.values.reduce(1000) { max($0, $1.pace) }
+        let used = (cluster.now - value.writtenAt) * pace / 1000 + 5
+        return cluster.now + value.ttlMilliseconds - min(value.ttlMilliseconds, used)
     }
 
     private func begin(_ stream: UInt64, at root: Version, with copy: StreamTree.State, on node: String) {

@@ -35,6 +35,8 @@ struct StreamTree {
         var time: UInt64 = 0
         var keys: [Int] = []
         var state: State
+        /// The floor to which the entries of its stream have raised the call table (S5).
+        var callFloor: UInt64 = 0
         /// Only for a root without a previous entry: the newest version that may have removed each key by then.
         var removals = State()
     }
@@ -51,8 +53,11 @@ struct StreamTree {
         var version: Version
     }
 
-    private struct Value {
+    struct Value {
         var summary: [UInt8]
+        var writtenAt: UInt64
+        /// 0 if it never expires.
+        var ttlMilliseconds: UInt64
         /// The simulated time from which it may have expired.
         var earliestEnd: UInt64
     }
@@ -73,6 +78,7 @@ struct StreamTree {
         guard let previous = entries[observed.previous] else { return "follows an entry that no primary appended" }
         guard entries[observed.version] == nil else { return "has the version of another entry" }
         var entry = Entry(previous: observed.previous, stream: previous.stream, time: now, state: previous.state)
+        entry.callFloor = max(previous.callFloor, observed.callFloor)
         for record in observed.records {
             let key = index(of: record.key)
             entry.keys.append(key)
@@ -85,6 +91,8 @@ struct StreamTree {
             let life = UInt64(max(0, record.ttlMilliseconds / 100 * 95 - 5))
             values[Record(key: key, version: observed.version)] = Value(
                 summary: Contents.summary(of: value),
+                writtenAt: now,
+                ttlMilliseconds: UInt64(record.ttlMilliseconds),
                 earliestEnd: record.ttlMilliseconds == 0 ? .max : now + life
             )
         }
@@ -132,9 +140,8 @@ struct StreamTree {
 
     func value(of key: Int, _ version: Version) -> [UInt8]? { values[Record(key: key, version: version)]?.summary }
 
-    /// The simulated time from which a value may have expired.
-    func earliestEnd(of record: ObservedRecord) -> UInt64? {
-        keyIndices[record.key].flatMap { values[Record(key: $0, version: record.version)] }?.earliestEnd
+    func value(of record: ObservedRecord) -> Value? {
+        keyIndices[record.key].flatMap { values[Record(key: $0, version: record.version)] }
     }
 
     /// The version of a key's value, unless that expires.

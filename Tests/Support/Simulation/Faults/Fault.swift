@@ -37,6 +37,8 @@ package enum Fault: String, Sendable, CaseIterable {
     case slowCopies
     /// A write with an id arrives once more, long after its answer.
     case lateRetries
+    /// Connections break for a moment, and lose the messages that their senders do not repeat: reports of flushes.
+    case lostReports
 
     // Disks.
     case writeErrors, readErrors, fullDisk, slowFlushes, stalledFlushes, flippedBit, replacedDisk
@@ -95,8 +97,8 @@ package enum Fault: String, Sendable, CaseIterable {
     /// Whether the fault is a condition of the whole history, and so has no rate.
     var isStanding: Bool {
         switch self {
-        case .shortStalls, .costlyRequests, .littleMemory, .badNetwork, .slowCopies, .lateRetries, .narrowDisk,
-            .clockSkew, .hostileToken:
+        case .shortStalls, .costlyRequests, .littleMemory, .badNetwork, .slowCopies, .lateRetries, .lostReports,
+            .narrowDisk, .clockSkew, .hostileToken:
             true
         default: false
         }
@@ -106,7 +108,7 @@ package enum Fault: String, Sendable, CaseIterable {
     var weight: Double {
         switch self {
         case .crash, .powerCut, .slowCopies, .registryOutage: 3
-        case .mapChange, .shortStalls, .slowFlushes, .flippedBit, .lateRetries: 2
+        case .mapChange, .shortStalls, .slowFlushes, .flippedBit, .lateRetries, .lostReports: 2
         case .hang, .stalledFlushes, .replacedDisk, .badNetwork, .secondProcess: 1.5
         case .suspension, .sendsNothing, .receivesNothing, .cannotDial, .cannotBeDialled, .flapping, .messageLoss,
             .unanswered, .retransmissions, .wrongMTU, .throttling, .pausesInTurn, .missingVolume:

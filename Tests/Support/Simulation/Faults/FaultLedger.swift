@@ -24,6 +24,8 @@ final class FaultLedger {
     private var episodes: [Subject: Episode] = [:]
     /// When each link has first lost a message, or held it for longer than healthy nodes stall, in these episodes.
     private var firstLosses: [Link: UInt64] = [:]
+    /// When each link's last such message was lost or arrives, by the time that the machines were awake.
+    private var lastLosses: [Link: UInt64] = [:]
     /// When the nodes have forgotten that they missed each other at their start.
     private let warmAt: UInt64
     private(set) var counts: [Fault: Int] = [:]
@@ -58,7 +60,11 @@ final class FaultLedger {
         }
     }
 
-    func noteLoss(on link: Link) { if firstLosses[link] == nil { firstLosses[link] = cluster.now } }
+    /// - Parameter delay: after how many milliseconds the message still arrives, and so holds up later ones.
+    func noteLoss(on link: Link, delay: UInt64 = 0) {
+        if firstLosses[link] == nil { firstLosses[link] = cluster.now }
+        lastLosses[link] = max(cluster.awake + delay, lastLosses[link] ?? 0)
+    }
 
     func noteHarm(toDiskOf node: String) { harmedDisks.insert(node) }
 
@@ -127,6 +133,13 @@ final class FaultLedger {
         }
         let noticed = cluster.now - 3 * cluster.times.lease / 2
         return firstLoss(name) <= cluster.now && members.allSatisfy { $0 == name || firstLoss($0) > noticed }
+    }
+
+    /// Whether two nodes' links are not slow, and have lost nothing since that time of `SimulatedCluster.awake`.
+    func areConnected(_ one: String, _ other: String, since: UInt64) -> Bool {
+        [Link(one, other), Link(other, one)].allSatisfy {
+            cluster.network.slow[$0] == nil && lastLosses[$0] ?? 0 < since
+        }
     }
 
     /// The members of a shard at which calls must succeed.

@@ -79,6 +79,7 @@ final class Faults {
         case .badNetwork: network.degradeAll()
         case .slowCopies: network.slowDownCopies()
         case .lateRetries: network.repeatWrites()
+        case .lostReports: network.loseReports()
         case .registryOutage: network.disturbRegistry()
 
         case .powerCut: machines.cutPower()

@@ -84,11 +84,12 @@ struct MachineFaults {
     }
 
     func slowFlushes() {
-        let name = schedule.target()
         let longest = schedule.lease * [2, 10, 20, 20, 40, 100].randomElement(using: &schedule.random)! / 10
-        cluster.setFlushes(of: name, milliseconds: UInt64(schedule.random.number(longest / 2...longest)))
-        schedule.hold([.node(name)], for: 3 * longest + schedule.duration()) {
-            cluster.setFlushes(of: name, milliseconds: 0)
+        for name in schedule.targets() {
+            cluster.setFlushes(of: name, milliseconds: UInt64(schedule.random.number(longest / 2...longest)))
+            schedule.hold([.node(name)], for: 3 * longest + schedule.duration()) {
+                cluster.setFlushes(of: name, milliseconds: 0)
+            }
         }
     }
 

@@ -129,6 +129,9 @@ final class NetworkFaults {
         cluster.log("\(cluster.network.conditions)")
     }
 
+    /// The nodes stay healthy, so the ledger gets no entry.
+    func loseReports() { cluster.network.reportLossProbability = .random(in: 0.3...1, using: &schedule.random) }
+
     func slowDownCopies() {
         let longest = scenario.leaseMilliseconds / (scenario.hasSmallPages ? 4 : 1)
         cluster.pageMilliseconds = longest / 4...longest
