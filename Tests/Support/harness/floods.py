@@ -43,6 +43,7 @@ def command(*words: object) -> bytes:
 
 @dataclass
 class _Link:
+    connection: ssl.SSLSocket
     unsent: memoryview
     owed: int
 
@@ -79,7 +80,8 @@ class Flood:
 
     def __enter__(self) -> Flood:
         for link in self._sockets:
-            self._selector.register(link, selectors.EVENT_READ | selectors.EVENT_WRITE, _Link(self._batch, self._count))
+            events = selectors.EVENT_READ | selectors.EVENT_WRITE
+            self._selector.register(link, events, _Link(link, self._batch, self._count))
         self._thread.start()
         return self
 
@@ -117,13 +119,16 @@ class Flood:
     def _run(self) -> None:
         while not self._end.is_set():
             for key, events in self._selector.select(0.05):
-                try:
-                    self._advance(key.fileobj, key.data, events)
-                except OSError:
-                    self._selector.unregister(key.fileobj)
+                self._serve(key.data, events)
 
-    def _advance(self, connection: ssl.SSLSocket, link: _Link, events: int) -> None:
-        was_sending = bool(link.unsent)
+    def _serve(self, link: _Link, events: int) -> None:
+        try:
+            self._advance(link, events)
+        except OSError:
+            self._selector.unregister(link.connection)
+
+    def _advance(self, link: _Link, events: int) -> None:
+        connection, was_sending = link.connection, bool(link.unsent)
         with contextlib.suppress(ssl.SSLWantReadError):
             while events & selectors.EVENT_READ:
                 if not (answers := connection.recv(1 << 16)):
