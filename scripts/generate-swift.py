@@ -35,6 +35,7 @@ FIELD_NAMES = {
     "GetStatusResponse.draining": "isDraining",
     "GetStatusResponse.num_shards": "shardCount",
     "HeartbeatResponse.copying": "isCopying",
+    "HeartbeatRequest.frequent": "isFrequent",
     "HeartbeatResponse.granted": "isGranted",
     "HeartbeatResponse.leaving": "isLeaving",
     "PeerStatus.ended": "hasEnded",

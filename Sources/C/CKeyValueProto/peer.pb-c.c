@@ -1039,7 +1039,7 @@ const ProtobufCMessageDescriptor kv__registry_entry__descriptor =
   (ProtobufCMessageInit) kv__registry_entry__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__heartbeat_request__field_descriptors[7] =
+static const ProtobufCFieldDescriptor kv__heartbeat_request__field_descriptors[8] =
 {
   {
     "node",
@@ -1125,8 +1125,21 @@ static const ProtobufCFieldDescriptor kv__heartbeat_request__field_descriptors[7
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "frequent",
+    8,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__HeartbeatRequest, frequent),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__heartbeat_request__field_indices_by_name[] = {
+  7,   /* field[7] = frequent */
   2,   /* field[2] = incarnation */
   4,   /* field[4] = known_change */
   3,   /* field[3] = known_process */
@@ -1138,7 +1151,7 @@ static const unsigned kv__heartbeat_request__field_indices_by_name[] = {
 static const ProtobufCIntRange kv__heartbeat_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 7 }
+  { 0, 8 }
 };
 const ProtobufCMessageDescriptor kv__heartbeat_request__descriptor =
 {
@@ -1148,7 +1161,7 @@ const ProtobufCMessageDescriptor kv__heartbeat_request__descriptor =
   "Kv__HeartbeatRequest",
   "kv",
   sizeof(Kv__HeartbeatRequest),
-  7,
+  8,
   kv__heartbeat_request__field_descriptors,
   kv__heartbeat_request__field_indices_by_name,
   1,  kv__heartbeat_request__number_ranges,

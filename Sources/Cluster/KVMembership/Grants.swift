@@ -39,12 +39,14 @@ struct Grants: Sendable {
     /// Whether this node holds an unexpired grant from any process of `node`.
     func isGranted(by node: String, at now: MonotonicTime) -> Bool { now < received[node]?.until ?? .zero }
 
-    /// Returns when the first of these replicas' grants expires, or `max` if there are no other replicas.
-    /// - Parameter acceptsAnyProcess: also counts grants from another process of a replica's node. Only mutation tests
-    ///   set it: it is unsafe, because the replica's own process may still run and knows nothing of those grants.
-    func leaseEnd(from others: [ShardView.Replica], acceptsAnyProcess: Bool = false) -> MonotonicTime {
-        others.reduce(.max) { end, other in
-            guard let grant = received[other.node], grant.process == other.process || acceptsAnyProcess else {
+    /// Returns when the first of these processes' grants expires, or `max` if there are none.
+    /// - Parameters:
+    ///   - grantors: the process of each other replica, by its node.
+    ///   - acceptsAnyProcess: also counts grants from another process of a replica's node. Only mutation tests set it:
+    ///     it is unsafe, because the replica's own process may still run and knows nothing of those grants.
+    func leaseEnd(from grantors: [String: UInt64], acceptsAnyProcess: Bool = false) -> MonotonicTime {
+        grantors.reduce(.max) { end, other in
+            guard let grant = received[other.key], grant.process == other.value || acceptsAnyProcess else {
                 return .zero
             }
             return min(end, grant.until)

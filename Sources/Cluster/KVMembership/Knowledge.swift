@@ -9,6 +9,7 @@ struct Knowledge: Sendable {
 
     var roster: Roster
     var links: LinkMonitor
+    var splits: Splits
     var grants: Grants
     var registry: RegistryContact
     var wall = WallTime.zero
@@ -25,6 +26,7 @@ struct Knowledge: Sendable {
         self.disabled = disabled
         roster = Roster(node: node, process: process)
         links = LinkMonitor(times: times, disabled: disabled, now: now)
+        splits = Splits(node: node)
         grants = Grants(times: times)
         registry = RegistryContact(times: times)
     }

@@ -6,6 +6,9 @@ import KVWire
 /// in its heartbeat responses. The rows make up the `LinkMatrix`, which decides which replicas stay in a shard during a
 /// partition (rule R8 of docs/replication.md).
 ///
+/// Partners, the nodes that share a shard, exchange several heartbeats in each lease. The others exchange rare ones,
+/// unless one of the two makes a `survey`, or a third node reports one of them as down.
+///
 /// A Store is the request that replicates writes. Times are given in lease periods, one second by default.
 struct LinkMonitor: Sendable {
     /// The state that a node reports in its heartbeat responses, and that affects its shards.
@@ -58,6 +61,13 @@ struct LinkMonitor: Sendable {
         var nextHeartbeatAt: MonotonicTime? = .zero
         /// When the last heartbeat was sent.
         var askedAt = MonotonicTime.zero
+        var isPartner = true
+        /// Until when the peer wants frequent heartbeats.
+        var frequentUntil = MonotonicTime.zero
+        /// Whether the next heartbeat is a rare one.
+        var isResting = false
+        /// For how long after `contactAt` the peer's silence does not count, because it was not asked.
+        var rest: UInt64 = 0
 
         /// The send time of the last heartbeat that the peer answered. The following fields come from that answer.
         var contactAt = MonotonicTime.zero
@@ -83,8 +93,8 @@ struct LinkMonitor: Sendable {
         var isLost = false
         var quality = LinkQuality()
 
-        /// The send time of the last answered heartbeat, or `knownSince` if that is later.
-        var heardAt: MonotonicTime { max(contactAt, knownSince) }
+        /// The time from which the peer's silence is measured.
+        var heardAt: MonotonicTime { max(contactAt + rest, knownSince) }
     }
 
     /// Padding that makes a heartbeat exceed even a jumbo frame, to detect links that lose only large packets.
@@ -100,15 +110,19 @@ struct LinkMonitor: Sendable {
     /// Silence is measured by this clock.
     private(set) var clock: RunningClock
     var now: MonotonicTime { clock.now }
-    /// Until this time all heartbeats are padded, to test the other links with large packets after one has gone down.
+    /// Until this time all heartbeats are padded, to test the other links with large packets after one has failed.
     private var padsUntil = MonotonicTime.zero
     /// Until this time heartbeats are sent four times as often.
     private var probesUntil = MonotonicTime.zero
+    /// Until this time all peers get frequent heartbeats.
+    private var surveysUntil = MonotonicTime.zero
+    /// The nodes that some row reports as down.
+    private var suspects: Set<String> = []
 
     /// This node's row and the combined matrix, as of the last `refresh`.
     private(set) var row = Row()
     private(set) var matrix = LinkMatrix()
-    /// The nodes that at least half of the rows, and at least two, report as slow. This node may be one of them.
+    /// The nodes that at least half of their partners, and at least two, report as slow. This node may be one of them.
     private(set) var slowNodes: Set<String> = []
 
     init(times: ReplicationTimes, disabled: Set<MembershipRule> = [], now: MonotonicTime) {
@@ -148,9 +162,8 @@ struct LinkMonitor: Sendable {
     ///
     /// A peer gets heartbeats only while the shard map or a shard's replica list names it, or while it sends heartbeats
     /// itself. The registry never forgets a node, and an old node's address may belong to another program by now.
-    /// - Parameter isInView: whether a node is a current or former replica of any shard.
     /// - Returns: the events to log for the operator.
-    mutating func tick(_ roster: Roster, isInView: (String) -> Bool) -> [ReplicationEvent] {
+    mutating func tick(_ roster: Roster, _ neighborhood: Neighborhood) -> [ReplicationEvent] {
         clock.tick()
         findSlowLinks()
         var events: [ReplicationEvent] = []
@@ -158,7 +171,9 @@ struct LinkMonitor: Sendable {
             var link = links[index]
             defer { links[index] = link }
             let isCalling = link.requestReceivedAt > .zero && now < link.requestReceivedAt + 5 * times.lease
-            let isCalled = roster.map == nil || roster.isInMap(link.node) || isCalling || isInView(link.node)
+            let isNamed = roster.isInMap(link.node) || neighborhood.nodesInViews.contains(link.node)
+            let isCalled = roster.map == nil || isNamed || isCalling
+            link.isPartner = roster.map == nil || neighborhood.partners.contains(link.node)
             if isCalled && !link.isCalled { link.knownSince = now }
             link.isCalled = isCalled
             guard isCalled else { continue }
@@ -169,7 +184,7 @@ struct LinkMonitor: Sendable {
             let wasExpected = link.contactAt > .zero || now > link.knownSince + 5 * times.lease
             let isLost = wasExpected && (hasEnded || clock.running(since: link.heardAt) > 2 * times.lease)
             guard exchange(&link.isLost, with: isLost) != isLost else { continue }
-            let silence = now.milliseconds(since: link.heardAt)
+            let silence = now.milliseconds(since: max(link.contactAt, link.knownSince))
             events.append(
                 isLost
                     ? .peerLost(node: link.node, silentMilliseconds: silence, hasEnded: hasEnded)
@@ -191,8 +206,7 @@ struct LinkMonitor: Sendable {
     // MARK: The matrix
 
     /// Brings the row and the matrix up to date. Call it after each input.
-    /// - Returns: the links that have gone down, or are up again.
-    mutating func refresh(_ roster: Roster) -> Set<LinkMatrix.Link> {
+    mutating func refresh(_ roster: Roster) {
         row = Row()
         var rows: [(node: String, row: Row)] = []
         for index in links.indices where links[index].isCalled {
@@ -218,13 +232,17 @@ struct LinkMonitor: Sendable {
             next.add(rowOf: name, down: row.down, late: row.late)
             for other in row.slow { accusers[other, default: 0] += 1 }
         }
+        suspects = Set(rows.lazy.flatMap(\.row.down))
         next.absent = Set(links.lazy.filter { $0.process == 0 || roster.hasExited($0.process) }.map(\.node))
-        slowNodes = Set(accusers.filter { $0.value >= 2 && 2 * $0.value >= rows.count }.keys)
-        let changed = exchange(&matrix, with: next).down.symmetricDifference(next.down)
-        if changed.contains(where: { next.down.contains($0) && [$0.first, $0.second].contains(roster.node) }) {
+        slowNodes = Set(
+            accusers.filter { name, count in
+                count >= 2 && 2 * count >= min(rows.count, roster.partnerCounts[name, default: 0] + 1)
+            }.keys
+        )
+        let broken = next.down.subtracting(exchange(&matrix, with: next).down)
+        if broken.contains(where: { [$0.first, $0.second].contains(roster.node) }) {
             padsUntil = now + times.isolation
         }
-        return changed
     }
 
     // MARK: This node's heartbeats
@@ -232,13 +250,26 @@ struct LinkMonitor: Sendable {
     /// Sends heartbeats more often for a moment, so that a link which loses only some packets shows that sooner.
     mutating func probe() { probesUntil = now + times.silence }
 
+    /// Has all links of this node measured from both ends at the pace of partners, for one lease.
+    mutating func survey() { surveysUntil = now + times.lease }
+
+    private func wantsFrequent(_ link: Link) -> Bool {
+        link.isPartner || now < surveysUntil || link.downSince == nil && suspects.contains(link.node)
+    }
+
+    private func isFrequent(_ link: Link) -> Bool { wantsFrequent(link) || now < link.frequentUntil }
+
     /// The heartbeats to send now. Each node has at most one under way.
     mutating func dueHeartbeats(_ roster: Roster, wall: WallTime) -> [(node: String, HeartbeatRequest)] {
         var due: [(node: String, HeartbeatRequest)] = []
         for index in links.indices {
-            guard links[index].isCalled, let time = links[index].nextHeartbeatAt, now >= time else { continue }
-            (links[index].nextHeartbeatAt, links[index].askedAt) = (nil, now)
-            let link = links[index]
+            guard links[index].isCalled, let time = links[index].nextHeartbeatAt,
+                now >= time || links[index].isResting && isFrequent(links[index])
+            else { continue }
+            var link = links[index]
+            defer { links[index] = link }
+            (link.nextHeartbeatAt, link.askedAt, link.isResting) = (nil, now, false)
+            link.rest = min(link.rest, now.milliseconds(since: link.contactAt + times.heartbeat))
             var request = HeartbeatRequest(
                 node: roster.node,
                 process: roster.process,
@@ -247,6 +278,7 @@ struct LinkMonitor: Sendable {
                 knownChange: link.knownChange,
                 wallMilliseconds: wall.milliseconds
             )
+            request.isFrequent = wantsFrequent(link)
             // Pad the heartbeat, or a link that loses only large packets would appear to have recovered.
             if now < padsUntil || link.downSince != nil, !disabled.contains(.padding) { request.padding = Self.padding }
             due.append((link.node, request))
@@ -262,7 +294,9 @@ struct LinkMonitor: Sendable {
         // A pause of this process that makes a request time out is no healthy one, so it counts against its links too.
         links[index].lateUntil = now + times.isolation
         // After a timeout the next heartbeat is due at once, because the peer may only have paused briefly.
-        links[index].nextHeartbeatAt = sentAt + times.heartbeat / 2
+        let isResting = links[index].downSince != nil && !isFrequent(links[index])
+        links[index].isResting = isResting
+        links[index].nextHeartbeatAt = sentAt + (isResting ? times.rareHeartbeat : times.heartbeat / 2)
         return links[index].process
     }
 
@@ -279,7 +313,7 @@ struct LinkMonitor: Sendable {
         }
         if isOverdue(sentAt: sentAt) { link.lateUntil = now + times.isolation }
         news.isFirstContact = link.contactAt == .zero
-        news.isReturn = sentAt > link.contactAt + times.silence
+        news.isReturn = sentAt > link.contactAt + link.rest + times.silence
         link.contactAt = max(link.contactAt, sentAt)
         link.knownChange = answer.change
         link.row = Row(down: answer.down, late: answer.late, slow: answer.slow)
@@ -293,6 +327,9 @@ struct LinkMonitor: Sendable {
         let hasLearned = news.isNewProcess || !answer.views.isEmpty
         let interval = now < probesUntil ? times.heartbeat / 4 : times.heartbeat
         link.nextHeartbeatAt = answer.isGranted ? sentAt + interval : hasLearned ? now : now + times.heartbeat / 4
+        link.isResting = !isFrequent(link)
+        link.rest = link.isResting ? times.rareHeartbeat - times.heartbeat : 0
+        if link.isResting { link.nextHeartbeatAt = sentAt + times.rareHeartbeat }
 
         let condition = Condition(
             hasRoom: answer.hasRoom,
@@ -309,7 +346,12 @@ struct LinkMonitor: Sendable {
     mutating func heartbeatReceived(_ request: HeartbeatRequest) -> Bool {
         let index = add(request.node)
         links[index].requestReceivedAt = now
-        return note(request.process, at: index)
+        let isNew = note(request.process, at: index)
+        // A peer that is back need not wait for the next rare heartbeat.
+        if request.isFrequent || isNew || links[index].downSince != nil {
+            links[index].frequentUntil = now + times.silence
+        }
+        return isNew
     }
 
     /// Records the peer's process, and returns whether it is new. A new process resets the link's fault history.
@@ -328,6 +370,8 @@ struct LinkMonitor: Sendable {
     /// Marks the link as down after a Store timed out. If this process has paused meanwhile, it takes more timeouts.
     mutating func storeTimedOut(_ node: String) {
         let index = add(node)
+        // If only large packets are lost, small Stores may succeed between the timeouts. Padded heartbeats never do.
+        padsUntil = now + times.isolation
         var since = now.earlier(by: times.silence)
         if let earlier = links[index].unansweredStores, clock.running(since: earlier.upperBound) < 2 * times.lease {
             since = earlier.lowerBound
@@ -355,7 +399,9 @@ struct LinkMonitor: Sendable {
     /// Whether the node has answered a heartbeat that was sent at this time or later.
     func hasAnswered(_ node: String, since time: MonotonicTime) -> Bool { self[node]?.contactAt ?? .zero >= time }
 
-    private func isAnswering(_ link: Link) -> Bool { link.contactAt > .zero && now <= link.contactAt + times.silence }
+    private func isAnswering(_ link: Link) -> Bool {
+        link.contactAt > .zero && now <= link.contactAt + link.rest + times.silence
+    }
 
     /// Whether the peer's heartbeats arrive here, even if requests to the peer fail.
     func isHeard(_ node: String) -> Bool { self[node].map { now < $0.requestReceivedAt + times.lease } ?? false }
@@ -395,11 +441,11 @@ struct LinkMonitor: Sendable {
     func statuses(_ roster: Roster, of isChosen: (String) -> Bool) -> [PeerStatus] {
         links.filter { isChosen($0.node) }.map { link in
             let hasEnded = roster.registrations[link.node].map { roster.hasExited($0.node.process) } ?? false
-            let isRecent = { (time: MonotonicTime) in time > .zero && now <= time + times.silence }
+            let heardUntil = link.requestReceivedAt + times.silence + (link.isPartner ? 0 : times.rareHeartbeat)
             return PeerStatus(
                 node: link.node,
-                isReached: !hasEnded && !link.quality.isFailing && isRecent(link.contactAt),
-                isHeard: !hasEnded && isRecent(link.requestReceivedAt),
+                isReached: !hasEnded && !link.quality.isFailing && isAnswering(link),
+                isHeard: !hasEnded && link.requestReceivedAt > .zero && now <= heardUntil,
                 isLost: link.isLost,
                 isUnstable: link.quality.isUnstable(now: now),
                 hasEnded: hasEnded || link.quality.isRefused,

@@ -74,7 +74,7 @@ package struct MembershipStatus: Sendable {
     /// Whether the node has been silent for two lease periods, or has exited.
     package func isLost(_ node: String) -> Bool { links.isLost(node) }
 
-    /// The nodes that at least half of the cluster reports as much slower than its other peers.
+    /// The nodes that at least half of their partners report as much slower than other peers.
     package var slowNodes: [String] { links.slowNodes.sorted() }
 
     /// Whether some peer is short of memory for its call tables, which keep the results of writes to deduplicate
@@ -82,8 +82,6 @@ package struct MembershipStatus: Sendable {
     package var peerHasCrowdedCalls: Bool {
         links.calledNodes.contains { links.capacity(of: $0).hasCrowdedCalls && links.isInContact($0) }
     }
-
-    /// How long another node's disk has lately taken to flush durable writes.
 
     /// The other nodes of the shard map that have ever started, or nil before the first map.
     package var registeredPeers: [String]? {
@@ -152,9 +150,9 @@ package struct MembershipStatus: Sendable {
     package var overdueFailover: (shards: [Int], nodes: [String])? {
         var (shards, nodes) = ([Int](), Set<String>())
         for replica in replicas {
-            guard let since = replica.member?.splitSince, known.now >= since + known.times.overdueFailover,
-                let split = ViewRules(replica, known).split
-            else { continue }
+            guard let split = known.splits[replica.shard], known.now >= split.since + known.times.overdueFailover else {
+                continue
+            }
             shards.append(replica.shard)
             nodes.formUnion(split.leftOut)
         }

@@ -61,9 +61,6 @@ struct Replica: Sendable {
     struct Member: Sendable {
         let since: MonotonicTime
         var duty = Duty.follower
-        /// Since when a down link has separated this member's best-connected group from other replicas of the current
-        /// view, or nil if there is no such partition.
-        var splitSince: MonotonicTime?
     }
 
     enum Duty: Sendable {
@@ -198,12 +195,6 @@ struct Replica: Sendable {
         if member == nil { role = .member(Member(since: known.now)) }
         let duty = duty(isFirst: next.primary == mine, beginsStream: beginsStream, in: next, known)
         member?.duty = duty
-        member?.splitSince = nil
-    }
-
-    mutating func noteSplit(_ isSplit: Bool, now: MonotonicTime) {
-        let since = isSplit ? member?.splitSince ?? now : nil
-        member?.splitSince = since
     }
 
     /// Replaces the stored registry entry when the registry has the same view under a newer revision.
@@ -250,5 +241,4 @@ struct Replica: Sendable {
     mutating func completeHandover(in view: UInt64) {
         if case .handingOver(let since)? = member?.duty, view > since { member?.duty = .follower }
     }
-
 }

@@ -22,10 +22,8 @@ package struct ReplicationCoordinator: Sendable {
         var actions: [ReplicationAction] = []
         /// For each node, the shards for which a recovery must ask how up to date that node's copy is.
         var questions: [String: [Int]] = [:]
-        /// The shards whose leases are to be renewed.
-        var staleLeases: Set<Int> = []
-        /// Whether a new grant has arrived, so that the leases of all shards must be renewed.
-        var hasNewGrants = false
+        /// Whether a lease may have a new end, or new shards.
+        var hasStaleLeases = false
         /// The shards that dropped this node, and the shards that were recovered from its copies. They are collected so
         /// that one event covers many shards.
         var dropped: [Int] = []
@@ -36,7 +34,7 @@ package struct ReplicationCoordinator: Sendable {
     private static let maxCopies = 16
     /// The maximum number of primaries handed over per heartbeat interval. Each handover briefly delays the shard's
     /// writes.
-    private static let maxHandovers = 8
+    private static let maxHandovers = 32
     /// The size at which a GetPositions request is split.
     private static let maxQuestionBytes = 32 << 10
     private static let retryMilliseconds: UInt64 = 100
@@ -61,16 +59,15 @@ package struct ReplicationCoordinator: Sendable {
     /// The number of views that this process has adopted, over all shards. A peer sends back the last count that it
     /// saw, and receives only the views adopted since.
     private var changeCount: UInt64 = 0
-    /// A cache of the nodes that appear in any view, with the `changeCount` at which it was computed.
-    private var nodesInViews: (change: UInt64, names: Set<String>) = (0, [])
-    /// For each shard, the state and the lease that were last published to the rest of the node.
-    private var published: [(replicaState: ReplicaState?, leaseEnd: MonotonicTime)]
-    /// For each partitioned shard, the nodes outside this member's best-connected group. They get no grants (R8).
-    private var leftOut: [Int: Set<String>] = [:]
-    /// The shards whose leases last only while this node keeps reading the registry (R7).
-    private var leasedFromRegistry: Set<Int> = []
+    private var neighborhood = Neighborhood()
+    /// The `changeCount` and the map's epoch from which `neighborhood` was computed.
+    private var neighborhoodSource: (change: UInt64, epoch: UInt64) = (0, 0)
+    /// For each shard, the state that was last published to the rest of the node.
+    private var published: [ReplicaState?]
+    private var leases = Leases()
     private var copying: Set<Int> = []
     private var lastCopyID: UInt64 = 0
+    private var proposedAt = MonotonicTime.zero
     private var findEndedAt = MonotonicTime.zero
     private var reportFailoverAt = MonotonicTime.zero
     private var visitPrimariesAt = MonotonicTime.zero
@@ -95,7 +92,7 @@ package struct ReplicationCoordinator: Sendable {
         known = Knowledge(node: node, process: process, times: times, disabled: disabled, now: now)
         replicas = (1...shardCount).map { Replica(shard: $0, hasCopy: copies($0) != nil) }
         planning = PlanningSchedule(shardCount: shardCount, times: times, now: now)
-        published = Array(repeating: (nil, .zero), count: shardCount)
+        published = Array(repeating: nil, count: shardCount)
     }
 
     package var status: MembershipStatus { MembershipStatus(known, replicas, planning) }
@@ -161,7 +158,12 @@ package struct ReplicationCoordinator: Sendable {
     }
 
     private mutating func refreshLinks() {
-        for link in known.links.refresh(known.roster) {
+        let before = known.links.matrix
+        known.links.refresh(known.roster)
+        let (matrix, now) = (known.links.matrix, now)
+        guard matrix != before else { return }
+        known.splits.follow(matrix, now: now)
+        for link in matrix.down.symmetricDifference(before.down) {
             let ends = [link.first, link.second].filter { $0 != known.node }
             queue.mark(
                 replicas.lazy.filter { replica in ends.allSatisfy { replica.view?.replica($0) != nil } }.map(\.shard)
@@ -177,7 +179,7 @@ package struct ReplicationCoordinator: Sendable {
         case .replaced(let result): proposalsEnded(result)
         case .registryAnswered(let askedAt):
             known.registry.answered(askedAt: askedAt, now: now)
-            output.staleLeases.formUnion(leasedFromRegistry)
+            output.hasStaleLeases = true
         case .tick(let memoryPercent): tick(memoryPercent: memoryPercent)
         case .heartbeat(let request): emit(.answerHeartbeat(answer(request)))
         case .heartbeatEnded(let name, let sentAt, .success(let answer)): take(answer, from: name, sentAt: sentAt)
@@ -219,12 +221,14 @@ package struct ReplicationCoordinator: Sendable {
     }
 
     private mutating func tick(memoryPercent: Int) {
-        if nodesInViews.change != changeCount {
-            let named = replicas.lazy.compactMap(\.view).flatMap { $0.replicas + $0.former.map(\.replica) }
-            nodesInViews = (changeCount, Set(named.map(\.node)))
+        if neighborhoodSource != (changeCount, known.roster.epoch) {
+            neighborhood = Neighborhood(replicas, known.roster)
+            neighborhoodSource = (changeCount, known.roster.epoch)
         }
-        let (roster, names) = (known.roster, nodesInViews.names)
-        output.actions += known.links.tick(roster, isInView: names.contains).map { .report($0) }
+        let (roster, neighborhood) = (known.roster, neighborhood)
+        output.actions += known.links.tick(roster, neighborhood).map { .report($0) }
+        // The planner may run on any node, and follows those that leave or copy, or that no partner watches.
+        if known.isLeaving || !copying.isEmpty || neighborhood.partners.isEmpty { known.links.survey() }
         known.capacity = LinkMonitor.Capacity(
             diskFails: known.disk == .failed,
             isCopying: copying.contains { self[$0].joiner?.faults ?? 0 < Self.maxCopyFaults },
@@ -252,7 +256,8 @@ package struct ReplicationCoordinator: Sendable {
         guard now >= visitPrimariesAt else { return }
         visitPrimariesAt = now + known.times.heartbeat
         var handovers = 0
-        for shard in 1...replicas.count where self[shard].primary != nil {
+        let isSlow = known.links.slowNodes.contains(known.node)
+        for shard in isSlow ? Array(1...replicas.count) : neighborhood.borrowedShards {
             guard handovers < Self.maxHandovers, ViewRules(self[shard], known).preferredOrder != nil else { continue }
             update(shard) { $0.primary?.mayHandOver = true }
             handovers += 1
@@ -336,7 +341,7 @@ package struct ReplicationCoordinator: Sendable {
         if new.source == nil { copying.remove(shard) }
         if old.joined > 0, new.joined != old.joined {
             emit(.drop(shard))
-            published[shard - 1].replicaState = nil
+            published[shard - 1] = nil
             if !known.keeps(.keepCopy) { eraseCopy(shard) }
         }
         if new.joined > 0, new.joined != old.joined { emit(.host(shard)) }
@@ -382,7 +387,7 @@ package struct ReplicationCoordinator: Sendable {
         if answer.isGranted {
             let start = known.keeps(.sentAt) ? sentAt : now
             known.grants.receive(from: name, process: answer.process, requestedAt: start, now: now)
-            output.hasNewGrants = true
+            output.hasStaleLeases = true
         }
         askForGrants()
     }
@@ -414,30 +419,26 @@ package struct ReplicationCoordinator: Sendable {
         // Refuse the grant to a process that is about to be dropped, so that its lease runs out (R8).
         response.isGranted =
             !proposals.dropsFromAnyShard(request.node) && known.links.deservesGrant(request.node)
-            && !leftOut.values.contains { $0.contains(request.node) }
-            && request.incarnation >= roster.incarnation(of: request.node)
+            && !known.splits.leaveOut(request.node) && request.incarnation >= roster.incarnation(of: request.node)
         if response.isGranted { known.grants.give(to: request.process, now: now) }
         return response
     }
 
     private mutating func renewLeases() {
-        for shard in output.hasNewGrants ? Array(1...replicas.count) : output.staleLeases.sorted() { renewLease(shard) }
         let now = now
-        if !leasedFromRegistry.isEmpty, known.registry.ask(now: now) { emit(.readRegistry) }
+        if output.hasStaleLeases { output.actions += leases.renew(known).map { .lease($0.shards, until: $0.end) } }
+        if leases.needRegistry, known.registry.ask(now: now) { emit(.readRegistry) }
     }
 
-    /// Recomputes a shard's read lease, which lasts until the first of the other replicas' grants expires.
-    private mutating func renewLease(_ shard: Int) {
-        var end = MonotonicTime.zero
-        if self[shard].member != nil, !proposals.drops(known.node, from: shard), !known.roster.isReplaced,
+    /// What the shard's lease depends on, or nil if this node may not answer its reads by any.
+    private func leaseTerms(of shard: Int) -> Leases.Terms? {
+        guard self[shard].member != nil, !proposals.drops(known.node, from: shard), !known.roster.isReplaced,
             isReadable(shard), self[shard].pauseEnd(known) == nil
-        {
-            let others = self[shard].others(than: known.node)
-            end = known.grants.leaseEnd(from: others, acceptsAnyProcess: !known.keeps(.twins))
-            if leasedFromRegistry.contains(shard) { end = min(end, known.registry.leaseEnd) }
-            if !known.keeps(.lease), !others.isEmpty { end = MonotonicTime.max.earlier(by: 1) }
-        }
-        if exchange(&published[shard - 1].leaseEnd, with: end) != end { emit(.lease(shard, until: end)) }
+        else { return nil }
+        return Leases.Terms(
+            grantors: self[shard].others(than: known.node),
+            needsRegistry: self[shard].view?.readsNeedRegistry == true && known.keeps(.registryLease)
+        )
     }
 
     // MARK: Reconciling a shard
@@ -477,34 +478,34 @@ package struct ReplicationCoordinator: Sendable {
 
     /// Tracks which replicas a partition separates from this member's best-connected group (R8).
     private mutating func noteSplit(_ shard: Int) {
-        let (split, now) = (rules(for: shard).split, now)
-        leftOut[shard] = split?.leftOut
-        self[shard].noteSplit(split != nil, now: now)
-        if split?.hasRival == true { known.links.probe() }
-        if split?.waitLeases ?? 0 > 0, known.registry.ask(now: now) { emit(.readRegistry) }
+        let replicas = self[shard].member == nil ? nil : self[shard].view.map { Splits.Replicas($0, known.roster) }
+        let (matrix, now) = (known.links.matrix, now)
+        known.splits.assign(shard, to: replicas, matrix, now: now)
+        guard let choice = known.splits[shard]?.choice else { return }
+        // Groups rank by their links in the whole cluster.
+        known.links.survey()
+        if choice.hasRival { known.links.probe() }
+        if choice.waitLeases > 0, known.registry.ask(now: now) { emit(.readRegistry) }
     }
 
     private mutating func publish(_ shard: Int) {
-        output.staleLeases.insert(shard)
-        if self[shard].member != nil, self[shard].view?.readsNeedRegistry == true, known.keeps(.registryLease) {
-            leasedFromRegistry.insert(shard)
-        } else {
-            leasedFromRegistry.remove(shard)
-        }
         if let end = self[shard].pauseEnd(known) { queue.wait(shard, until: end) }
         let replicaState = ReplicaState(self[shard], known, isBeingDropped: proposals.drops(known.node, from: shard))
-        guard replicaState != published[shard - 1].replicaState else { return }
+        let (terms, isNew) = (leaseTerms(of: shard), replicaState != published[shard - 1])
+        guard isNew || terms != leases.terms(of: shard) else { return }
         // Revoke the lease first, because the new view may need grants from different replicas.
-        if replicaState.joined > 0 { emit(.lease(shard, until: .zero)) }
-        published[shard - 1] = (replicaState, .zero)
-        emit(.publish(shard, replicaState))
+        if leases.terms(of: shard) != nil { emit(.lease([shard], until: .zero)) }
+        leases.assign(shard, to: terms)
+        output.hasStaleLeases = true
+        published[shard - 1] = replicaState
+        if isNew { emit(.publish(shard, replicaState)) }
     }
 
     // MARK: Proposals (R2)
 
     /// Sends all pending view changes to the registry in one batch, unless a batch is already in flight.
     private mutating func propose() {
-        guard !proposals.isBusy, !queue.changing.isEmpty else { return }
+        guard !proposals.isBusy, !queue.changing.isEmpty, !awaitsMoreCopies else { return }
         if proposals.isPausing(at: now) {
             for shard in queue.changing { queue.wait(shard) }
             return
@@ -527,7 +528,18 @@ package struct ReplicationCoordinator: Sendable {
             changes.append(proposals.add(next, of: shard, replacing: revision, dropping: dropped.map(\.node)))
             publish(shard)
         }
-        if !changes.isEmpty { emit(.replace(changes)) }
+        guard !changes.isEmpty else { return }
+        proposedAt = now
+        emit(.replace(changes))
+    }
+
+    /// Whether the pending changes should wait for others, which lasts one lease at most. They do if all of them only
+    /// make a complete copy a member of a shard that takes writes without it, and other copies are still under way.
+    private var awaitsMoreCopies: Bool {
+        guard now < proposedAt + known.times.lease else { return false }
+        return queue.changing.allSatisfy {
+            self[$0].joiner?.progress == .complete && self[$0].view?.hasTooFewMembers == false
+        } && replicas.contains { $0.joiner.map { $0.progress != .complete } ?? false }
     }
 
     private mutating func proposalsEnded(_ result: Result<[RegistryOutcome], RegistryError>) {

@@ -64,8 +64,8 @@ package enum ReplicationAction: Sendable {
     case eraseCopy(Int)
     /// Publish a shard's new state. After this action, no request uses the old state.
     case publish(Int, ReplicaState)
-    /// Sets the time at which a shard's lease expires. Until then, reads need no other replica.
-    case lease(Int, until: MonotonicTime)
+    /// Sets the time at which the lease of these shards expires. Until then, reads need no other replica.
+    case lease(Set<Int>, until: MonotonicTime)
     case answerHeartbeat(HeartbeatResponse)
     case answerPositions(GetPositionsResponse)
     case answerRecover(RecoverResponse)

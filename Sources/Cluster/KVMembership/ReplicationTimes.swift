@@ -7,6 +7,8 @@ package struct ReplicationTimes: Sendable {
     package var held: UInt64 { lease * 94 / 100 }
     /// The interval between heartbeats, which renew the lease.
     package var heartbeat: UInt64 { lease / 5 }
+    /// The interval between heartbeats to a node that shares no shard with this one.
+    package var rareHeartbeat: UInt64 { 2 * lease }
     /// How long a request may go unanswered before its link counts as down.
     package var silence: UInt64 { lease / 2 }
     /// An answer that takes this long is late. A healthy node may stall for a quarter of a lease.
@@ -53,6 +55,7 @@ package struct ReplicationTimes: Sendable {
         self.lease = lease
         precondition(lease >= 100, "a lease is longer than what a busy machine takes to run a thread")
         precondition(silence >= 2 * heartbeat, "one lost heartbeat is no silence")
+        precondition(rareHeartbeat + silence < isolation, "every node's clock is heard while its last answer counts")
         precondition(registryLease < winnerPause, "an absent member stops reading before a winner serves")
         precondition(held < lease, "the holder stops before the grant is over")
     }

@@ -27,6 +27,8 @@ struct Roster: Sendable {
     private(set) var epoch: UInt64 = 0
     /// The shards that would lose all replicas if one host or zone failed.
     private(set) var exposures: [ShardMap.Exposure] = []
+    /// For each node, with how many others the map lets it share a shard.
+    private(set) var partnerCounts: [String: Int] = [:]
     /// The planner's policy, or nil if the cluster follows a map file.
     private(set) var policy: ClusterPolicy?
     private(set) var policyRevision: UInt64 = 0
@@ -44,6 +46,11 @@ struct Roster: Sendable {
     mutating func take(_ next: ShardMap, revision: UInt64) {
         precondition(revision > epoch, "maps follow each other")
         (map, epoch, exposures) = (next, revision, next.exposures)
+        var sharing: [String: Set<String>] = [:]
+        for members in Set((1...next.numShards).map(next.members(of:))) {
+            for name in members { sharing[name, default: []].formUnion(members) }
+        }
+        partnerCounts = sharing.mapValues { $0.count - 1 }
     }
 
     mutating func take(_ next: ClusterPolicy, revision: UInt64) {

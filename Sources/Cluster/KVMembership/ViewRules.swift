@@ -244,32 +244,20 @@ struct ViewRules {
         return isDue || next != unchanged ? .change(next) : waits ? .wait : .stay
     }
 
-    /// In a partition, the replicas outside this member's best group, the number of lease periods to wait for a
-    /// better group to act first, and whether an equal group shares a member with it (R8). It is nil if no
-    /// replica has to be left out.
-    var split: (leftOut: Set<String>, waitLeases: Int, hasRival: Bool)? {
-        guard !links.matrix.down.isEmpty, replica.member != nil, let view = replica.view else { return nil }
-        let isRunning = { (other: ShardView.Replica) in other.node == node || !roster.hasExitedOrRestarted(other) }
-        let members = view.members.filter(isRunning).map(\.node)
-        let choice = links.matrix.choose(for: node, among: members)
-        let joiners = view.joining.filter { isRunning($0) && !links.matrix.connects($0.node, to: choice.kept) }
-        let leftOut = Set(members).subtracting(choice.kept).union(joiners.map(\.node))
-        // Wait longer if the better group's heartbeats arrive: it is alive, and may only be unable to reach the
-        // registry.
-        let waitFactor = !known.keeps(.betterGroup) ? 0 : leftOut.contains(where: links.isHeard) ? 10 : 1
-        return leftOut.isEmpty ? nil : (leftOut, waitFactor * choice.waitLeases, choice.hasRival)
-    }
-
     /// Drops the replicas whose processes have exited, and those that this member's group leaves out.
     /// - Returns: whether some of these replicas cannot be dropped yet, so that the caller must decide again later.
     private func dropFaultyReplicas(from next: inout ShardView) -> Bool {
         let isOver = { (other: ShardView.Replica) in other.node != node && roster.hasExitedOrRestarted(other) }
         next.members.removeAll { isOver($0) && !mayRead($0) }
         next.joining.removeAll(where: isOver)
-        guard let (leftOut, waitLeases, hasRival) = split else { return next.members.contains(where: isOver) }
-        guard let since = replica.member?.splitSince, hasWaited(leases: waitLeases, since: since) else { return true }
+        guard let split = known.splits[replica.shard] else { return next.members.contains(where: isOver) }
+        let (leftOut, since) = (split.leftOut, split.since)
+        // Wait longer if the better group's heartbeats arrive: it is alive, and may only be unable to reach the
+        // registry.
+        let waitFactor = !known.keeps(.betterGroup) ? 0 : leftOut.contains(where: links.isHeard) ? 10 : 1
+        guard hasWaited(leases: waitFactor * split.choice.waitLeases, since: since) else { return true }
         // Wait for fresh link reports from the remaining members, because older ones may show only a part of the fault.
-        let spread = !known.keeps(.wait) ? 0 : hasRival ? known.times.longestSpread : known.times.spread
+        let spread = !known.keeps(.wait) ? 0 : split.choice.hasRival ? known.times.longestSpread : known.times.spread
         let isInformed = next.members.allSatisfy { member in
             if leftOut.contains(member.node) { return !mayRead(member) }
             return member.node == node || isOver(member) || links.hasAnswered(member.node, since: since + spread)

@@ -157,11 +157,10 @@ package final class Node: Sendable {
         NodeHandler(node: self, answers: answers, rules: rules)
     }
 
-    /// Runs the node's timers. Call it about every 50 ms.
+    /// Runs the node's timers. Call it about every 50 ms. It visits only the shards that wait for something.
     package func tick() {
         membership.updateClock()
         membership.step(.tick(memoryPercent: context.memoryPercent))
-        tickStreams()
         forwarder.tick()
         if !context.hasRoom { reporter.reportFullMemory() }
         budget.tick(now: environment.now)
@@ -184,7 +183,9 @@ package final class Node: Sendable {
     /// Returns a function that tells how many milliseconds the time on which most nodes agree is ahead of the host's.
     package func makeClockCorrection() -> @Sendable () -> Int { { [clock] in Int(clock.correction) } }
 
-    func tickStreams() { replicas.tick(notifying: membership.step) }
+    /// Frees the old call results and buffers of all shards, if that was last done 5 s ago. It is too slow for an event
+    /// loop.
+    package func runHousekeeping() { replicas.tick(notifying: membership.step) }
 
     func isShard(_ number: Int) -> Bool { number >= 1 && number <= shardCount }
 

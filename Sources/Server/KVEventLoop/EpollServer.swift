@@ -113,6 +113,13 @@ package final class EpollServer: Sendable {
         }
     }
 
+    /// Has the first loop call `body` at this interval from now on, between two passes. It must not block.
+    package func every(milliseconds: UInt64, _ body: @escaping @Sendable () -> Void) {
+        gauges.timer.withLock { $0 = (milliseconds, body) }
+        gauges.hasTimer.store(true, ordering: .releasing)
+        loops.first?.ring()
+    }
+
     /// Stops accepting, and tells every client with GOAWAY to go elsewhere. Requests are answered until `shutDown`.
     package func beginDraining() {
         gauges.isDraining.store(true, ordering: .releasing)

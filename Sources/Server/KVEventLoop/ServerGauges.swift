@@ -2,6 +2,9 @@ internal import Synchronization
 
 /// The flags and counters that all event loops of one server share.
 final class ServerGauges: Sendable {
+    /// What the first loop runs at intervals, and whether that has been set.
+    let timer = Mutex<(milliseconds: UInt64, body: @Sendable () -> Void)?>(nil)
+    let hasTimer = Atomic(false)
     /// The answer that the ports give to health checks.
     let isServing = Atomic<Bool>(true)
     let isDraining = Atomic<Bool>(false)

@@ -30,6 +30,9 @@ struct ServerLoop: ~Copyable {
     /// The listeners at which connections wait. They are accepted after the round, because they may displace others.
     private var readyListeners: [Int] = []
     private var drain = LoopDrain()
+    /// Whether this is the first loop, and has yet to start the server's timer.
+    private var awaitsTimer: Bool
+    private var timerDueAt = LoopTime.max
     private var passEndedAt = MonotonicTime.zero
     /// The answer to health checks that was last passed to the connections of other protocols (`PortSession`).
     private var isServing = true
@@ -47,6 +50,7 @@ struct ServerLoop: ~Copyable {
         self.gauges = gauges
         self.mailbox = mailbox
         self.acceptor = acceptor
+        awaitsTimer = mailbox === loops[0]
         let workspace = TLSWorkspace(budgetBytes: configuration.memoryBudgetBytes, loopCount: configuration.threadCount)
         let sockets = ClientSockets(
             configuration: configuration,
@@ -101,6 +105,7 @@ struct ServerLoop: ~Copyable {
                 continue
             }
             extraPolls = 0
+            if clock.passStart >= timerDueAt { runTimer() }
             pause = endPass(handler)
             if !dispatcher.sockets.slots.trials.isEmpty { dispatcher.sockets.checkTrials(handler) }
             if !drain.isActive, gauges.isDraining.load(ordering: .acquiring) { beginDraining(handler) }
@@ -169,11 +174,18 @@ struct ServerLoop: ~Copyable {
         mailbox.clearWakeup()
         dispatcher.sockets.giveMemory()
         noticeHealth()
+        if awaitsTimer, gauges.hasTimer.load(ordering: .acquiring) { (awaitsTimer, timerDueAt) = (false, .zero) }
+    }
+
+    private mutating func runTimer() {
+        guard let timer = gauges.timer.withLock({ $0 }) else { return }
+        timerDueAt = clock.passStart + timer.milliseconds
+        timer.body()
     }
 
     private func waitMilliseconds(_ nextMaintenance: LoopTime) -> Int {
         if hasTurns || mailbox.wantsPass { return 0 }
-        let next = min(nextMaintenance, dispatcher.sockets.nextDeadlineCheck, dialer.nextPass)
+        let next = min(nextMaintenance, dispatcher.sockets.nextDeadlineCheck, dialer.nextPass, timerDueAt)
         return Int(min(next.milliseconds(since: clock.passStart), Self.longestWaitMilliseconds))
     }
 

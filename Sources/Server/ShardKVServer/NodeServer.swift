@@ -65,8 +65,6 @@ package final class NodeServer: Sendable {
         }
     }
 
-    /// How often the node's replication timers run.
-    private static let tickMilliseconds = 50
     /// How often the node checks that the registry accepts writes.
     private static let registryMilliseconds = 1000
     /// How often readiness is recomputed while the node is ready.
@@ -87,6 +85,8 @@ package final class NodeServer: Sendable {
     private let mapFollower: MapFollower
     /// The revision up to which the registry was read at the start.
     private let revision: UInt64
+    /// Yields when the registry shows that this process must exit.
+    private let dismissals = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
 
     /// Joins the cluster, opens the ports, and starts to answer requests.
     package static func start(_ configuration: Configuration, logger: Logger) async throws(StartFailure) -> NodeServer {
@@ -169,22 +169,27 @@ package final class NodeServer: Sendable {
         // The exit does not wait for this task, because a connection attempt to a dead host cannot be cancelled.
         let etcdProbes = Task { await self.probeEtcd() }
         defer { etcdProbes.cancel() }
+        // The timers run in an event loop, so that its pauses do not count as the silence of other nodes.
+        server.every(milliseconds: ReplicationTimes.tick) { [self, memory = MemoryFollower(configuration.memory)] in
+            memory.follow(node, server)
+            node.tick()
+        }
         let lastCopies = await withTaskGroup(of: Void.self) { group in
-            group.addTask {
-                let memory = MemoryFollower(self.configuration.memory)
-                await self.repeatEvery(Self.tickMilliseconds) {
-                    memory.follow(self.node, self.server)
-                    self.node.tick()
+            if configuration.shardMapPath != nil {
+                group.addTask {
+                    await self.repeatEvery(Int(ShardMapFile.pollIntervalMilliseconds)) { await self.followFile() }
                 }
-            }
-            group.addTask {
-                await self.repeatEvery(Int(ShardMapFile.pollIntervalMilliseconds)) { await self.followFile() }
             }
             group.addTask { await self.repeatEvery(Self.registryMilliseconds) { await self.checkRegistry() } }
             group.addTask {
                 for await snapshot in self.membership.registry.changes(since: self.revision) { self.take(snapshot) }
             }
-            group.addTask { await self.repeatEvery(1000) { self.followSecurity() } }
+            group.addTask {
+                await self.repeatEvery(1000) {
+                    self.followSecurity()
+                    self.node.runHousekeeping()
+                }
+            }
             group.addTask { await self.followReadiness() }
             group.addTask { await self.repeatEvery(Node.loadSampleMilliseconds) { self.node.sampleLoad() } }
             if let data { group.addTask { await data.run(self.node) } }
@@ -212,6 +217,7 @@ package final class NodeServer: Sendable {
         node.registryChanged(snapshot.entries)
         settings.follow(node.settings)
         environment.update(node.addresses)
+        if node.isReplaced || settings.objection(to: node.settings) != nil { dismissals.continuation.yield() }
     }
 
     private func followSecurity() {
@@ -227,7 +233,7 @@ package final class NodeServer: Sendable {
     /// Passes the node's readiness to the ports' health checks. It polls faster while the node is not ready.
     private func followReadiness() async {
         // Computing readiness visits every shard, so a node with many shards polls less often.
-        let soon = min(max(Self.tickMilliseconds, node.shardCount / 10), Self.readinessMilliseconds)
+        let soon = min(max(Int(ReplicationTimes.tick), node.shardCount / 10), Self.readinessMilliseconds)
         while !Task.isCancelled {
             let isReady = node.readiness.isReady
             server.setServing(isReady)
@@ -266,11 +272,7 @@ package final class NodeServer: Sendable {
     private func waitForEnd(_ signals: ServerSignals) async {
         await withTaskGroup(of: Void.self) { group in
             group.addTask { for await _ in signals.ends { return } }
-            group.addTask {
-                while !Task.isCancelled, !self.node.isReplaced, self.settings.objection(to: self.node.settings) == nil {
-                    await Self.pause(100)
-                }
-            }
+            group.addTask { for await _ in self.dismissals.stream { return } }
             await group.next()
             group.cancelAll()
         }

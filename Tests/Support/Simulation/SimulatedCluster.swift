@@ -416,6 +416,7 @@ package final class SimulatedCluster: @unchecked Sendable {
             if process.isHung { return tick(name, process) }
             process.whenAwake { [self] in
                 process.node.tick()
+                process.node.runHousekeeping()
                 process.maintain()
                 writeToDisk(name, process)
                 process.planPasses()

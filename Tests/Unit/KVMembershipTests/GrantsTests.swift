@@ -17,9 +17,9 @@ import Testing
     }
 
     @Test mutating func aLeaseEndsWithTheEarliestGrantOfTheReplicasOwnProcesses() {
-        let others: [ShardView.Replica] = [.first("n2"), .first("n3")]
+        let others: [String: UInt64] = ["n2": 2, "n3": 3]
         grants.receive(from: "n2", process: 2, requestedAt: start, now: start + 300)
-        #expect(grants.leaseEnd(from: others) == .zero && grants.leaseEnd(from: []) == .max)
+        #expect(grants.leaseEnd(from: others) == .zero && grants.leaseEnd(from: [:]) == .max)
         grants.receive(from: "n3", process: 3, requestedAt: start + 100, now: start + 300)
         #expect(grants.leaseEnd(from: others) == start + 940)
         grants.receive(from: "n3", process: 13, requestedAt: start + 200, now: start + 300)

@@ -59,13 +59,62 @@ import Testing
             let answer = HeartbeatResponse(process: known.roster.incarnation(of: name), hasRoom: true)
             _ = known.links.heartbeatAnswered(name, sentAt: sentAt, answer)
         }
-        _ = known.links.refresh(known.roster)
+        known.links.refresh(known.roster)
         #expect(asked == ["n2", "n3"] && known.links.row == .init(late: ["n3"]))
     }
 
     private mutating func sendHeartbeats() -> [String] {
         let (roster, wall) = (known.roster, known.wall)
         return known.links.dueHeartbeats(roster, wall: wall).map(\.node).sorted()
+    }
+
+    /// Small Stores succeed between those that time out, as when only large packets are lost.
+    @Test mutating func aStoreThatTimesOutDuringAPauseHasTheHeartbeatsPadded() {
+        known.links.advance(to: known.now + 220)
+        known.pass(300, heard: ["n2": [], "n3": []])
+        known.links.storeTimedOut("n3")
+        known.links.storeSucceeded("n3")
+        known.pass(200)
+        let (roster, wall) = (known.roster, known.wall)
+        let sizes = known.links.dueHeartbeats(roster, wall: wall).map(\.1.padding.count)
+        #expect(!known.links.isDown("n3") && sizes == [9000, 9000])
+    }
+
+    /// Lets time pass while only n2 is a partner, and returns how many heartbeats each node got.
+    private mutating func exchangeHeartbeats(_ milliseconds: UInt64, silent: String? = nil) -> [String: Int] {
+        var counts: [String: Int] = [:]
+        for _ in 0..<milliseconds / ReplicationTimes.tick {
+            known.pass(ReplicationTimes.tick, partners: ["n2"])
+            let now = known.now
+            for name in sendHeartbeats() {
+                counts[name, default: 0] += 1
+                let answer = HeartbeatResponse(process: known.roster.incarnation(of: name), isGranted: true)
+                if name == silent {
+                    _ = known.links.heartbeatFailed(name, sentAt: now, isRefused: true)
+                } else {
+                    _ = known.links.heartbeatAnswered(name, sentAt: now, answer)
+                }
+            }
+            #expect(silent != nil || known.links.isInContact("n3"))
+        }
+        return counts
+    }
+
+    @Test mutating func onlyPartnersGetFrequentHeartbeats() {
+        #expect(exchangeHeartbeats(10_000) == ["n2": 50, "n3": 5])
+        _ = exchangeHeartbeats(1000, silent: "n3")
+        #expect(known.links.row.down == ["n3"])
+        #expect(exchangeHeartbeats(10_000, silent: "n3") == ["n2": 50, "n3": 5])
+    }
+
+    @Test(arguments: [true, false]) mutating func eitherEndCanAskForFrequentHeartbeats(isOwnSurvey: Bool) {
+        _ = exchangeHeartbeats(500)
+        var request = HeartbeatRequest(node: "n3", process: 3)
+        request.isFrequent = true
+        if isOwnSurvey { known.links.survey() } else { _ = known.links.heartbeatReceived(request) }
+        #expect(exchangeHeartbeats(450)["n3"] == 3)
+        _ = exchangeHeartbeats(1000)
+        #expect(exchangeHeartbeats(4000)["n3"] == 2)
     }
 
     @Test mutating func aRowCountsWhileItsNodeAnswers() {

@@ -64,12 +64,14 @@ extension Knowledge {
 
     /// Time passes in ticks.
     /// - Parameter heard: the nodes that answer meanwhile, each with the nodes to which its links are down.
-    mutating func pass(_ milliseconds: UInt64, heard: [String: [String]] = [:]) {
+    mutating func pass(_ milliseconds: UInt64, heard: [String: [String]] = [:], partners: Set<String> = ["n2", "n3"]) {
+        var neighborhood = Neighborhood()
+        neighborhood.partners = partners
         for _ in 0..<milliseconds / ReplicationTimes.tick {
             links.advance(to: now + ReplicationTimes.tick)
-            _ = links.tick(roster) { _ in true }
+            _ = links.tick(roster, neighborhood)
             for (name, down) in heard { hear(name, down: down) }
-            _ = links.refresh(roster)
+            links.refresh(roster)
         }
     }
 

@@ -53,6 +53,7 @@ import Testing
             if fuzzer.chance(0.1) { server.now += fuzzer.pick([1, 100, 70_000]) }
             fuzzer.knowledge.now = server.now.milliseconds
             server.node.tick()
+            server.node.runHousekeeping()
             _ = server.handler.maintain(now: server.now)
         }
     }

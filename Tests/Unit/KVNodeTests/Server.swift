@@ -158,7 +158,7 @@ final class Server {
         var calls = 0
         while now < end {
             now += UInt64(max(1, handler.maintain(now: now)))
-            node.tickStreams()
+            node.runHousekeeping()
             calls += 1
         }
         return calls

@@ -64,7 +64,7 @@ import Testing
         _ = try filled(100, server)
         #expect(savedBytes(server) > 0)
         server.now += ShardSnapshot.idleMilliseconds + 1
-        server.node.tickStreams()
+        server.node.runHousekeeping()
         #expect(server.submit(request(second)).error?.reason == .stalePage && savedBytes(server) == 0)
     }
 

@@ -198,7 +198,7 @@ import Testing
         #expect(isTaken(from: 0), "a write without an id")
         for _ in 0..<3 {
             replicas.pass(milliseconds: Housekeeping.period)
-            n1.node.tickStreams()
+            n1.node.runHousekeeping()
         }
         #expect(isTaken(from: 50_000))
         #expect(n1.node.budget.calls.load(ordering: .relaxed) < 10_000)

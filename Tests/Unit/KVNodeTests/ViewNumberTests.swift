@@ -20,7 +20,7 @@ import Testing
         }
         func keepHouse() {
             server.now += Housekeeping.period
-            server.node.tickStreams()
+            server.node.runHousekeeping()
         }
         let first = view(of: server)
         let half = UInt32.max / 2

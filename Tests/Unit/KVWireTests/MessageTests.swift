@@ -192,7 +192,8 @@ struct MessageTests {
                 incarnation: .max,
                 knownProcess: 2,
                 knownChange: 3,
-                wallMilliseconds: .max
+                wallMilliseconds: .max,
+                isFrequent: true
             )
         )
         try roundTrip(

@@ -139,10 +139,14 @@ struct  Kv__HeartbeatRequest
    * Makes the request larger than a packet, to find a link that loses only large ones. The answer has as much.
    */
   ProtobufCBinaryData padding;
+  /*
+   * The sender needs this link measured at the pace of partners, so the recipient sends its heartbeats as often.
+   */
+  protobuf_c_boolean frequent;
 };
 #define KV__HEARTBEAT_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__heartbeat_request__descriptor) \
-    , (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, {0,NULL} }
+    , (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, {0,NULL}, 0 }
 
 
 struct  Kv__HeartbeatResponse

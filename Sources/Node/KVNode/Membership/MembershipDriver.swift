@@ -159,8 +159,8 @@ final class MembershipDriver: Sendable {
         case .eraseCopy(let shard): replicas.eraseCopy(shard)
         case .drop(let shard): replicas.drop(shard)
         case .publish(let shard, let replicaState): replicas.publish(shard, replicaState)
-        case .lease(let shard, let until):
-            replicas.table.gate(shard).pointee.readsUntil.store(until, ordering: .relaxed)
+        case .lease(let shards, let until):
+            for shard in shards { replicas.table.gate(shard).pointee.readsUntil.store(until, ordering: .relaxed) }
         case .answerHeartbeat(var response):
             response.wallMilliseconds = node.environment.wall.milliseconds
             (response.hasRoom, response.callsCrowded) = (node.hasRoom, node.budget.hasCrowdedCalls)

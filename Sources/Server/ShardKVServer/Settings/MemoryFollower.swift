@@ -21,7 +21,7 @@ final class MemoryFollower: Sendable {
         if limits.totalBytes > 0 { linux_unmap_large_buffers() }
     }
 
-    /// Recomputes the limits. Call it at each tick of the node.
+    /// Recomputes the limits. Call it at each tick of the node; it does not block.
     func follow(_ node: Node, _ server: EpollServer) {
         let (settings, budget) = (node.settings.value, node.budget)
         budget.divide(
@@ -35,7 +35,7 @@ final class MemoryFollower: Sendable {
         let used = budget.usedWorkingBytes
         guard peakBytes.max(used, ordering: .relaxed).newValue - used > max(Self.trimBytes, budget.workingBytes / 8)
         else { return }
-        linux_trim_heap()
+        Task { linux_trim_heap() }
         peakBytes.store(used, ordering: .relaxed)
     }
 }

@@ -4289,6 +4289,8 @@ package struct HeartbeatRequest: GeneratedMessage, Hashable {
     package var wallMilliseconds: UInt64
     /// Makes the request larger than a packet, to find a link that loses only large ones. The answer has as much.
     package var padding: [UInt8]
+    /// The sender needs this link measured at the pace of partners, so the recipient sends its heartbeats as often.
+    package var isFrequent: Bool
 
     package init(
         node: String = "",
@@ -4297,7 +4299,8 @@ package struct HeartbeatRequest: GeneratedMessage, Hashable {
         knownProcess: UInt64 = 0,
         knownChange: UInt64 = 0,
         wallMilliseconds: UInt64 = 0,
-        padding: [UInt8] = []
+        padding: [UInt8] = [],
+        isFrequent: Bool = false
     ) {
         self.node = node
         self.process = process
@@ -4306,6 +4309,7 @@ package struct HeartbeatRequest: GeneratedMessage, Hashable {
         self.knownChange = knownChange
         self.wallMilliseconds = wallMilliseconds
         self.padding = padding
+        self.isFrequent = isFrequent
     }
 
     package init(_ message: Kv__HeartbeatRequest) {
@@ -4316,10 +4320,11 @@ package struct HeartbeatRequest: GeneratedMessage, Hashable {
         self.knownChange = message.known_change
         self.wallMilliseconds = message.wall_ms
         self.padding = [UInt8](message.padding.view)
+        self.isFrequent = message.frequent != 0
     }
 
     package var maxEncodedBytes: Int {
-        var count = 64
+        var count = 67
         count += self.node.utf8.count
         count += self.padding.count
         return count
@@ -4344,6 +4349,7 @@ package struct HeartbeatRequest: GeneratedMessage, Hashable {
         message.known_change = self.knownChange
         message.wall_ms = self.wallMilliseconds
         message.padding = self.padding.viewed
+        message.frequent = self.isFrequent ? 1 : 0
         return message
     }
 }

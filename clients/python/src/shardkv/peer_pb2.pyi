@@ -100,7 +100,8 @@ class GetPositionsResponse(_message.Message):
     def __init__(self, incarnation: _Optional[int] = ..., intact_since: _Optional[int] = ..., positions: _Optional[_Iterable[_Union[GetPositionsResponse.Position, _Mapping]]] = ...) -> None: ...
 
 class HeartbeatRequest(_message.Message):
-    __slots__ = ["incarnation", "known_change", "known_process", "node", "padding", "process", "wall_ms"]
+    __slots__ = ["frequent", "incarnation", "known_change", "known_process", "node", "padding", "process", "wall_ms"]
+    FREQUENT_FIELD_NUMBER: _ClassVar[int]
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     KNOWN_CHANGE_FIELD_NUMBER: _ClassVar[int]
     KNOWN_PROCESS_FIELD_NUMBER: _ClassVar[int]
@@ -108,6 +109,7 @@ class HeartbeatRequest(_message.Message):
     PADDING_FIELD_NUMBER: _ClassVar[int]
     PROCESS_FIELD_NUMBER: _ClassVar[int]
     WALL_MS_FIELD_NUMBER: _ClassVar[int]
+    frequent: bool
     incarnation: int
     known_change: int
     known_process: int
@@ -115,7 +117,7 @@ class HeartbeatRequest(_message.Message):
     padding: bytes
     process: int
     wall_ms: int
-    def __init__(self, node: _Optional[str] = ..., process: _Optional[int] = ..., incarnation: _Optional[int] = ..., known_process: _Optional[int] = ..., known_change: _Optional[int] = ..., wall_ms: _Optional[int] = ..., padding: _Optional[bytes] = ...) -> None: ...
+    def __init__(self, node: _Optional[str] = ..., process: _Optional[int] = ..., incarnation: _Optional[int] = ..., known_process: _Optional[int] = ..., known_change: _Optional[int] = ..., wall_ms: _Optional[int] = ..., padding: _Optional[bytes] = ..., frequent: bool = ...) -> None: ...
 
 class HeartbeatResponse(_message.Message):
     __slots__ = ["calls_crowded", "change", "copying", "disk_fails", "down", "flush_ms", "granted", "has_room", "incarnation", "late", "leaving", "memory_percent", "padding", "process", "slow", "views", "wall_ms"]

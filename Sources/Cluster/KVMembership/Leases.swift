@@ -1,0 +1,44 @@
+import KVCore
+import KVSharding
+
+/// The leases under which this node answers reads (rule R7 of docs/replication.md). Shards whose other replicas are the
+/// same processes share one lease, so a new grant renews a few leases, however many shards there are.
+struct Leases: Sendable {
+    /// What a lease depends on.
+    struct Terms: Hashable, Sendable {
+        /// The process of each other replica, by its node.
+        let grantors: [String: UInt64]
+        /// Whether the lease lasts only while this node keeps reading the registry.
+        let needsRegistry: Bool
+
+        init(grantors: [ShardView.Replica], needsRegistry: Bool = false) {
+            self.grantors = Dictionary(uniqueKeysWithValues: grantors.map { ($0.node, $0.process) })
+            self.needsRegistry = needsRegistry
+        }
+    }
+
+    /// The state is the end that all shards of a lease have been given, or nil if some have not.
+    private var leases = ShardGroups<Terms, MonotonicTime?>()
+
+    var needRegistry: Bool { leases.groups.keys.contains(where: \.needsRegistry) }
+
+    func terms(of shard: Int) -> Terms? { leases.key(of: shard) }
+
+    /// Puts a shard under the lease with these terms, or under none. The next `renew` reports that lease.
+    mutating func assign(_ shard: Int, to terms: Terms?) {
+        leases.assign(shard, to: terms) { nil }
+        if let terms { leases.setState(of: terms, to: nil) }
+    }
+
+    /// Returns the leases that have a new end or new shards. A lease lasts until the first of its grants expires.
+    mutating func renew(_ known: Knowledge) -> [(shards: Set<Int>, end: MonotonicTime)] {
+        var renewed: [(shards: Set<Int>, end: MonotonicTime)] = []
+        leases.updateEach { terms, shards, published in
+            var end = known.grants.leaseEnd(from: terms.grantors, acceptsAnyProcess: !known.keeps(.twins))
+            if terms.needsRegistry { end = min(end, known.registry.leaseEnd) }
+            if !known.keeps(.lease), !terms.grantors.isEmpty { end = MonotonicTime.max.earlier(by: 1) }
+            if exchange(&published, with: end) != end { renewed.append((shards, end)) }
+        }
+        return renewed
+    }
+}
