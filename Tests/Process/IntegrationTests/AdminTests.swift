@@ -57,7 +57,12 @@ extension ProcessTests {
         @Test func prometheusTakesItsMetricsAndItsAlerts() async throws {
             let (port, prometheusPort) = (try freePorts(2)[0], try freePorts(2)[1])
             let cluster = try await Cluster.own(.nodes(1), .adminPorts(["n1": port]))
-            for number in 0..<64 { try await cluster.set("k", "\(number)") }
+            // Only a sample of the requests is timed.
+            try await eventually("a Set is timed") {
+                let load = ["--get-qps", "0", "--set-qps", "500", "--num-keys", "1", "--ttl", "none"]
+                _ = try await cluster.command(["stress", "--duration", "1s"] + load).finish()
+                return try ask(port, "GET /metrics").contains(/shardkv_request_seconds_count\{method="Set"\} [1-9]/)
+            }
 
             let text = try #require(try ask(port, "GET /metrics").components(separatedBy: "\r\n\r\n").last)
             let promtool = try Binary.provided("promtool")
@@ -88,7 +93,7 @@ extension ProcessTests {
                 executable: try Binary.provided("prometheus")
             )
             for query in [
-                "shardkv_ready == 1", #"shardkv_requests_total{method="Set"} >= 64"#,
+                "shardkv_ready == 1", #"shardkv_requests_total{method="Set"} > 0"#,
                 #"shardkv_request_seconds_count{method="Set"} > 0"#, #"shardkv_keys{state="serving"} == 1"#,
             ] {
                 try await eventually(query) {

@@ -30,6 +30,13 @@ import Testing
         #expect(samples.count == 60 && samples.last == last)
     }
 
+    /// A program that connects for each write repeats four calls.
+    @Test(arguments: 2...16) func eachCallOfARepeatedSequenceIsTimed(length: Int) {
+        let meter = RequestMeter { StopwatchTime(nanoseconds: 1) }
+        let timed = (0..<1000).filter { _ in meter.beginBatch() != .zero }
+        #expect(Set(timed.map { $0 % length }).count == length)
+    }
+
     @Test func equalProblemsOfSeveralNodesAreNamedOnce() {
         let problems: [Problem] = [
             .clockDiffers("n2", limitSeconds: 2), .registryFails(at: "n1", "no space"),

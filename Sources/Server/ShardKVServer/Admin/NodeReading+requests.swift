@@ -27,7 +27,7 @@ extension NodeReading {
         }
         text.describe(
             "shardkv_request_seconds",
-            "Time from reading a request to its answer, of one in 64 batches of requests.",
+            "Time from reading a request to its answer, of one in 61 batches of requests.",
             .histogram
         )
         for total in requests where total.buckets.contains(where: { $0 > 0 }) { addTimes(of: total, to: &text) }

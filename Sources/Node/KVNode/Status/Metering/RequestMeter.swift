@@ -22,8 +22,9 @@ package final class RequestMeter: Sendable {
     private static let codeCount = StatusCode.allCases.count
     /// The number of latency counters per method: one for the sum, followed by the histogram's buckets.
     private static let timeCount = bounds.count + 2
-    /// One batch in this many is timed, because reading the clock has a measurable cost.
-    private static let sample = 64
+    /// One batch in this many is timed, because reading the clock has a measurable cost. The number is prime, so that
+    /// a client that repeats the same few calls has each of them timed.
+    private static let sample = 61
 
     private let requests = Counters(methodCount)
     private let errors = Counters(methodCount * codeCount)
