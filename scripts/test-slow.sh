@@ -91,10 +91,10 @@ step "reference cluster"
 check "${swift_tests[@]}" --filter 'ReferenceClusterTests|aClusterAndTheStoreForTestsAgree'
 
 random_histories() {
-    # The seeds follow from the commit, so each commit tries new ones, and a second run the same.
-    commit=$(git rev-parse HEAD 2>/dev/null || echo 00000001)
+    # The seeds follow from the commit's sources, so each change of them tries new ones, and a second run the same.
+    sources=$(git rev-parse HEAD:Sources 2>/dev/null || echo 00000001)
     SHARDKV_ABLATIONS=0 nice -n 19 swift build -c release --product Simulate &&
-        nice -n 19 "$release/Simulate" --histories 300 --seed $((16#${commit:0:8}))
+        nice -n 19 "$release/Simulate" --histories 300 --seed $((16#${sources:0:8}))
 }
 
 # They take the CPU that the next steps leave.
