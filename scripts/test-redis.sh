@@ -10,12 +10,7 @@ set -euo pipefail
 source "$(dirname "$0")/requirements.sh"
 help_if_asked "$@"
 cd "$(dirname "$0")/.."
-if ! command -v valkey-server >/dev/null; then
-    # The package redis-server would start a service. Its program is only a link to one of redis-tools.
-    install_missing redis-check-rdb:redis-tools
-    mkdir -p .build/tools/usr/bin
-    ln -sf "$(command -v redis-check-rdb)" .build/tools/usr/bin/redis-server
-fi
+provide_redis_server
 provide_etcd
 provide_redis_py
 provide_server

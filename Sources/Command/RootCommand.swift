@@ -43,7 +43,8 @@ struct RootCommand: AsyncParsableCommand {
             CommandGroup(
                 name: "Data",
                 subcommands: [
-                    BackupCommand.self, RestoreCommand.self, RecoverCommand.self, ContentsCommand.self, LogCommand.self,
+                    BackupCommand.self, RestoreCommand.self, ExportCommand.self, RecoverCommand.self,
+                    ContentsCommand.self, LogCommand.self,
                 ]
             ),
             CommandGroup(name: "Tool", subcommands: [ExplainCommand.self, ShardMapCommand.self, StressCommand.self]),

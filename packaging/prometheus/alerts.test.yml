@@ -98,3 +98,28 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning }
             exp_annotations: { summary: "one more failure can stop writes: see shardkv status" }
+  - interval: 5m
+    input_series:
+      - series: 'shardkv_last_backup_timestamp_seconds{job="stopped", instance="a"}'
+        values: "60x400"
+      # The newest report counts, however long the nodes have run.
+      - series: 'shardkv_last_backup_timestamp_seconds{job="regular", instance="b"}'
+        values: "60x400"
+      - series: 'shardkv_last_backup_timestamp_seconds{job="regular", instance="c"}'
+        values: "60+300x400"
+      - series: 'shardkv_uptime_seconds{job="regular", instance="c"}'
+        values: "0+300x400"
+      - series: 'shardkv_last_backup_timestamp_seconds{job="never", instance="d"}'
+        values: "0x400"
+      - series: 'shardkv_uptime_seconds{job="never", instance="d"}'
+        values: "0+300x400"
+    alert_rule_test:
+      - eval_time: 25h
+        alertname: ShardKVBackupOverdue
+      - eval_time: 27h
+        alertname: ShardKVBackupOverdue
+        exp_alerts:
+          - exp_labels: { severity: warning, job: stopped }
+            exp_annotations: { summary: there has been no good backup for 1d 2h 59m 0s }
+          - exp_labels: { severity: warning, job: never }
+            exp_annotations: { summary: there has been no good backup for 1d 3h 0m 0s }

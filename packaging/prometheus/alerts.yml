@@ -49,6 +49,14 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "a certificate of {{ $labels.source }} on {{ $labels.instance }} expires within two weeks"
+      # This suits daily backups. A cluster without any backup gets as long from its start.
+      - alert: ShardKVBackupOverdue
+        expr: >
+          (time() - max by (job) (shardkv_last_backup_timestamp_seconds > 0) or max by (job) (shardkv_uptime_seconds))
+            > 26 * 3600
+        labels: { severity: warning }
+        annotations:
+          summary: "there has been no good backup for {{ $value | humanizeDuration }}"
       - alert: ShardKVMemoryNearlyFull
         expr: shardkv_memory_limited_bytes / (shardkv_memory_limit_bytes > 0) > 0.9
         for: 5m

@@ -24,7 +24,8 @@ extension SettingsReport {
             durability: DurabilityLevel(setting: settings.durability),
             maxKeyBytes: settings.limits.maxKeyBytes,
             maxValueBytes: settings.limits.maxValueBytes,
-            revision: revision
+            revision: revision,
+            lastBackupMilliseconds: settings.lastBackupMilliseconds ?? 0
         )
     }
 
@@ -41,10 +42,12 @@ extension ChangeSettingsRequest {
     }
 
     package var change: SettingsChange {
-        SettingsChange(
+        var change = SettingsChange(
             durability: durability.setting,
             maxKeyBytes: maxKeyBytes == 0 ? nil : maxKeyBytes,
             maxValueBytes: maxValueBytes == 0 ? nil : maxValueBytes
         )
+        change.lastBackupMilliseconds = lastBackupMilliseconds == 0 ? nil : lastBackupMilliseconds
+        return change
     }
 }

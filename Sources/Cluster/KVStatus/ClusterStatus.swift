@@ -54,6 +54,11 @@ package struct ClusterStatus: Sendable {
     /// The newest settings that a node knows, or nil if no node answered.
     package var settings: SettingsReport? { statuses.compactMap(\.settings).max { $0.revision < $1.revision } }
 
+    /// When the last good backup began, in milliseconds since 1970. It is nil if no node knows of one.
+    package var lastBackupMilliseconds: UInt64? {
+        settings.flatMap { $0.lastBackupMilliseconds == 0 ? nil : $0.lastBackupMilliseconds }
+    }
+
     /// Whether a node did not answer although another node still hears from it. It may have failed just now, so the
     /// caller should ask the others again after `noticeMilliseconds`.
     package var isContradictory: Bool { nodes.contains { $0.isSilent && witness(of: $0.name) != nil } }

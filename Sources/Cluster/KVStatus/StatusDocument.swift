@@ -20,6 +20,7 @@ private struct StatusDocument: Encodable {
     let shards: [ShardDocument]
     @Nullable var survives: ToleranceDocument?
     @Nullable var settings: SettingsDocument?
+    @Nullable var lastBackupAtMs: ExactInteger?
 
     init(_ status: ClusterStatus) {
         let (map, found, views) = (status.map, status.problems, status.newestViews)
@@ -33,6 +34,7 @@ private struct StatusDocument: Encodable {
         }
         survives = status.faultTolerance.map(ToleranceDocument.init)
         settings = status.settings.map(SettingsDocument.init)
+        lastBackupAtMs = status.lastBackupMilliseconds.map { ExactInteger($0) }
     }
 }
 

@@ -1,8 +1,10 @@
 import ArgumentParser
+import Glibc
 import KVCore
 import KVDiskLog
 import KVNode
 import KVSharding
+import KVStatus
 import KVEventLoop
 import KVWire
 import ShardKV
@@ -14,7 +16,9 @@ struct BackupCommand: AsyncParsableCommand {
         discussion: """
             Reads each shard from one of its in-sync replicas while the cluster runs. The backup is a point-in-time \
             snapshot of each shard, so it holds whole transactions, and every write that returned before it began. The \
-            directory must be new or empty. shardkv log check verifies a backup.
+            directory must be new or empty. shardkv log check verifies a backup, and shows its date and cluster. \
+            shardkv status shows the age of the last good backup: one that was finished and copied, without --stale, \
+            and with the permission administer.
 
             The command adapts to the network's speed, and retries through pauses and failovers. After an \
             interruption, run it again: it replaces an unfinished backup of the same cluster.
@@ -22,12 +26,30 @@ struct BackupCommand: AsyncParsableCommand {
             EXAMPLES
               shardkv backup /backups/monday
               shardkv log check /backups/monday
-              shardkv restore /backups/monday --shardmap other-cluster.json
+              shardkv backup /backups --keep 7 --copy 'rclone copy "$BACKUP" "offsite:kv/$BACKUP_NAME"'
             """
     )
 
     @Argument(help: "The directory.", completion: .directory)
     var directory: String
+
+    @Option(
+        parsing: .unconditional,
+        help: ArgumentHelp(
+            "Write into a subdirectory that is named after the time, and keep only so many backups of this cluster.",
+            valueName: "count"
+        )
+    )
+    var keep: Int?
+
+    @Option(
+        name: .customLong("copy"),
+        help: ArgumentHelp(
+            "A shell command that copies the finished backup off the site. It gets $BACKUP and $BACKUP_NAME.",
+            valueName: "command"
+        )
+    )
+    var copyCommand: String?
 
     @Flag(
         help: ArgumentHelp(
@@ -44,15 +66,60 @@ struct BackupCommand: AsyncParsableCommand {
 
     @OptionGroup var transferOptions: TransferOptions
 
+    /// How many nodes are asked to record the backup before the command gives up.
+    private static let recordAttempts = 3
+
+    private struct Document: Encodable {
+        let records: Int
+        /// The new subdirectory, with --keep.
+        let directory: String?
+    }
+
+    func validate() throws {
+        if let keep, keep < 1 { throw ValidationError("--keep must be 1 or more") }
+    }
+
     func run() async throws {
-        let count = try await options.withClient { client throws(CommandFailure) in
+        guard !directory.isURL else {
+            throw CommandFailure(
+                "\(directory) is not a directory: back up to a local one, and upload it with --copy, such as "
+                    + #"--copy 'rclone copy "$BACKUP" "REMOTE:BUCKET/$BACKUP_NAME"'"#
+            )
+        }
+        let backup = try await take()
+        let document = Document(records: backup.count, directory: keep == nil ? nil : backup.path)
+        try json.print(document, or: "\(backup.count) records in \(backup.path)\n")
+        if let copyCommand { try Self.copyOffSite(backup.path, by: copyCommand) }
+        if !stale { await record(backup.label) }
+    }
+
+    /// Writes the backup into the directory, or with --keep into the series that it holds.
+    private func take() async throws(CommandFailure) -> (path: String, label: BackupLabel, count: Int) {
+        guard let keep else {
+            let (label, count) = try await write(to: directory)
+            return (directory, label, count)
+        }
+        let series = try BackupSeries(directory)
+        do throws(CommandFailure) {
+            let (label, count) = try await write(to: series.unfinishedPath)
+            return (try series.add(label, keeping: keep), label, count)
+        } catch {
+            // The failed backup may have filled a disk that a node shares.
+            try? series.discardUnfinished()
+            throw error
+        }
+    }
+
+    private func write(to path: String) async throws(CommandFailure) -> (label: BackupLabel, count: Int) {
+        try await options.withClient { client throws(CommandFailure) in
             try await Transfer.run(transferOptions) { transfer throws(CommandFailure) in
                 let (map, cluster) = try await transfer.persist { _ throws(CommandFailure) in
                     let reader = try await ShardReader(client, options)
                     return (reader.map, try await clusterName(reader))
                 }
                 let time = await ClusterTime(client, options)
-                let backup = try BackupWriter(directory, cluster: cluster, routing: map.routing, time: time)
+                let label = BackupLabel(cluster: cluster, takenAt: CalendarTime(milliseconds: time.milliseconds))
+                let backup = try BackupWriter(path, label: label, routing: map.routing, time: time)
                 var count = 0
                 for shard in map.shards where !map.members(of: shard).isEmpty {
                     do throws(CommandFailure) { count += try await copy(shard, client, backup, transfer) } catch {
@@ -65,10 +132,46 @@ struct BackupCommand: AsyncParsableCommand {
                     transfer.reach(Double(shard) / Double(map.numShards))
                 }
                 try backup.finish()
-                return count
+                return (label, count)
             }
         }
-        try json.print(["records": count], or: "\(count) records in \(directory)\n")
+    }
+
+    private static func copyOffSite(_ path: String, by command: String) throws(CommandFailure) {
+        // The absolute path stays valid if the command changes its directory.
+        let resolved = realpath(path, nil)
+        defer { free(resolved) }
+        let absolute = resolved.map { String(cString: $0) } ?? path
+        // Standard output is kept for the result, which may be JSON.
+        let script =
+            "export BACKUP=\(absolute.quotedForShell); export BACKUP_NAME=\"${BACKUP##*/}\"; exec >&2\n\(command)"
+        let code = Shell.exitCode(of: script)
+        guard code != 0 else { return }
+        let outcome = code.map { "exited with code \($0)" } ?? "was killed, or there is no /bin/sh"
+        throw CommandFailure("the backup in \(path) is complete, but was not copied: the command of --copy \(outcome)")
+    }
+
+    /// Tells the cluster about a good backup. A failure is only a warning, because a backup is most needed when the
+    /// registry has failed.
+    private func record(_ label: BackupLabel) async {
+        let request = ChangeSettingsRequest(lastBackupMilliseconds: label.takenAt.milliseconds)
+        do throws(CommandFailure) {
+            try await options.withClient { client throws(CommandFailure) in
+                let map = try await options.shardMap(of: client)
+                let status = await ClusterStatus.ask(client, map, timeout: options.plainTimeout)
+                var failure = CommandFailure("no node of the cluster answers")
+                for node in status.statuses.filter({ $0.cluster == label.cluster }).prefix(Self.recordAttempts) {
+                    do throws(ShardKVError) {
+                        _ = try await client.send(request, to: node.node, timeout: options.plainTimeout)
+                        return
+                    } catch { failure = CommandFailure(error) }
+                    if !failure.isTransient { break }
+                }
+                throw failure
+            }
+        } catch {
+            StandardStream.note("warning: the backup is good, but shardkv status does not know of it: \(error.message)")
+        }
     }
 
     /// Copies one shard. If the shard moves or its node exits midway, the copy restarts from a new snapshot.
@@ -129,18 +232,19 @@ private final class BackupWriter {
     private let appender: LogAppender
     private(set) var hasFailed = false
 
-    init(_ directory: String, cluster: String, routing: KeyRouting, time: ClusterTime) throws(CommandFailure) {
+    init(_ directory: String, label: BackupLabel, routing: KeyRouting, time: ClusterTime) throws(CommandFailure) {
         self.time = time
         do {
             disk = try FileDisk(path: directory, creates: true)
             var configuration = RecordLog.Configuration()
             configuration.reservedSegments = 0
-            let identity = LogIdentity(cluster: cluster, node: LogIdentity.backupNode)
+            let identity = LogIdentity(cluster: label.cluster, node: LogIdentity.backupNode)
             try Self.clear(disk, for: identity)
             let logReplay = try LogReplay(disk: disk, identity: identity, configuration: configuration)
             while logReplay.loadNext({ _ in }) {}
             log = try logReplay.start(now: 0)
             log.note(routing)
+            log.setNote(BackupLabel.timeNote, to: Array("\(label.takenAt.milliseconds)".utf8))
             appender = log.makeAppender()
         } catch { throw CommandFailure("can't write a backup to \(directory): \(error)") }
     }

@@ -18,7 +18,7 @@ struct LogCommand: ParsableCommand {
             abstract: "Read a data directory or a backup, and report its contents and any damage.",
             discussion: """
                 The command is read-only, and the node must be stopped. The exit code is 0 if nothing is missing or \
-                damaged. Otherwise it is 2, with one line for each fault on standard error.
+                damaged. Otherwise it is 2, with one line for each fault on standard error. A backup shows its date.
 
                 EXAMPLES
                   $ shardkv log check /var/lib/shardkv/n1
@@ -38,17 +38,17 @@ struct LogCommand: ParsableCommand {
         @OptionGroup var json: JSONOption
 
         func run() throws {
-            let report = try Self.read(directory)
-            try json.print(Document(report), or: report.text)
+            let (report, label) = try Self.read(directory)
+            try json.print(Document(report, label), or: report.text + (label.map { "\($0)\n" } ?? ""))
             for fault in report.faults { StandardStream.note(CommandFailure("\(fault)").line) }
             if !report.faults.isEmpty { throw ExitCode(2) }
         }
 
-        static func read(_ directory: String) throws(CommandFailure) -> ReplayReport {
+        static func read(_ directory: String) throws(CommandFailure) -> (report: ReplayReport, label: BackupLabel?) {
             do {
                 let logReplay = try LogReplay(disk: FileDisk(path: directory, creates: false), identity: nil)
                 while logReplay.loadNext({ _ in }) {}
-                return logReplay.report
+                return (logReplay.report, BackupLabel(logReplay))
             } catch {
                 throw CommandFailure("\(directory): \(error)")
             }
@@ -70,8 +70,11 @@ private struct Document: Encodable {
     let closedCleanly: Bool
     let files: [File]
     let faults: [String]
+    /// When a backup began, in milliseconds since 1970.
+    let takenAtMs: UInt64?
 
-    init(_ report: ReplayReport) {
+    init(_ report: ReplayReport, _ label: BackupLabel?) {
+        takenAtMs = label?.takenAt.milliseconds
         (node, cluster, closedCleanly) = (report.identity.node, report.identity.cluster, report.wasClosed)
         files = report.files.map {
             File(name: $0.name, records: $0.records, tombstones: $0.tombstones, bytes: $0.bytes)

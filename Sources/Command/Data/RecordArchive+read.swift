@@ -9,7 +9,8 @@ extension RecordArchive {
         var fraction = 0.0
     }
 
-    /// Yields the newest value of each key, including expired values. A background thread reads one batch ahead.
+    /// Yields the newest value of each selected key, including expired values. A background thread reads one batch
+    /// ahead.
     struct Batches {
         fileprivate var iterator: AsyncStream<Result<Batch, CommandFailure>>.Iterator
         fileprivate let demand: DispatchSemaphore
@@ -18,20 +19,6 @@ extension RecordArchive {
         mutating func next() async throws(CommandFailure) -> Batch? {
             demand.signal()
             return try await iterator.next(isolation: #isolation)?.get()
-        }
-    }
-
-    /// A 128-bit hash with a random seed, which represents a key of any length in the in-memory index.
-    private struct KeyDigest: Hashable {
-        private let first: Int
-        private let second: Int
-
-        init(_ key: UnsafeRawBufferPointer) {
-            var hasher = Hasher()
-            hasher.combine(bytes: key)
-            first = hasher.finalize()
-            hasher.combine(UInt8(1))
-            second = hasher.finalize()
         }
     }
 
@@ -89,7 +76,9 @@ extension RecordArchive {
         let partCount = survey.hasDistinctKeys ? 1 : recordCount / indexLimit + 1
         var readCount = 0
         for part in 0..<partCount {
-            let isInPart = { (key: UnsafeRawBufferPointer) in RoutingHash.fingerprint(key) % UInt64(partCount) == part }
+            let isInPart = { (key: UnsafeRawBufferPointer) in
+                RoutingHash.fingerprint(key) % UInt64(partCount) == part && selection.includes(record: key)
+            }
             let newest = survey.hasDistinctKeys ? nil : try finalStates(survey, where: isInPart)
             for index in survey.directories.indices {
                 try readAgain(index, survey) { entry, key, number in

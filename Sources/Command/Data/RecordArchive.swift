@@ -3,7 +3,7 @@ import KVDiskLog
 import KVNode
 import KVSharding
 
-/// Reads the records of a set of data directories and backups, for `shardkv restore`.
+/// Reads the records of a set of data directories and backups, for `shardkv restore` and `export`.
 struct RecordArchive: Sendable {
     struct Record: Sendable {
         var key: [UInt8]
@@ -13,6 +13,9 @@ struct RecordArchive: Sendable {
 
         /// The record's approximate size on the wire and in memory.
         var bytes: Int { key.count + value.count + 128 }
+
+        /// - Parameter now: the time in milliseconds since 1970.
+        func hasExpired(at now: UInt64) -> Bool { deadline > 0 && deadline <= now }
     }
 
     /// The statistics from a first pass over all files.
@@ -23,6 +26,10 @@ struct RecordArchive: Sendable {
         var hasDistinctKeys = false
         /// Descriptions of any damage that has caused records to be missing.
         var faults: [String] = []
+        /// The directories that are backups with a date.
+        var backups: [(path: String, label: BackupLabel)] = []
+        /// The Redis databases that have or had a selected key. Nil stands for the native keys.
+        var selectedDatabases: Set<Int?> = []
 
         /// The number of records, including tombstones, TTL renewals and overwritten versions.
         var recordCount: Int { directories.reduce(0) { $0 + $1.recordCount } }
@@ -44,10 +51,12 @@ struct RecordArchive: Sendable {
     /// The name of the metadata entry with which a finished backup declares that it has one valid record per key.
     static let distinctKeysNote = "distinct keys"
 
+    let selection: KeySelection
     private let disks: [(path: String, disk: FileDisk)]
 
     /// Opens the directories, including the subdirectories in which a node has set aside older copies of shards.
-    init(_ directories: [String]) throws(CommandFailure) {
+    init(_ directories: [String], selecting selection: KeySelection = KeySelection()) throws(CommandFailure) {
+        self.selection = selection
         var disks: [(path: String, disk: FileDisk)] = []
         // Strip a trailing slash, so that a subdirectory that the user also named is recognized below. A directory can
         // be opened only once.
@@ -73,7 +82,12 @@ struct RecordArchive: Sendable {
             let logReplay = try replay(index) { entry in
                 survey.greatestVersion = max(survey.greatestVersion, entry.version)
                 switch entry {
-                case .record, .renewal: directory.recordCount += 1
+                case .record(let record):
+                    directory.recordCount += 1
+                    if selection.includes(record: record.key), case .key(let key) = RecordRole(ofRecord: record.key) {
+                        survey.selectedDatabases.insert(key.database)
+                    }
+                case .renewal: directory.recordCount += 1
                 case .shard(let shard, .isErased): directory.erasures[shard] = directory.recordCount
                 case .shard: break
                 }
@@ -81,6 +95,7 @@ struct RecordArchive: Sendable {
             directory.routing = logReplay.routing
             survey.directories.append(directory)
             survey.faults += logReplay.report.faults.map { "\(disks[index].path): \($0)" }
+            if let label = BackupLabel(logReplay) { survey.backups.append((disks[index].path, label)) }
             survey.hasDistinctKeys = disks.count == 1 && logReplay.notes[Self.distinctKeysNote] != nil
         }
         return survey

@@ -13,25 +13,31 @@ struct RestoreCommand: AsyncParsableCommand {
             The cluster may have any number of nodes and shards. If several directories have a key, the newest value \
             wins. A directory that is over a minute older than the others may bring deleted keys back. Values keep \
             their expiry times. They get new versions, above all versions in the directories, so fencing tokens keep \
-            growing. Existing keys are overwritten, unless you add --if-absent.
+            growing. Existing keys are overwritten, unless you add --if-absent. Keys that were deleted since the \
+            backup come back, so restore only what was lost, with --prefix or --database. If the cluster has keys, the \
+            command asks before it writes.
 
             The command adapts to the network's speed, and retries through pauses and failovers. After an \
-            interruption, run it again.
+            interruption, run it again with --yes.
 
             EXAMPLES
               shardkv restore /backups/monday
+              shardkv restore /backups/monday --prefix order: --if-absent --dry-run
+              shardkv restore /backups/monday --database 2 --yes
               shardkv restore /var/lib/shardkv/n1 /var/lib/shardkv/n2 --shardmap other-cluster.json
             """
     )
 
-    @Argument(help: "The directories.", completion: .directory)
-    var directories: [String]
+    @OptionGroup var source: ArchiveOptions
 
     @Flag(help: "Skip keys that already have a value.")
     var ifAbsent = false
 
-    @Flag(help: "Restore what is left of a damaged directory, or of a backup that was not finished.")
-    var allowDamage = false
+    @Flag(help: "Only count what would be restored, and what it would overwrite.")
+    var dryRun = false
+
+    @Flag(help: "Do not ask before writing into a cluster that has keys.")
+    var yes = false
 
     @OptionGroup var json: JSONOption
 
@@ -42,32 +48,103 @@ struct RestoreCommand: AsyncParsableCommand {
     private static let maxCallsInFlight = 512
     private static let maxBytesInFlight = 16 << 20
 
+    /// What happens to a record, or would happen in a dry run.
+    private enum Fate {
+        case written
+        /// Only a dry run tells this from `written`.
+        case overwrites
+        case leftOut
+    }
+
     private struct Outcome: Sendable {
-        var isSet: Bool
+        var fate: Fate
         var bytes: Int
         var time: Duration
     }
 
-    func run() async throws {
-        let archive = try RecordArchive(directories)
-        let survey = try archive.read()
-        if let fault = survey.faults.first, !allowDamage {
-            throw CommandFailure("\(fault); add --allow-damage to restore what is left")
+    /// The numbers of records, as `--json` prints them.
+    private struct Counts: Encodable {
+        var restored = 0
+        var skipped = 0
+        /// How many of the restored records replace a value. Only a dry run has it.
+        var overwritten: Int?
+
+        mutating func add(_ fate: Fate) {
+            if fate == .leftOut { skipped += 1 } else { restored += 1 }
+            if fate == .overwrites { overwritten? += 1 }
         }
-        for fault in survey.faults { StandardStream.note("warning: \(fault)") }
-        let count = try await options.withClient { client throws(CommandFailure) in
-            try await Transfer.run(transferOptions) { transfer throws(CommandFailure) in
+    }
+
+    func run() async throws {
+        let (archive, survey) = try source.open()
+        let counts = try await options.withClient { client throws(CommandFailure) in
+            if dryRun { return try await forecast(archive, survey, client) }
+            if !yes, try await hasKeys(client) { try await confirm(archive, survey, client) }
+            return try await Transfer.run(transferOptions) { transfer throws(CommandFailure) in
                 try await raiseVersions(above: survey.greatestVersion, client, transfer)
-                do throws(CommandFailure) { return try await set(archive.batches(survey), client, transfer) } catch {
+                do throws(CommandFailure) {
+                    return try await restore(archive.batches(survey), isDryRun: false, client, transfer)
+                } catch {
                     throw CommandFailure(
-                        "\(error.message); the restore is unfinished: see shardkv status, and run it again"
+                        "\(error.message); the restore is unfinished: see shardkv status, and run it again with --yes"
                     )
                 }
             }
         }
+        try json.print(counts, or: summary(counts) + "\n")
+    }
+
+    private func summary(_ counts: Counts) -> String {
         let reason = ifAbsent ? "they have expired, or have a value" : "they have expired"
-        let left = count.left > 0 ? ", \(count.left) left out: \(reason)" : ""
-        try json.print(["restored": count.set, "skipped": count.left], or: "\(count.set) records restored\(left)\n")
+        let left = counts.skipped > 0 ? ", \(counts.skipped) left out: \(reason)" : ""
+        guard let overwritten = counts.overwritten else { return "\(counts.restored) records restored\(left)" }
+        let parts = "\(counts.restored - overwritten) missing, \(overwritten) overwritten"
+        return "\(counts.restored) records would be restored (\(parts))\(left)"
+    }
+
+    private func forecast(
+        _ archive: RecordArchive,
+        _ survey: RecordArchive.Survey,
+        _ client: ShardKVClient
+    ) async throws(CommandFailure) -> Counts {
+        try await Transfer.run(transferOptions) { transfer throws(CommandFailure) in
+            try await restore(archive.batches(survey), isDryRun: true, client, transfer)
+        }
+    }
+
+    /// Whether the cluster has any key. Throws if the token may not look.
+    private func hasKeys(_ client: ShardKVClient) async throws(CommandFailure) -> Bool {
+        try await Transfer.run(transferOptions) { transfer throws(CommandFailure) in
+            try await transfer.persist { _ throws(CommandFailure) in
+                do throws(ShardKVError) {
+                    var keys = try KeyValueAccess(client, options).keys(withPrefix: []).makeAsyncIterator()
+                    return try await keys.next(isolation: #isolation) != nil
+                } catch  where error.code == .permissionDenied {
+                    throw CommandFailure(
+                        "nothing was changed: this token cannot see whether the cluster has keys; add --yes"
+                    )
+                } catch { throw CommandFailure(error) }
+            }
+        }
+    }
+
+    /// Shows the counts of a dry run at a terminal, and throws unless the operator agrees.
+    private func confirm(
+        _ archive: RecordArchive,
+        _ survey: RecordArchive.Survey,
+        _ client: ShardKVClient
+    ) async throws(CommandFailure) {
+        guard StandardStream.input.isTerminal else {
+            throw CommandFailure(
+                "nothing was changed: the cluster has keys; see the counts with --dry-run, and add --yes to confirm"
+            )
+        }
+        let counts = try await forecast(archive, survey, client)
+        try StandardStream.error.write(
+            "The cluster has keys, and those that were deleted since the backup come back.\n"
+                + "\(summary(counts))\nContinue? Type yes: "
+        )
+        guard readLine()?.split(separator: " ") == ["yes"] else { throw CommandFailure("nothing was changed") }
     }
 
     private func raiseVersions(
@@ -86,11 +163,12 @@ struct RestoreCommand: AsyncParsableCommand {
         }
     }
 
-    private func set(
+    private func restore(
         _ batches: RecordArchive.Batches,
+        isDryRun: Bool,
         _ client: ShardKVClient,
         _ transfer: Transfer
-    ) async throws(CommandFailure) -> (set: Int, left: Int) {
+    ) async throws(CommandFailure) -> Counts {
         let time = await ClusterTime(client, options)
         do {
             return try await withThrowingTaskGroup(of: Outcome.self) { group in
@@ -98,11 +176,11 @@ struct RestoreCommand: AsyncParsableCommand {
                 var layouts = RedisLayoutCheck(KeyValueAccess(client, options))
                 var window = TransferWindow(mostBytes: Self.maxBytesInFlight)
                 var inFlight = (calls: 0, bytes: 0)
-                var count = (set: 0, left: 0)
+                var counts = Counts(overwritten: isDryRun ? 0 : nil)
                 func note(_ outcome: Outcome) {
                     inFlight = (inFlight.calls - 1, inFlight.bytes - outcome.bytes)
                     window.note(outcome.bytes, took: outcome.time)
-                    if outcome.isSet { count.set += 1 } else { count.left += 1 }
+                    counts.add(outcome.fate)
                 }
                 while let batch = try await batches.next() {
                     for record in batch.records {
@@ -113,49 +191,56 @@ struct RestoreCommand: AsyncParsableCommand {
                             note(outcome)
                         }
                         inFlight = (inFlight.calls + 1, inFlight.bytes + record.bytes)
-                        group.addTask { try await set(record, time, client, transfer) }
+                        group.addTask { try await restore(record, isDryRun: isDryRun, time, client, transfer) }
                     }
                     transfer.reach(batch.fraction)
                 }
                 while let outcome = try await group.next() { note(outcome) }
-                return count
+                return counts
             }
         } catch { throw error as? CommandFailure ?? CommandFailure("\(error)") }
     }
 
-    private func set(
+    private func restore(
         _ record: RecordArchive.Record,
+        isDryRun: Bool,
         _ time: ClusterTime,
         _ client: ShardKVClient,
         _ transfer: Transfer
     ) async throws(CommandFailure) -> Outcome {
         let began = ContinuousClock.now
-        let isSet = try await transfer.persist { factor throws(CommandFailure) in
+        let fate = try await transfer.persist { factor throws(CommandFailure) -> Fate in
             var options = options
             options.timeout = options.writeTimeout(valueBytes: record.value.count) * factor
             do throws(ShardKVError) {
-                return try await Self.set(record, time, KeyValueAccess(client, options), if: ifAbsent ? .absent : .none)
+                let access = KeyValueAccess(client, options)
+                // Read the time only now, because it has passed while earlier records were restored.
+                let now = time.milliseconds
+                if record.hasExpired(at: now) { return .leftOut }
+                return isDryRun ? try await predict(record, access) : try await write(record, now: now, access)
             } catch  where error.code == .invalidArgument {
-                let key = String(decoding: Quoting.quoted(Array(record.key.prefix(100))), as: UTF8.self)
+                let key = Quoting.excerpt(record.key)
                 throw CommandFailure("key \(key): \(error.message); shardkv settings shows and raises the size limits")
             } catch { throw CommandFailure(error) }
         }
         transfer.advance(records: 1, bytes: record.key.count + record.value.count)
-        return Outcome(isSet: isSet, bytes: record.bytes, time: began.duration(to: .now))
+        return Outcome(fate: fate, bytes: record.bytes, time: began.duration(to: .now))
     }
 
-    /// Writes a record with its remaining TTL. Returns false if it has expired, or if the condition did not hold.
-    private static func set(
+    /// Finds out what `write` would do with a record that has not expired.
+    private func predict(_ record: RecordArchive.Record, _ access: KeyValueAccess) async throws(ShardKVError) -> Fate {
+        guard try await access.ttl(of: record.key) != nil else { return .written }
+        return ifAbsent ? .leftOut : .overwrites
+    }
+
+    /// Writes a record that has not expired, with its remaining TTL.
+    private func write(
         _ record: RecordArchive.Record,
-        _ time: ClusterTime,
-        _ access: KeyValueAccess,
-        if condition: WriteOptions.Condition
-    ) async throws(ShardKVError) -> Bool {
-        // Compute the TTL only now, because time has passed while earlier records were restored.
-        let now = time.milliseconds
-        if record.deadline > 0, record.deadline <= now { return false }
-        let left = min(record.deadline - min(record.deadline, now), UInt64(Int64.max))
-        let ttl = record.deadline == 0 ? nil : Duration.milliseconds(left)
-        return try await access.set(record.key, record.value, ttl: ttl, if: condition) != nil
+        now: UInt64,
+        _ access: KeyValueAccess
+    ) async throws(ShardKVError) -> Fate {
+        let ttl = record.deadline == 0 ? nil : Duration.milliseconds(min(record.deadline - now, UInt64(Int64.max)))
+        let version = try await access.set(record.key, record.value, ttl: ttl, if: ifAbsent ? .absent : .none)
+        return version == nil ? .leftOut : .written
     }
 }

@@ -60,7 +60,8 @@ struct KeyDocument: Encodable {
         }
     }
 
-    private static func textOrBase64(_ bytes: [UInt8]?) -> (String?, String?) {
+    /// Returns the bytes as text if they are UTF-8, and otherwise in Base64.
+    static func textOrBase64(_ bytes: [UInt8]?) -> (String?, String?) {
         guard let bytes else { return (nil, nil) }
         let text = String(validating: bytes, as: UTF8.self)
         return (text, text == nil ? Data(bytes).base64EncodedString() : nil)

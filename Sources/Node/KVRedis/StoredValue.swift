@@ -9,7 +9,7 @@ package enum ValueType: UInt8, Sendable {
     private static var magic: UInt32 { UInt32(0xFF52_4453).bigEndian }
 
     /// Splits a stored value into its type and its content. A value without a valid header is a string.
-    static func split(_ value: Bytes) -> (type: ValueType, content: Bytes) {
+    package static func split(_ value: Bytes) -> (type: ValueType, content: Bytes) {
         guard value.count >= headerBytes, hasMagic(value), let type = ValueType(rawValue: value[4]) else {
             return (.string, value)
         }

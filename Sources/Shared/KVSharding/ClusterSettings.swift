@@ -29,6 +29,9 @@ package struct ClusterSettings: Sendable, Hashable {
     package private(set) var storedLimits: Limits
     /// The capacity that each node reported at its last start, ordered by node name.
     package private(set) var nodes: [NodeCapacity] = []
+    /// When the last good backup began, in milliseconds since 1970. It is kept here because every node follows this
+    /// value.
+    package private(set) var lastBackupMilliseconds: UInt64?
     package var unknownFields = UnknownFields()
 
     package init(durability: Durability, limits: Limits = Limits()) {
@@ -44,6 +47,7 @@ package struct ClusterSettings: Sendable, Hashable {
         next.limits.maxValueBytes = change.maxValueBytes ?? limits.maxValueBytes
         next.storedLimits.maxKeyBytes = max(storedLimits.maxKeyBytes, next.limits.maxKeyBytes)
         next.storedLimits.maxValueBytes = max(storedLimits.maxValueBytes, next.limits.maxValueBytes)
+        next.lastBackupMilliseconds = change.lastBackupMilliseconds ?? lastBackupMilliseconds
         return next
     }
 
@@ -99,6 +103,8 @@ package struct SettingsChange: Sendable, Hashable {
     package var durability: ClusterSettings.Durability?
     package var maxKeyBytes: Int?
     package var maxValueBytes: Int?
+    /// Set only by `shardkv backup`, which has no other change.
+    package var lastBackupMilliseconds: UInt64?
     package var unknownFields = UnknownFields()
 
     package init(durability: ClusterSettings.Durability? = nil, maxKeyBytes: Int? = nil, maxValueBytes: Int? = nil) {
@@ -152,6 +158,7 @@ extension ClusterSettings: RegistryValue {
             maxValueBytes: fields.take("storedValueBytes")
         )
         nodes = try fields.take("nodes")
+        lastBackupMilliseconds = try fields.takeIfPresent("lastBackupMilliseconds")
         if let fault { throw RegistryValueError(fault) }
         guard max(storedLimits.maxKeyBytes, storedLimits.maxValueBytes) <= Limits.largestPayloadBytes else {
             throw RegistryValueError("a stored size exceeds the largest request")
@@ -165,6 +172,7 @@ extension ClusterSettings: RegistryValue {
         fields.put("storedKeyBytes", storedLimits.maxKeyBytes)
         fields.put("storedValueBytes", storedLimits.maxValueBytes)
         fields.put("nodes", nodes)
+        fields.put("lastBackupMilliseconds", lastBackupMilliseconds)
     }
 }
 

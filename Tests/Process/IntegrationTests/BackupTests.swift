@@ -41,9 +41,87 @@ extension ProcessTests {
 
             // What was deleted by mistake comes back, what is there can stay.
             _ = try await target.shell(["delete key1", "set key2 other"])
-            let absent = try await target.run("restore", backup, "--if-absent")
+            let absent = try await target.run("restore", backup, "--if-absent", "--yes")
             #expect(absent.exitCode == 0, "\(absent)")
             #expect(try await target.shell(["get key1", "get key2"]) == ["value1", "other"])
+        }
+
+        /// An application deletes its orders by mistake. Since the backup a user has logged out, and a code was used.
+        @Test func aRestoreAsksAndBringsBackOnlyItsPrefixes() async throws {
+            let cluster = try await Cluster.own()
+            let keys = ["order:1", "order:2", "order:3", "invoice:1", "orders", "session:eve", "code:4711"]
+            _ = try await cluster.shell(keys.map { "set \($0) old 3600000" })
+            let backup = cluster.directory.appendingPathComponent("backup").path
+            try #require(try await cluster.run("backup", backup).exitCode == 0)
+            _ = try await cluster.shell(keys.map { "delete \($0)" } + ["set order:3 new"])
+            func values() async throws -> String {
+                try await cluster.shell(keys.map { "get \($0)" }).joined(separator: " ")
+            }
+            let restore = ["restore", backup, "--prefix", "order:", "--prefix", "invoice:"]
+
+            let dry = try await cluster.command(restore + ["--dry-run"]).finish()
+            #expect(dry.text == "4 records would be restored (3 missing, 1 overwritten)\n", "\(dry)")
+            #expect(dry.errors.contains(/backup of cluster \S+, taken \d{4}-/), "\(dry)")
+            let careful = try await cluster.command(restore + ["--dry-run", "--if-absent", "--json"]).finish()
+            #expect(careful.text == #"{"overwritten":0,"restored":3,"skipped":1}"# + "\n", "\(careful)")
+            let script = try await cluster.command(restore).finish()
+            #expect(script.exitCode == 2 && script.errors.contains("add --yes"), "\(script)")
+            let typo = try await cluster.run("restore", backup, "--prefix", "oder:", "--yes")
+            #expect(typo.exitCode == 1 && typo.errors.contains("no key matches"), "\(typo)")
+
+            for (answer, exitCode) in [("no", Int32(2)), ("yes", 0)] {
+                #expect(try await values() == "(nil) (nil) new (nil) (nil) (nil) (nil)")
+                let terminal = try Terminal(restore + ["--if-absent"], environment: cluster.clientEnvironment)
+                try await terminal.shows("Type yes: ")
+                #expect(terminal.text.contains("3 records would be restored"))
+                try terminal.type(answer + "\n")
+                #expect(try await terminal.end().exitCode == exitCode)
+            }
+            #expect(try await values() == "old old new old (nil) (nil) (nil)")
+        }
+
+        @Test func aSeriesKeepsItsNewestBackupsAndStatusKnowsTheLastGoodOne() async throws {
+            let port = try freePorts(1)[0]
+            let cluster = try await Cluster.own(.adminPorts(["n1": port]))
+            try await cluster.set("k", "v")
+            let series = cluster.directory.appending(path: "it's a series").path
+            let copies = cluster.directory.appending(path: "copies").path
+            func names(in path: String) throws -> [String] {
+                try FileManager.default.contentsOfDirectory(atPath: path).sorted()
+            }
+
+            let remote = try await cluster.run("backup", "s3://bucket/monday")
+            #expect(remote.exitCode == 2 && remote.errors.contains("--copy"), "\(remote)")
+            // A backup of another cluster, a stranger's folder, and the remains of an interrupted run.
+            let (foreign, other) = ("2001-01-01T00-00-00Z", try await Cluster.own(.nodes(1), .shards(1)))
+            try #require(try await other.run("backup", "\(series)/\(foreign)").exitCode == 0)
+            try #require(try await other.run("backup", "\(series)/unfinished").exitCode == 0)
+            #expect(mkdir("\(series)/notes", 0o700) == 0 && mkdir(copies, 0o700) == 0)
+
+            let uncopied = try await cluster.run("backup", series, "--keep", "2", "--copy", "exit 7")
+            #expect(uncopied.exitCode == 2 && uncopied.errors.contains("exited with code 7"), "\(uncopied)")
+            #expect(try await cluster.run("backup", series, "--keep", "2", "--stale").exitCode == 0)
+            #expect(try await cluster.run("status").text.contains("last backup: none recorded\n"))
+            for _ in 0..<2 {
+                let copy = #"cp -r "$BACKUP" '\#(copies)'/"$BACKUP_NAME""#
+                let made = try await cluster.run("backup", series, "--keep", "2", "--copy", copy)
+                #expect(made.exitCode == 0 && !made.errors.contains("warning"), "\(made)")
+            }
+            let copied = try names(in: copies)
+            try #require(copied.count == 2)
+            #expect(try names(in: series) == [foreign] + copied + ["notes"])
+            #expect(try await cluster.run("restore", series).errors.contains("such as \(series)/\(copied[1])"))
+
+            let check = try await shardkv("log", "check", "\(copies)/\(copied[1])", "--json")
+            let time = try #require(check.text.firstMatch(of: /"taken_at_ms":(\d+)/)?.1, "\(check)")
+            try await eventually("the status has the newest backup") {
+                try await cluster.status().contains("\"last_backup_at_ms\":\(time),")
+            }
+            #expect(try await cluster.run("status").text.contains(/last backup: [-\d]+ [:\d]+ UTC, \d+ \w+ ago\n/))
+            try await eventually("the metric has it") {
+                let metrics = await http("GET /metrics", port: port) ?? ""
+                return metrics.contains("\nshardkv_last_backup_timestamp_seconds \(time.dropLast(3))\n")
+            }
         }
 
         /// With such a clock the command would refuse the certificates.
@@ -53,7 +131,7 @@ extension ProcessTests {
             let backup = cluster.directory.appendingPathComponent("backup").path
             for (command, error) in [("backup", -7_200_000), ("restore", 7_200_000)] {
                 let library = try await cluster.clockLibrary(aheadMilliseconds: error)
-                let words = [command, backup, "--url", cluster.url]
+                let words = [command, backup, "--url", cluster.url] + (command == "restore" ? ["--yes"] : [])
                 let ended = try await RunningProcess(words, environment: ["LD_PRELOAD": library]).finish()
                 #expect(ended.text.hasPrefix("1 records"), "\(ended)")
             }
@@ -75,7 +153,7 @@ extension ProcessTests {
 
             let target = try await Cluster.own(.nodes(1), .shards(3), .noTLS)
             try #require(try setVersion(of: "other", in: target) < old)
-            try #require(try await target.run("restore", backup).exitCode == 0)
+            try #require(try await target.run("restore", backup, "--yes").exitCode == 0)
             for key in ["lock"] + (0..<20).map({ "key\($0)" }) { #expect(try setVersion(of: key, in: target) > old) }
         }
 
@@ -151,7 +229,7 @@ extension ProcessTests {
                     return bytes
                 }
             }
-            let restored = try await cluster.run("restore", backup, "--timeout", "1s")
+            let restored = try await cluster.run("restore", backup, "--timeout", "1s", "--yes")
             #expect(restored.text == "40 records restored\n", "\(restored)")
         }
     }

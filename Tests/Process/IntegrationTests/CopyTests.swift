@@ -38,7 +38,7 @@ extension ProcessTests {
             try cluster.start("n1")
             try await eventually("n1 tells") { try await cluster.status().contains("n1 has set aside records") }
             _ = try await stopFirst()
-            let restored = try await cluster.run("restore", path)
+            let restored = try await cluster.run("restore", path, "--yes")
             #expect(restored.text.hasPrefix("1 record"), "\(restored)")
             #expect(try await cluster.shell(["get a"]) == ["1"])
         }

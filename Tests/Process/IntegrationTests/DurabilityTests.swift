@@ -167,7 +167,7 @@ extension ProcessTests {
             try await cluster.stopAll(SIGTERM)
             try cluster.start("n2")
             try await eventually("n2 serves") { try await cluster.get("k").text == "v" }
-            let restored = try await cluster.run("restore", cluster.dataPath("n1"))
+            let restored = try await cluster.run("restore", cluster.dataPath("n1"), "--yes")
             #expect(restored.text == "0 records restored\n", "\(restored)")
         }
 

@@ -68,7 +68,7 @@ extension ProcessTests {
             try await run("set color green --replicate")
             try await run("backup \(backup)", prints: "2 records")
             try await run("delete color")
-            try await run("restore \(backup)", prints: "2 records")
+            try await run("restore \(backup) --yes", prints: "2 records")
             try await run("get color --node n2", prints: "green")
             try await run("get color --node n1", exitCode: 2, prints: "only n1 itself")
             try await run("contents 1 --node n1", exitCode: 2, prints: "only through another node")

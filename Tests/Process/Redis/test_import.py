@@ -5,8 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 
 import redis
-from harness import ROOT, Cluster, Process, eventually, free_port
-from servers import connect, real_redis, redis_program
+from harness import ROOT, Cluster, Process, eventually, free_port, real_redis, redis_program
+from servers import connect
 
 
 def write(old: redis.Redis, prefix: str) -> None:

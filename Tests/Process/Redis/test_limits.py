@@ -76,7 +76,7 @@ def test_a_restore_hides_no_keys(small: Cluster, tmp_path: Path) -> None:
         client.flushdb()
     small.run("redis", "shard", 4)
     with pytest.raises(HarnessError, match="database 4 is sharded in the cluster"):
-        small.run("restore", tmp_path / "backup")
+        small.run("restore", tmp_path / "backup", "--yes")
 
 
 def test_a_long_word_is_not_normalized(small: Cluster) -> None:

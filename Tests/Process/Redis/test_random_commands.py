@@ -15,9 +15,8 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 import pytest
-from harness import Cluster
+from harness import Cluster, real_redis
 from random_commands import Command, Generator
-from servers import real_redis
 from wire import Wire, encode
 
 COUNT = int(os.environ.get("SHARDKV_RANDOM_COMMANDS", "20000"))

@@ -12,8 +12,8 @@ from typing import Any
 
 import pytest
 import redis
-from harness import Cluster, eventually
-from servers import connect, real_redis
+from harness import Cluster, eventually, real_redis
+from servers import connect
 
 ORDINARY = r"""
 return {1, 2.9, -2.9, 'text', true, false, {KEYS[1], {ARGV[2]}}, nil, 'unreached'}

@@ -12,6 +12,7 @@ from .machines import Machine
 from .network import Network
 from .processes import Process, eventually, flags, free_port, reserved_port
 from .programs import ROOT, TOOLS, HarnessError, call, etcd_program, fetch, install, server_program
+from .valkey import export_into_redis, real_redis, redis_program
 
 __all__ = [
     "ROOT",
@@ -28,6 +29,7 @@ __all__ = [
     "call",
     "etcd_program",
     "eventually",
+    "export_into_redis",
     "fetch",
     "flags",
     "flip_bits",
@@ -36,6 +38,8 @@ __all__ = [
     "install",
     "make_certificates",
     "preload",
+    "real_redis",
+    "redis_program",
     "reserved_port",
     "server_program",
 ]

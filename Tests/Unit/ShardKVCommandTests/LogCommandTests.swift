@@ -21,7 +21,7 @@ import Testing
             }
             try log.close()
         }
-        let report = try LogCommand.Check.read(path)
+        let report = try LogCommand.Check.read(path).report
         let text = report.text.split(separator: "\n")
         #expect(text[0] == "FILE   RECORDS  TOMBSTONES  BYTES")
         #expect(text[1].hasSuffix("3        1           4176"))

@@ -575,10 +575,14 @@ struct  Kv__Settings
    * Of two answers, the one with the greater revision is newer.
    */
   uint64_t revision;
+  /*
+   * When the last good backup began, in milliseconds since 1970, or 0 if none was recorded.
+   */
+  uint64_t last_backup_ms;
 };
 #define KV__SETTINGS__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__settings__descriptor) \
-    , KV__DURABILITY__DURABILITY_UNSPECIFIED, 0, 0, 0 }
+    , KV__DURABILITY__DURABILITY_UNSPECIFIED, 0, 0, 0, 0 }
 
 
 /*
@@ -592,10 +596,14 @@ struct  Kv__ChangeSettingsRequest
   Kv__Durability durability;
   uint32_t max_key_bytes;
   uint32_t max_value_bytes;
+  /*
+   * Records a good backup that began at this time, in milliseconds since 1970.
+   */
+  uint64_t last_backup_ms;
 };
 #define KV__CHANGE_SETTINGS_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__change_settings_request__descriptor) \
-    , KV__DURABILITY__DURABILITY_UNSPECIFIED, 0, 0 }
+    , KV__DURABILITY__DURABILITY_UNSPECIFIED, 0, 0, 0 }
 
 
 /*

@@ -135,11 +135,13 @@ struct StatusReport {
         return screen.fit(lines, rows: Self.detailRows, noun: "lines") { ranks[$0] }
     }
 
-    /// The settings, the memory of the fullest node, and the registry.
+    /// The settings, the last backup, the memory of the fullest node, and the registry.
     private var facts: [String] {
         var lines: [String] = []
         if let settings = status.settings {
             lines.append(settings.rows.map { $0.joined(separator: " ") }.joined(separator: ", "))
+            let backup = status.lastBackupMilliseconds.map { CalendarTime(milliseconds: $0).withAge() }
+            lines.append("last backup: \(backup ?? "none recorded")")
         }
         let limited = status.statuses.filter { $0.memoryBudgetBytes > 0 }
         if let fullest = limited.max(by: { Self.share($0) < Self.share($1) }) {

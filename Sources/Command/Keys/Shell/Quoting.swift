@@ -1,6 +1,9 @@
 /// Formats keys and values for the shell. Bytes are printed bare if that is unambiguous, and otherwise in double quotes
 /// with the escapes `\n`, `\"`, `\\` and `\xNN` (two hexadecimal digits).
 enum Quoting {
+    /// The beginning of a key, quoted for an error message.
+    static func excerpt(_ key: [UInt8]) -> String { String(decoding: quoted(Array(key.prefix(100))), as: UTF8.self) }
+
     /// Formats a value as a reply. It is quoted if it has special characters, or looks like `OK`, `(nil)` or an error.
     static func reply(_ bytes: [UInt8]?) -> [UInt8] {
         guard let bytes else { return Array("(nil)".utf8) }

@@ -96,6 +96,11 @@ extension NodeReading {
         text.add("shardkv_durability", "1 = the cluster's durability level.", by: "level", levels)
         text.add("shardkv_key_limit_bytes", "The longest key of a new write.", Double(settings.maxKeyBytes))
         text.add("shardkv_value_limit_bytes", "The largest value of a new write.", Double(settings.maxValueBytes))
+        text.add(
+            "shardkv_last_backup_timestamp_seconds",
+            "When the cluster's last good backup began; 0 = none was recorded.",
+            Double(settings.lastBackupMilliseconds / 1000)
+        )
     }
 
     private func addCertificates(to text: inout MetricsText) {

@@ -3302,17 +3302,21 @@ package struct SettingsReport: GeneratedMessage, Hashable {
     package var maxValueBytes: Int
     /// Of two answers, the one with the greater revision is newer.
     package var revision: UInt64
+    /// When the last good backup began, in milliseconds since 1970, or 0 if none was recorded.
+    package var lastBackupMilliseconds: UInt64
 
     package init(
         durability: DurabilityLevel = .sameLevel,
         maxKeyBytes: Int = 0,
         maxValueBytes: Int = 0,
-        revision: UInt64 = 0
+        revision: UInt64 = 0,
+        lastBackupMilliseconds: UInt64 = 0
     ) {
         self.durability = durability
         self.maxKeyBytes = maxKeyBytes
         self.maxValueBytes = maxValueBytes
         self.revision = revision
+        self.lastBackupMilliseconds = lastBackupMilliseconds
     }
 
     package init(_ message: Kv__Settings) {
@@ -3320,10 +3324,11 @@ package struct SettingsReport: GeneratedMessage, Hashable {
         self.maxKeyBytes = Int(clamping: message.max_key_bytes)
         self.maxValueBytes = Int(clamping: message.max_value_bytes)
         self.revision = message.revision
+        self.lastBackupMilliseconds = message.last_backup_ms
     }
 
     package var maxEncodedBytes: Int {
-        28
+        38
     }
 
     @inline(__always)
@@ -3342,6 +3347,7 @@ package struct SettingsReport: GeneratedMessage, Hashable {
         message.max_key_bytes = UInt32(clamping: self.maxKeyBytes)
         message.max_value_bytes = UInt32(clamping: self.maxValueBytes)
         message.revision = self.revision
+        message.last_backup_ms = self.lastBackupMilliseconds
         return message
     }
 }
@@ -3353,25 +3359,30 @@ package struct ChangeSettingsRequest: GeneratedMessage, Hashable {
     package var durability: DurabilityLevel
     package var maxKeyBytes: Int
     package var maxValueBytes: Int
+    /// Records a good backup that began at this time, in milliseconds since 1970.
+    package var lastBackupMilliseconds: UInt64
 
     package init(
         durability: DurabilityLevel = .sameLevel,
         maxKeyBytes: Int = 0,
-        maxValueBytes: Int = 0
+        maxValueBytes: Int = 0,
+        lastBackupMilliseconds: UInt64 = 0
     ) {
         self.durability = durability
         self.maxKeyBytes = maxKeyBytes
         self.maxValueBytes = maxValueBytes
+        self.lastBackupMilliseconds = lastBackupMilliseconds
     }
 
     package init(_ message: Kv__ChangeSettingsRequest) {
         self.durability = DurabilityLevel(message.durability)
         self.maxKeyBytes = Int(clamping: message.max_key_bytes)
         self.maxValueBytes = Int(clamping: message.max_value_bytes)
+        self.lastBackupMilliseconds = message.last_backup_ms
     }
 
     package var maxEncodedBytes: Int {
-        18
+        28
     }
 
     @inline(__always)
@@ -3389,6 +3400,7 @@ package struct ChangeSettingsRequest: GeneratedMessage, Hashable {
         message.durability = Kv__Durability(UInt32(self.durability.rawValue))
         message.max_key_bytes = UInt32(clamping: self.maxKeyBytes)
         message.max_value_bytes = UInt32(clamping: self.maxValueBytes)
+        message.last_backup_ms = self.lastBackupMilliseconds
         return message
     }
 }

@@ -1,0 +1,183 @@
+import ArgumentParser
+import KVRedis
+import KVStatus
+import KVWire
+
+struct ExportCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "export",
+        abstract: "Print the keys of a backup as JSON lines, or as commands for Redis.",
+        discussion: """
+            Needs no cluster. It reads the same directories as shardkv restore, and leaves out values that have \
+            expired by this host's clock. The others keep their expiry times.
+
+            EXAMPLES
+              shardkv export /backups/monday --prefix session: >sessions.jsonl
+              shardkv export /backups/monday --format redis | redis-cli --pipe
+            """
+    )
+
+    enum Format: String, CaseIterable, ExpressibleByArgument {
+        case json, redis
+    }
+
+    @OptionGroup var source: ArchiveOptions
+
+    @Option(help: "One JSON object a line, or commands for redis-cli --pipe.")
+    var format = Format.json
+
+    @Option(help: ArgumentHelp("With --format redis: the database that gets the native keys.", valueName: "number"))
+    var nativeDatabase = 0
+
+    func validate() throws {
+        if nativeDatabase < 0 { throw ValidationError("--native-database must be 0 or more") }
+    }
+
+    func run() async throws {
+        let (archive, survey) = try source.open()
+        let mayCollide = survey.selectedDatabases.isSuperset(of: [nil, nativeDatabase])
+        var writer: any ExportWriter =
+            format == .json ? JSONExport() : RedisExport(nativeDatabase: nativeDatabase, mayCollide: mayCollide)
+        let (output, now) = (OutputBuffer(), CalendarTime.now.milliseconds)
+        var (batches, exported, expired) = (archive.batches(survey), 0, 0)
+        while let batch = try await batches.next() {
+            for record in batch.records {
+                guard case .key(let key) = RecordRole(ofRecord: record.key) else { continue }
+                guard !record.hasExpired(at: now) else {
+                    expired += 1
+                    continue
+                }
+                let expiry = record.deadline == 0 ? nil : Expiry(at: record.deadline, left: record.deadline - now)
+                try record.value.withUnsafeBytes {
+                    try writer.write(key, UserValue(of: key, stored: $0), expiry, to: output)
+                }
+                exported += 1
+            }
+            try StandardStream.output.write(Array(output.bytes))
+            output.clear()
+        }
+        StandardStream.note(
+            "\(exported) keys exported" + (expired > 0 ? ", \(expired) left out: they have expired" : "")
+        )
+    }
+}
+
+/// When a value expires, in milliseconds: since 1970, and from the start of the export.
+private struct Expiry {
+    let at: UInt64
+    let left: UInt64
+}
+
+/// One format of `shardkv export`.
+private protocol ExportWriter {
+    mutating func write(_ key: UserKey, _ value: UserValue, _ expiry: Expiry?, to output: OutputBuffer)
+        throws(CommandFailure)
+}
+
+/// Writes a JSON object for each key. docs/durability.md lists the fields.
+private struct JSONExport: ExportWriter {
+    private struct Item: Encodable {
+        var field: String?
+        var fieldBase64: String?
+        var value: String?
+        var valueBase64: String?
+        /// A string, because JSON has no number for infinity.
+        var score: String?
+
+        init(_ item: StoredCollection.Item, of type: ValueType) {
+            if type == .hash { (field, fieldBase64) = KeyDocument.textOrBase64(Array(item.name)) }
+            (value, valueBase64) = KeyDocument.textOrBase64(Array(type == .hash ? item.value : item.name))
+            if type == .zset { score = item.score.redisText }
+        }
+    }
+
+    private struct Line: Encodable {
+        var database: Int?
+        var key: String?
+        var keyBase64: String?
+        var type = "\(ValueType.string)"
+        var value: String?
+        var valueBase64: String?
+        var items: [Item]?
+        var expiresAtMs: UInt64?
+        var ttlMs: UInt64?
+    }
+
+    func write(_ key: UserKey, _ value: UserValue, _ expiry: Expiry?, to output: OutputBuffer) {
+        var line = Line(database: key.database, expiresAtMs: expiry?.at, ttlMs: expiry?.left)
+        (line.key, line.keyBase64) = KeyDocument.textOrBase64(key.name)
+        switch value {
+        case .string(let bytes):
+            (line.value, line.valueBase64) = KeyDocument.textOrBase64(Array(bytes))
+        case .collection(let collection):
+            line.type = "\(collection.type)"
+            line.items = collection.items.map { Item($0, of: collection.type) }
+        }
+        line.jsonLine.withUnsafeBytes(output.append)
+    }
+}
+
+/// Writes commands in the Redis protocol that replace each key. They need Redis 6.2 or later, or Valkey.
+private struct RedisExport: ExportWriter {
+    private static let itemsPerCommand = 1000
+
+    private let nativeDatabase: Int
+    /// The names so far in `nativeDatabase`. It is nil unless both native keys and Redis keys go there.
+    private var names: Set<KeyDigest>?
+    private var selectedDatabase: Int?
+
+    init(nativeDatabase: Int, mayCollide: Bool) {
+        self.nativeDatabase = nativeDatabase
+        names = mayCollide ? [] : nil
+    }
+
+    mutating func write(_ key: UserKey, _ value: UserValue, _ expiry: Expiry?, to output: OutputBuffer)
+        throws(CommandFailure)
+    {
+        // A command has the same encoding as a reply that is an array of bulk strings.
+        let writer = ReplyWriter(output, resp3: false)
+        func command(_ name: String, _ arguments: [[UInt8]]) {
+            writer.array(1 + arguments.count)
+            writer.bulk(name)
+            for argument in arguments { writer.bulk(argument) }
+        }
+        let database = key.database ?? nativeDatabase
+        if database == nativeDatabase { try requireUnique(key.name) }
+        if exchange(&selectedDatabase, with: database) != database { command("SELECT", [Array("\(database)".utf8)]) }
+        let time = expiry.map { Array("\($0.at)".utf8) }
+        switch value {
+        case .string(let bytes):
+            command("SET", [key.name, Array(bytes)] + (time.map { [Array("PXAT".utf8), $0] } ?? []))
+        case .collection(let collection):
+            command("DEL", [key.name])
+            for first in stride(from: 0, to: collection.items.count, by: Self.itemsPerCommand) {
+                let (name, arguments) = Self.insertion(
+                    of: collection.items[first...].prefix(Self.itemsPerCommand),
+                    collection.type
+                )
+                command(name, [key.name] + arguments)
+            }
+            if let time { command("PEXPIREAT", [key.name, time]) }
+        }
+    }
+
+    /// The command that adds items to a collection, with its arguments after the key.
+    private static func insertion(of items: ArraySlice<StoredCollection.Item>, _ type: ValueType) -> (String, [[UInt8]])
+    {
+        switch type {
+        case .hash: ("HSET", items.flatMap { [Array($0.name), Array($0.value)] })
+        case .set: ("SADD", items.map { Array($0.name) })
+        case .list: ("RPUSH", items.map { Array($0.name) })
+        case .zset: ("ZADD", items.flatMap { [Array($0.score.redisText.utf8), Array($0.name)] })
+        case .string: preconditionFailure("a string is not a collection")
+        }
+    }
+
+    private mutating func requireUnique(_ name: [UInt8]) throws(CommandFailure) {
+        guard names?.insert(name.withUnsafeBytes(KeyDigest.init)).inserted == false else { return }
+        throw CommandFailure(
+            "the export is unfinished: \(Quoting.excerpt(name)) is both a native key and a key of "
+                + "database \(nativeDatabase); give the native keys another one with --native-database"
+        )
+    }
+}

@@ -1,0 +1,100 @@
+import KVRedis
+import KVWire
+
+/// One key as its user knows it: a native key, or a key of a Redis database. `restore` selects by it, and `export`
+/// writes it, so this file is all that they know about how keys are stored as records.
+struct UserKey: Hashable {
+    /// The Redis database, or nil for a native key.
+    var database: Int?
+    var name: [UInt8]
+
+    /// The name by which tokens and `--prefix` know the key. For the Redis key `K` of database 3 it is `{db3}:K`,
+    /// whether or not that database is sharded.
+    var qualifiedName: [UInt8] { (database.map { RecordSpace.key.prefix(in: RedisPartition(whole: $0)) } ?? []) + name }
+}
+
+/// What a record is to the user.
+enum RecordRole {
+    /// The record holds this key's value.
+    case key(UserKey)
+    /// The record says that a Redis database is sharded. Without it, that database's keys are out of reach.
+    case layout(database: Int)
+    /// A cached Lua script.
+    case script(database: Int)
+    /// A published message.
+    case message
+
+    init(ofRecord key: some Collection<UInt8>) {
+        if let partition = Self.partition(ofRecord: key) {
+            let database = partition.database
+            let starts = { (space: RecordSpace) in key.starts(with: space.prefix(in: partition)) }
+            if starts(.key) {
+                let name = key.dropFirst(RecordSpace.key.prefix(in: partition).count)
+                self = .key(UserKey(database: database, name: Array(name)))
+                return
+            }
+            let others: [(space: RecordSpace, role: RecordRole)] = [
+                (.layout, .layout(database: database)), (.script, .script(database: database)), (.message, .message),
+            ]
+            if let other = others.first(where: { starts($0.space) }) {
+                self = other.role
+                return
+            }
+        }
+        self = .key(UserKey(name: Array(key)))
+    }
+
+    /// The partition that a hash tag such as `{db3}` or `{db3.1207}` at the start of the key would name.
+    private static func partition(ofRecord key: some Collection<UInt8>) -> RedisPartition? {
+        guard key.starts(with: "{db".utf8) else { return nil }
+        let tag = key.dropFirst(3).prefix(8).prefix { $0 != UInt8(ascii: "}") }
+        let numbers = tag.split(separator: UInt8(ascii: ".")).compactMap { Int(String(decoding: $0, as: UTF8.self)) }
+        guard let database = numbers.first else { return nil }
+        return RedisPartition(database: database, number: numbers.count > 1 ? numbers[1] + 1 : 0)
+    }
+}
+
+/// The value of a `UserKey`. It borrows the bytes of its record.
+enum UserValue {
+    case string(Bytes)
+    case collection(StoredCollection)
+
+    /// A damaged collection, which only a native client can write, counts as a string of its stored bytes.
+    init(of key: UserKey, stored: Bytes) {
+        if key.database == nil {
+            self = .string(stored)
+        } else if let collection = StoredCollection(decoding: stored) {
+            self = .collection(collection)
+        } else {
+            let (type, content) = ValueType.split(stored)
+            self = .string(type == .string ? content : stored)
+        }
+    }
+}
+
+/// The keys that `restore` or `export` was asked for.
+struct KeySelection: Sendable {
+    /// Prefixes of qualified names. Without any, everything is selected.
+    var prefixes: [[UInt8]] = []
+
+    var isEverything: Bool { prefixes.isEmpty }
+
+    /// Whether a record holds a selected key, or is needed to use one.
+    func includes(record key: some Collection<UInt8>) -> Bool {
+        if isEverything || prefixes.contains(where: { key.starts(with: $0) }) { return true }
+        guard key.starts(with: "{db".utf8) else { return false }
+        switch RecordRole(ofRecord: key) {
+        case .key(let userKey):
+            let name = userKey.qualifiedName
+            return prefixes.contains { name.starts(with: $0) }
+        case .layout(let database):
+            return prefixes.contains {
+                $0.starts(with: "{db\(database)}:".utf8) || $0.starts(with: "{db\(database).".utf8)
+            }
+        case .script(let database):
+            return prefixes.contains(UserKey(database: database, name: []).qualifiedName)
+        case .message:
+            return false
+        }
+    }
+}

@@ -1,0 +1,123 @@
+"""`restore` and `export` with Redis databases. One backup of the shared cluster serves all tests."""
+
+from __future__ import annotations
+
+import json
+import time
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+import redis
+from harness import Cluster, HarnessError, call, export_into_redis, real_redis
+from servers import connect
+
+ORDINARY, SHARDED = 6, 9
+HOUR = 3600
+BOTH = ("--database", ORDINARY, "--database", SHARDED)
+
+
+def fill(client: redis.Redis) -> None:
+    client.set("cart:plain", "text", ex=HOUR)
+    # A string that looks like a stored hash, under a key that is not UTF-8.
+    client.set(b"cart:\xff\r\n", b"\xffRDS\x01\0")
+    client.set("empty", "")
+    client.hset("cart:hash", mapping={"a": 1, b"\xfe": b"\xfd"})
+    client.rpush("list", *(number % 700 for number in range(2500)))
+    client.sadd("set", "a", "")
+    client.zadd("zset", {"a": 0.1, "b": float("-inf"), "c": 1e300})
+    for key in ("cart:hash", "list", "zset"):
+        client.expire(key, 2 * HOUR)
+
+
+def contents(client: redis.Redis) -> dict[bytes, object]:
+    """The type, the value and the TTL in hours of each key."""
+    readers: dict[bytes, Any] = {
+        b"string": client.get,
+        b"hash": client.hgetall,
+        b"list": lambda key: client.lrange(key, 0, -1),
+        b"set": client.smembers,
+        b"zset": lambda key: client.zrange(key, 0, -1, withscores=True),
+    }
+    kinds = {key: client.type(key) for key in client.scan_iter()}
+    return {key: (kind, readers[kind](key), round(client.ttl(key) / HOUR)) for key, kind in kinds.items()}
+
+
+@pytest.fixture(scope="module")
+def backup(cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
+    cluster.run("redis", "shard", SHARDED)
+    folder = tmp_path_factory.mktemp("backup")
+    with connect(cluster, db=ORDINARY) as ordinary, connect(cluster, db=SHARDED) as sharded:
+        ordinary.flushdb()
+        for client in (ordinary, sharded):
+            fill(client)
+            client.eval("return 7", 1, "list")
+        cluster.run("set", "cart:plain", "native", "--ttl", "3h")
+        cluster.run("backup", folder)
+        yield folder
+        sharded.flushdb()
+        ordinary.flushdb()
+        cluster.run("delete", "cart:plain")
+
+
+def test_valkey_gets_equal_values_types_and_ttls(cluster: Cluster, backup: Path, tmp_path: Path) -> None:
+    with real_redis(tmp_path) as port:
+        # The second import must replace the collections, and not add to them.
+        for _ in range(2):
+            export_into_redis(backup, port, "--native-database", 15)
+        for database in (ORDINARY, SHARDED):
+            with connect(cluster, db=database) as ours, redis.Redis(port=port, db=database) as theirs:
+                assert len(contents(theirs)) == 7
+                assert contents(theirs) == contents(ours)
+        with redis.Redis(port=port, db=15) as native:
+            assert contents(native)[b"cart:plain"] == (b"string", b"native", 3)
+        with pytest.raises(HarnessError, match=f"both a native key and a key of database {ORDINARY}"):
+            export_into_redis(backup, port, "--native-database", ORDINARY)
+
+
+def test_json_lines_have_any_bytes(cluster: Cluster, backup: Path) -> None:
+    output = call(cluster.program, "export", backup, "--database", SHARDED)
+    lines = {line.pop("key", None): line for line in map(json.loads, output.splitlines())}
+    assert {line.pop("database") for line in lines.values()} == {SHARDED}
+    hours = {
+        key: (round(line.pop("ttl_ms") / 1000 / HOUR), round((line.pop("expires_at_ms") / 1000 - time.time()) / HOUR))
+        for key, line in lines.items()
+        if "ttl_ms" in line
+    }
+    assert hours == {"cart:plain": (1, 1), "cart:hash": (2, 2), "list": (2, 2), "zset": (2, 2)}
+    assert [(item["value"], float(item["score"])) for item in lines.pop("zset")["items"]] == [
+        ("b", float("-inf")),
+        ("a", 0.1),
+        ("c", 1e300),
+    ]
+    assert lines == {
+        "cart:plain": {"type": "string", "value": "text"},
+        None: {"type": "string", "key_base64": "Y2FydDr/DQo=", "value_base64": "/1JEUwEA"},
+        "empty": {"type": "string", "value": ""},
+        "cart:hash": {
+            "type": "hash",
+            "items": [{"field": "a", "value": "1"}, {"field_base64": "/g==", "value_base64": "/Q=="}],
+        },
+        "list": {"type": "list", "items": [{"value": str(number % 700)} for number in range(2500)]},
+        "set": {"type": "set", "items": [{"value": "a"}, {"value": ""}]},
+    }
+
+
+def test_a_restore_selects_databases_and_their_prefixes(cluster: Cluster, backup: Path) -> None:
+    """The target is one node without etcd. It learns from the backup which database is sharded."""
+    with (
+        Cluster(1, redis=True, etcd_members=0, policy={"shards": 4, "replicas": 1}) as target,
+        connect(target, db=ORDINARY) as ordinary,
+        connect(target, db=SHARDED) as sharded,
+        connect(cluster, db=SHARDED) as source,
+    ):
+        everything = contents(source)
+        carts = {key: value for key, value in everything.items() if key.startswith(b"cart:")}
+        with pytest.raises(HarnessError, match=r"no key matches: .* add --database"):
+            target.run("restore", backup, "--prefix", "zset")
+        target.run("restore", backup, *BOTH, "--prefix", "cart:")
+        assert contents(ordinary) == contents(sharded) == carts
+        assert target.run("keys", "cart:") == ""
+        target.run("restore", backup, "--database", SHARDED, "--yes")
+        assert (contents(ordinary), contents(sharded)) == (carts, everything)

@@ -1,0 +1,40 @@
+"""A real Valkey or Redis, to compare the Redis port with, and to import exports."""
+
+from __future__ import annotations
+
+import shlex
+import shutil
+import socket
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from .processes import Process, eventually, free_port
+from .programs import TOOLS, call, server_program
+
+
+def redis_program(name: str) -> str:
+    """Valkey's `server` or `cli` if it is on the PATH, and otherwise that of Redis."""
+    return shutil.which(f"valkey-{name}") or shutil.which(f"redis-{name}") or str(TOOLS / f"usr/bin/redis-{name}")
+
+
+@contextmanager
+def real_redis(folder: Path, *options: object) -> Iterator[int]:
+    """Runs Valkey or Redis on 127.0.0.1, and yields its port."""
+    port = free_port()
+
+    def is_listening() -> bool:
+        with socket.socket() as probe:
+            return probe.connect_ex(("127.0.0.1", port)) == 0
+
+    folder.mkdir(exist_ok=True)
+    command = [redis_program("server"), "--bind", "127.0.0.1", "--port", port, "--dir", folder, "--save", ""]
+    with Process(*command, *options, log=folder / "redis.log"):
+        eventually("Redis listens", is_listening)
+        yield port
+
+
+def export_into_redis(backup: Path, port: int, *options: object) -> None:
+    """Runs the manual's pipeline. It fails if the export does, or if Redis refuses a command."""
+    export = shlex.join(map(str, [server_program(), "export", backup, "--format", "redis", *options]))
+    call("bash", "-o", "pipefail", "-c", f"{export} | {shlex.quote(redis_program('cli'))} -p {port} --pipe")
