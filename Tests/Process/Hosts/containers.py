@@ -249,6 +249,8 @@ def try_chart(engine):
     run("kubectl", "create", "secret", "generic", "kv-tls", *(f"--from-file={certificates / file}" for file in files))
     run("helm", "lint", "--strict", CHART, "--set=insecure=true")
     run("helm", "install", "own", CHART, "--dry-run=server", "--set=insecure=true,registry=etcd://etcd:2379")
+    backups = "--set=tlsSecret=kv-tls,backups.schedule=@daily,backups.copy=true,backups.image=tools,backups.secret=s"
+    call("kubectl", "apply", "--dry-run=server", "-f", "-", given=run("helm", "template", "scheduled", CHART, backups))
     run("helm", "install", "kv", CHART, "--set=tlsSecret=kv-tls,shards=16")
 
     def all_pods():

@@ -143,6 +143,20 @@ def changes_without_restarts(site):
     assert list(map(sorted, site.processes())) == list(map(sorted, before))
 
 
+def scheduled_backups(site):
+    site.follow("Schedule backups")
+    # The hosts have no rclone, and no other site.
+    site.run(f"shardkv setup backups cluster --copy 'cp -r \"$BACKUP\" /srv/copies'; {INSTALL}")
+    host = site.hosts[1]
+    host.run("install -d -o shardkv /srv/copies; systemctl is-active shardkv-backup.timer")
+    host.run("systemctl start shardkv-backup")
+    assert "backup of cluster" in host.run("shardkv log check /srv/copies/*")
+    eventually("status has the backup", lambda: " ago" in site.run("shardkv status"))
+    site.run(f"shardkv setup backups cluster --host 10.0.0.3; {INSTALL}")
+    failure(host.run, "systemctl is-active shardkv-backup.timer")
+    site.hosts[3].run("systemctl is-active shardkv-backup.timer")
+
+
 def changes_of_hosts(site):
     site.boot(4)
     site.follow("Add a host")
@@ -189,6 +203,7 @@ def main():
         try:
             first_write(site)
             changes_without_restarts(site)
+            scheduled_backups(site)
             changes_of_hosts(site)
         except (AssertionError, HarnessError):
             for host in site.hosts.values():

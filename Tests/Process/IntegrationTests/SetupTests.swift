@@ -1,6 +1,9 @@
+import ArgumentParser
 import Foundation
 import TestCluster
 import Testing
+
+@testable import ShardKVCommand
 
 extension ProcessTests {
     /// The folder of `shardkv setup`. scripts/test-setup.sh installs one on hosts.
@@ -47,6 +50,32 @@ extension ProcessTests {
             #expect(try await setup("renew").errors.contains("put the CA's key back"))
         }
 
+        @Test func oneHostHasTheScheduleAndTheTokenOfTheBackups() async throws {
+            try await setup("create", hosts)
+            try await setup("add", "10.0.0.5=b")
+            let tokens = try await shell("cat operator/tokens").text
+            let copy = #"echo "it's $BACKUP" | cat"#
+            let words = ["setup", "backups", folder, "--every", "6h", "--host", "10.0.0.5", "--copy", copy]
+            try #require(try await RunningProcess(words).finish().exitCode == 0)
+            let token = try await shell("grep scheduled-backups operator/tokens").text
+            try await setup("backups", "--keep 3")
+            #expect(try await shell("grep scheduled-backups operator/tokens").text == token)
+            #expect(try await shell("grep OnCalendar hosts/*/backup.timer").text == "OnCalendar=*-*-* 0/6:00:00 UTC\n")
+            // The command must accept the script's arguments, and get the copy command unchanged.
+            let script = try await shell(
+                #"sed "s|exec /usr/bin/shardkv backup|printf '%s\\\n'|" hosts/n5/backup.sh | sh"#
+            )
+            let command = try BackupCommand.parse(script.text.split(separator: "\n").map(String.init))
+            #expect(command.keep == 3 && command.copyCommand == copy)
+
+            try await setup("remove", "n5")
+            #expect(try await shell("echo hosts/*/backup.token").text == "hosts/n1/backup.token\n")
+            let next = try await shell("grep scheduled-backups operator/tokens").text
+            #expect(next != token && next.split(separator: "\n").count == 1)
+            try await setup("backups", "--off")
+            #expect(try await shell("find hosts -name 'backup*'; cat operator/tokens").text == tokens)
+        }
+
         @Test func wrongInputChangesNothing() async throws {
             #expect(try await setup("renew").errors.contains("name the folder of shardkv setup create"))
             try await setup("create", hosts)
@@ -58,6 +87,7 @@ extension ProcessTests {
                 ("add", "10.0.0.9:9000=a", "without a port"), ("add", "$(reboot)=a", "neither a DNS name"),
                 ("remove", "n1", "shardkv setup replace"), ("remove", "n9", "there is no host n9"),
                 ("client", "N17 --allow read", "reserved for servers"), ("client", "web", "--allow read,write"),
+                ("backups", "--every 5h", "--every must be"), ("backups", "--host n9", "there is no host n9"),
                 ("install", "--ssh false", "n1 (10.0.0.1)"),
             ] {
                 let result = try await setup(command, words)

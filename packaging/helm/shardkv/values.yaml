@@ -40,6 +40,23 @@ clusterDomain: cluster.local
 # apply only to a new cluster: later, run shardkv settings.
 options: []
 
+backups:
+  # When to take a backup, as in cron: "0 */6 * * *". If it is empty, none is taken. With tlsSecret, that secret needs
+  # backup.token, a token that may read and administer.
+  schedule: ""
+  # How many backups stay on the claim RELEASE-backups, which needs room for one more. With a storage class that binds
+  # late, the claim is pending until the first backup, and helm --wait waits for that.
+  keep: 7
+  storage: 16Gi
+  # A shell command that copies each backup off the site: rclone copy "$BACKUP" "offsite:kv/$BACKUP_NAME"
+  copy: ""
+  # That command needs an image that has a shell and its program besides shardkv.
+  image: ""
+  # A Secret whose entries become the command's variables, such as RCLONE_CONFIG_OFFSITE_TYPE.
+  secret: ""
+  resources:
+    requests: {cpu: 100m, memory: 256Mi}
+
 # etcd://HOST:PORT,… of your own etcd. If it is empty, the chart runs three members.
 registry: ""
 etcd:

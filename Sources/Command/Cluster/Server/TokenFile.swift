@@ -53,6 +53,13 @@ struct TokenFile {
         return true
     }
 
+    /// Removes all entries of a name. Returns whether it had any.
+    mutating func revokeAll(of name: String) -> Bool {
+        let count = lines.count
+        lines.removeAll { (try? AccessList.entry($0, number: 0))?.name == name }
+        return lines.count < count
+    }
+
     /// Adds an entry for a client certificate's name. An existing entry is kept, with any restrictions that it has.
     /// - Parameter allow: the permissions. It may be nil only if the name is already listed.
     mutating func listCertificate(_ name: String, allow: Permissions?) throws(CommandFailure) {

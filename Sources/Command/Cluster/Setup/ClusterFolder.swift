@@ -69,6 +69,7 @@ final class ClusterFolder {
         let before = inventory.hosts
         try change(&inventory)
         for host in inventory.hosts { try write(host, days: days, renews: renews || !before.contains(host)) }
+        try BackupSchedule.writeFiles(of: self, before: before)
         if renews || !own.has("etcd-client.pem") {
             try CertificateAuthority("etcd-ca", in: own).issue("etcd-client", in: own, to: "operator", days: days)
         }

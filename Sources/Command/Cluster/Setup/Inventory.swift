@@ -47,6 +47,8 @@ struct Inventory: Codable, Equatable {
     var retired: [Host] = []
     /// The etcd members up to this number have started. It is 0 if the cluster is not bootstrapped yet.
     var startedMembers = 0
+    /// It is nil if no backups are scheduled.
+    var backups: BackupSchedule?
     /// The number of the newest node. Numbers are never reused, so a retired host that comes back cannot be mistaken
     /// for a new node.
     private var lastNode: Int
@@ -126,7 +128,7 @@ struct Inventory: Codable, Equatable {
     }
 
     /// - Parameter name: a host's address, or else its node's name.
-    private func index(of name: String) throws(CommandFailure) -> Int {
+    func index(of name: String) throws(CommandFailure) -> Int {
         let found = hosts.indices.filter { hosts[$0].address.rawValue == name || hosts[$0].node == name }
         if let index = found.first(where: { hosts[$0].node != name }) ?? found.first { return index }
         throw CommandFailure("there is no host \(name); there are \(hosts.map(\.label).joined(separator: ", "))")

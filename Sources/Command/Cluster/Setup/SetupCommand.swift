@@ -16,7 +16,8 @@ struct SetupCommand: ParsableCommand {
               source cluster/operator/env
             """,
         subcommands: [
-            Create.self, Install.self, Add.self, Replace.self, Remove.self, Renew.self, Client.self, Certificates.self,
+            Create.self, Install.self, Add.self, Replace.self, Remove.self, Renew.self, Client.self, Backups.self,
+            Certificates.self,
         ]
     )
 

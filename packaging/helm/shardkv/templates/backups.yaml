@@ -1,0 +1,87 @@
+{{- /* An upgrade with --reuse-values lacks the values that an earlier chart did not have. */}}
+{{- $backups := .Values.backups | default dict }}
+{{- if $backups.schedule }}
+{{- if and $backups.copy (not $backups.image) }}
+{{- fail "backups.copy needs backups.image: one with shardkv, a shell and your program (docs/containers.md)" }}
+{{- end }}
+{{- $keep := dig "keep" 7 $backups | int }}
+{{- if lt $keep 1 }}
+{{- fail "backups.keep must be 1 or more" }}
+{{- end }}
+{{- $labels := include "shardkv.labels" (list . "backup") }}
+{{- $name := .Release.Name }}
+{{- $domain := include "shardkv.domain" . }}
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata:
+  name: {{ $name }}-backups
+  labels: {{ $labels }}
+  # The backups outlive the schedule and the release.
+  annotations: {helm.sh/resource-policy: keep}
+spec:
+  accessModes: [ReadWriteOnce]
+  resources: {requests: {storage: {{ $backups.storage | default "16Gi" | quote }}}}
+  {{- with .Values.storageClass }}
+  storageClassName: {{ . | quote }}
+  {{- end }}
+---
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  name: {{ $name }}-backup
+  labels: {{ $labels }}
+spec:
+  schedule: {{ $backups.schedule | quote }}
+  concurrencyPolicy: Forbid
+  jobTemplate:
+    spec:
+      # The command retries by itself. After a failed copy, more attempts would rotate the older backups out.
+      backoffLimit: 0
+      # A copy command that hangs must not block all later backups.
+      activeDeadlineSeconds: 43200
+      template:
+        metadata:
+          labels: {{ $labels }}
+          annotations: {{ toJson (.Values.podAnnotations | default dict) }}
+        spec:
+          {{- include "shardkv.podSettings" . | nindent 10 }}
+          restartPolicy: Never
+          containers:
+            - name: backup
+              image: {{ $backups.image | default .Values.image | quote }}
+              securityContext: {{ include "shardkv.containerSecurity" . }}
+              args:
+                - backup
+                - /backups
+                - --keep={{ $keep }}
+                - --give-up-after=15m
+                - --nodes={{ range until (int .Values.nodes) }}{{ if . }},{{ end }}{{ $name }}-{{ . }}.{{ $name }}.{{ $domain }}:9000{{ end }}
+                {{- if .Values.tlsSecret }}
+                - --tls-ca=/tls/ca.pem
+                - --token-file=/tls/backup.token
+                {{- end }}
+                {{- with $backups.copy }}
+                {{- /* Kubernetes would expand $(NAME), and turns $$ into $. */}}
+                - {{ printf "--copy=%s" . | replace "$" "$$" | quote }}
+                {{- end }}
+              {{- with $backups.secret }}
+              envFrom: [{secretRef: {name: {{ . | quote }}}}]
+              {{- end }}
+              resources: {{ toJson ($backups.resources | default dict) }}
+              volumeMounts:
+                - {name: backups, mountPath: /backups}
+                - {name: tmp, mountPath: /tmp}
+                {{- if .Values.tlsSecret }}
+                - {name: tls, mountPath: /tls, readOnly: true}
+                {{- end }}
+          volumes:
+            - {name: backups, persistentVolumeClaim: {claimName: {{ $name }}-backups}}
+            - {name: tmp, emptyDir: {}}
+            {{- if .Values.tlsSecret }}
+            - name: tls
+              secret:
+                secretName: {{ .Values.tlsSecret | quote }}
+                defaultMode: 288
+                items: [{key: ca.pem, path: ca.pem}, {key: backup.token, path: backup.token}]
+            {{- end }}
+{{- end }}
