@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
 # The drill: loads the reference cluster, and puts it through crashes, power cuts, slow, damaged and lost disks, wrong
-# clocks, a rolling restart, a lost machine, an exchange of all machines and a restore, while hundreds of clients work.
-# It fails if an acknowledged write, or a value that was read, is missing.
+# clocks, a rolling restart, a lost machine, an exchange of all machines, restores and an export, while hundreds of
+# clients work. It fails if an acknowledged write, or a value that was read, is missing.
 #
 #   scripts/drill.sh [--small] [--size 2GiB] [--threads N] [--result docs/results/drill.md]
 #
-#   --small              32 MiB, 100 clients, short pauses and three steps fewer, as in CI
-#   --size SIZE          how much data is loaded first (2GiB). It needs 4 times that in memory, and 15 times on disk
+#   --small              32 MiB, 100 clients, short pauses and fewer steps, as in CI
+#   --size SIZE          how much data is loaded first (2GiB). It needs 5 times that in memory, and 15 times on disk
 #   --threads N          the event loops of each server
 #   --result PAGE        also write the report to this file
 #   --without-disks      the records are in memory only, so it only exchanges the machines, and takes a backup
@@ -29,6 +29,7 @@ cd "$root"
 install_missing cc:gcc openssl:openssl
 provide_etcd
 provide_redis_py
+provide_redis_server
 provide_server
 # A relative --result path starts at the caller's directory.
 cd "$caller"

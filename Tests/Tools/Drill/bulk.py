@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import multiprocessing
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import ProcessPoolExecutor
 from itertools import repeat
 from typing import TypeVar
@@ -25,6 +25,10 @@ class Bulk:
     def load(self, access: Access) -> int:
         """Returns the bytes of all keys and values."""
         return sum(_in_parallel(_load, access, range(self.count)))
+
+    def batches(self) -> Iterator[dict[bytes, bytes]]:
+        """All keys with their values."""
+        return (_batch(range(self.count), first) for first in range(0, self.count, BATCH_KEYS))
 
     def check(self, access: Access, first: int = 0, stride: int = 1) -> list[Violation]:
         parts = _in_parallel(_check, access, range(first, self.count, stride))

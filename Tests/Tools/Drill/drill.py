@@ -135,21 +135,21 @@ class Drill:
         The cluster must have all that was acknowledged before `as_of`, which is now by default.
         """
         access, keys = Access.to(cluster), self.ledger.keys()
-        self._note(self.ledger.check_history())
+        self.note(self.ledger.check_history())
         with Client(access.url, options=access.batch_options()) as client:
             for first in range(0, len(keys), READ_KEYS):
                 part = keys[first : first + READ_KEYS]
                 found = client.get_many(part)
-                self._note(self.ledger.check_values(found, part, read_at=monotonic(), as_of=as_of or monotonic()))
+                self.note(self.ledger.check_values(found, part, read_at=monotonic(), as_of=as_of or monotonic()))
             for bank in BANK_NAMES:
-                self._note(check_audit(audit_of(bank, client.transact([], then=read_accounts(bank)).results)))
+                self.note(check_audit(audit_of(bank, client.transact([], then=read_accounts(bank)).results)))
         sample = () if is_complete else (next(self._samples) % SAMPLE_STRIDE, SAMPLE_STRIDE)
-        self._note(self.bulk.check(access, *sample))
+        self.note(self.bulk.check(access, *sample))
         for problem in cluster.problems():
             if problem["kind"] in FATAL_PROBLEMS and problem["summary"] not in self.reported_problems:
                 self.reported_problems.append(problem["summary"])
 
-    def _note(self, violations: Iterable[Violation]) -> None:
+    def note(self, violations: Iterable[Violation]) -> None:
         for violation in violations:
             self.violations.setdefault((violation.kind, violation.key), violation)
 

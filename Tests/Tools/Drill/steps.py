@@ -13,6 +13,7 @@ from functools import partial
 from time import monotonic, sleep
 
 from access import LONG_TTL_SECONDS
+from backups import export_into_valkey, restore_a_prefix
 from drill import Drill
 from harness import Node, SimulatedDisk, eventually, fetch, flip_bits
 
@@ -209,10 +210,13 @@ UNDER_LOAD: list[Step] = [
     fail_a_disk,
     replace_a_machine,
     exchange_all_machines,
+    restore_a_prefix,
+    export_into_valkey,
     back_up,
 ]
-SMALL: list[Step] = [step for step in UNDER_LOAD if step not in (cut_power, slow_a_disk, let_a_clock_jump)]
-"""The small drill meets these three faults only as parts of other steps."""
+ONLY_IN_FULL: list[Step] = [cut_power, slow_a_disk, let_a_clock_jump, restore_a_prefix, export_into_valkey]
+"""The small drill meets the three faults as parts of other steps. Tests of their own cover the others."""
+SMALL: list[Step] = [step for step in UNDER_LOAD if step not in ONLY_IN_FULL]
 WITHOUT_DISKS: list[Step] = [exchange_all_machines, back_up]
 """These take the place of UNDER_LOAD in a cluster that keeps its records in memory only."""
 AFTERWARDS: list[Step] = [restore]
