@@ -48,6 +48,8 @@ let package = Package(
 
         // Layers 1 and 2: formats and data structures
         .module("Shared/KVCore"),
+        .target(name: "KVRevision", path: "Sources/Shared/KVRevision", plugins: ["EmbedRevision"]),
+        .plugin(name: "EmbedRevision", capability: .buildTool(), exclude: ["write-revision.sh"]),
         .module("Shared/KVWire", ["CKeyValueProto", "KVCore"]),
         .module("Shared/KVSharding", ["KVCore"]),
         .module("Shared/KVSecurity", ["COpenSSL", "KVCore"]),
@@ -83,7 +85,7 @@ let package = Package(
         ),
         .program(
             "ShardKVCommand",
-            ["CEdit", "CSubreaper", "ShardKV", "ShardKVServer", .argumentParser, .histogram],
+            ["CEdit", "CSubreaper", "KVRevision", "ShardKV", "ShardKVServer", .argumentParser, .histogram],
             path: "Sources/Command"
         ),
 

@@ -22,6 +22,7 @@ tar -C "$root/opt/shardkv" --strip-components=1 -xzf "$1"
 program=$root/opt/shardkv/lib/shardkv/shardkv
 version=$("$program" --version)
 version=${version#shardkv }
+version=${version%%+*}
 for library in $(ldd "$program" | grep -o '/[^ ]*' | grep -vF "$root"); do install -D "$library" "$root$library"; done
 install -D -m 644 /usr/share/doc/libc6/copyright "$root/opt/shardkv/share/doc/shardkv/libraries/libc6.copyright"
 echo "shardkv:x:$user:$user::/data:/sbin/nologin" >"$root/etc/passwd"

@@ -34,6 +34,7 @@ if [ -z "$program" ]; then
 fi
 version=$("$program" --version)
 version=${version#shardkv }
+version=${version%%+*}
 architecture=$(dpkg --print-architecture)
 
 folder=$(mktemp -d "${TMPDIR:-/tmp}/shardkv-package.XXXXXX")

@@ -1,5 +1,6 @@
 import ArgumentParser
 import Glibc
+import KVRevision
 import KVScripting
 import KVSecurity
 
@@ -54,14 +55,15 @@ struct RootCommand: AsyncParsableCommand {
     /// The package's release number.
     enum Version {
         static let current = "0.1.0"
-        static let debugSuffix = "+debug"
+        static let debugMark = "+debug"
 
-        /// The version that --version and a server's status report. It marks a build without optimization.
+        /// The version that --version and a server's status report, such as `0.1.0+04cf513f`. It has the revision,
+        /// and marks a build without optimization.
         static var ofThisBuild: String {
             #if DEBUG
-                current + debugSuffix
+                "\(current)\(debugMark).\(sourceRevision())"
             #else
-                current
+                "\(current)+\(sourceRevision())"
             #endif
         }
     }

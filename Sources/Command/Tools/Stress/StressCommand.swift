@@ -167,7 +167,7 @@ struct StressCommand: AsyncParsableCommand {
         guard let map = try? await options.shardMap(of: client) else { return }
         let nodes = options.node.map { [$0] }
         let status = await ClusterStatus.ask(client, map, nodes: nodes, timeout: options.plainTimeout)
-        let count = status.statuses.count { $0.serverVersion.hasSuffix(RootCommand.Version.debugSuffix) }
+        let count = status.statuses.count { $0.serverVersion.contains(RootCommand.Version.debugMark) }
         guard count > 0 else { return }
         StandardStream.note(
             "warning: a debug build runs on \(count) of the servers, and is many times slower than a release build; "
