@@ -14,6 +14,7 @@
 #   --rate N             calls a second of all clients together, at most (1000)
 #   --shards N           fewer than the default of `shardkv init` suit a debug build
 #   --durability LEVEL   at `logged` the drill must fail
+#   --upgrade-to PROGRAM instead of the faults, an upgrade and a rollback; Tests/Tools/Drill/upgrade.sh builds both
 #
 # SHARDKV_BINARY=PROGRAM is the server to test; without it a release build is made. The exit code is 1 if the drill
 # fails. A measurement that misses its target is marked in the report, and does not change the exit code. The

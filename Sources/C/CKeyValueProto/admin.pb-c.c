@@ -2739,7 +2739,7 @@ const ProtobufCMessageDescriptor kv__get_top_response__descriptor =
   (ProtobufCMessageInit) kv__get_top_response__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__settings__field_descriptors[5] =
+static const ProtobufCFieldDescriptor kv__settings__field_descriptors[6] =
 {
   {
     "durability",
@@ -2801,9 +2801,22 @@ static const ProtobufCFieldDescriptor kv__settings__field_descriptors[5] =
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "format",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Kv__Settings, format),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__settings__field_indices_by_name[] = {
   0,   /* field[0] = durability */
+  5,   /* field[5] = format */
   4,   /* field[4] = last_backup_ms */
   1,   /* field[1] = max_key_bytes */
   2,   /* field[2] = max_value_bytes */
@@ -2812,7 +2825,7 @@ static const unsigned kv__settings__field_indices_by_name[] = {
 static const ProtobufCIntRange kv__settings__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 5 }
+  { 0, 6 }
 };
 const ProtobufCMessageDescriptor kv__settings__descriptor =
 {
@@ -2822,14 +2835,14 @@ const ProtobufCMessageDescriptor kv__settings__descriptor =
   "Kv__Settings",
   "kv",
   sizeof(Kv__Settings),
-  5,
+  6,
   kv__settings__field_descriptors,
   kv__settings__field_indices_by_name,
   1,  kv__settings__number_ranges,
   (ProtobufCMessageInit) kv__settings__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__change_settings_request__field_descriptors[4] =
+static const ProtobufCFieldDescriptor kv__change_settings_request__field_descriptors[5] =
 {
   {
     "durability",
@@ -2879,9 +2892,22 @@ static const ProtobufCFieldDescriptor kv__change_settings_request__field_descrip
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "format",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ChangeSettingsRequest, format),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__change_settings_request__field_indices_by_name[] = {
   0,   /* field[0] = durability */
+  4,   /* field[4] = format */
   3,   /* field[3] = last_backup_ms */
   1,   /* field[1] = max_key_bytes */
   2,   /* field[2] = max_value_bytes */
@@ -2889,7 +2915,7 @@ static const unsigned kv__change_settings_request__field_indices_by_name[] = {
 static const ProtobufCIntRange kv__change_settings_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 0, 5 }
 };
 const ProtobufCMessageDescriptor kv__change_settings_request__descriptor =
 {
@@ -2899,7 +2925,7 @@ const ProtobufCMessageDescriptor kv__change_settings_request__descriptor =
   "Kv__ChangeSettingsRequest",
   "kv",
   sizeof(Kv__ChangeSettingsRequest),
-  4,
+  5,
   kv__change_settings_request__field_descriptors,
   kv__change_settings_request__field_indices_by_name,
   1,  kv__change_settings_request__number_ranges,

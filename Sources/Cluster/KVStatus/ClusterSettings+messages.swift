@@ -25,7 +25,8 @@ extension SettingsReport {
             maxKeyBytes: settings.limits.maxKeyBytes,
             maxValueBytes: settings.limits.maxValueBytes,
             revision: revision,
-            lastBackupMilliseconds: settings.lastBackupMilliseconds ?? 0
+            lastBackupMilliseconds: settings.lastBackupMilliseconds ?? 0,
+            format: settings.format
         )
     }
 
@@ -37,7 +38,8 @@ extension ChangeSettingsRequest {
         self.init(
             durability: DurabilityLevel(setting: change.durability),
             maxKeyBytes: change.maxKeyBytes ?? 0,
-            maxValueBytes: change.maxValueBytes ?? 0
+            maxValueBytes: change.maxValueBytes ?? 0,
+            format: change.format ?? 0
         )
     }
 
@@ -45,7 +47,8 @@ extension ChangeSettingsRequest {
         var change = SettingsChange(
             durability: durability.setting,
             maxKeyBytes: maxKeyBytes == 0 ? nil : maxKeyBytes,
-            maxValueBytes: maxValueBytes == 0 ? nil : maxValueBytes
+            maxValueBytes: maxValueBytes == 0 ? nil : maxValueBytes,
+            format: format == 0 ? nil : format
         )
         change.lastBackupMilliseconds = lastBackupMilliseconds == 0 ? nil : lastBackupMilliseconds
         return change

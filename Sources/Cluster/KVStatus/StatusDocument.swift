@@ -42,8 +42,10 @@ private struct SettingsDocument: Encodable {
     let durability: String
     let maxKeyBytes: Int
     let maxValueBytes: Int
+    let format: Int
 
     init(_ settings: SettingsReport) {
+        format = settings.format
         durability = settings.levelName
         maxKeyBytes = settings.maxKeyBytes
         maxValueBytes = settings.maxValueBytes

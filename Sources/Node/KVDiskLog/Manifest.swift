@@ -25,6 +25,8 @@ struct Manifest: Sendable {
     }
 
     var identity: LogIdentity
+    /// The newest format that the directory may contain. A program without that format refuses the directory.
+    var format = DataFormat.oldest
     /// The valid files in replay order: those of the checkpoint, then those of the log.
     var files: [File] = []
     /// The shards that have lost entries in a damaged or missing file, until a checkpoint replaces that file.
@@ -37,7 +39,6 @@ struct Manifest: Sendable {
 
     /// Two files with the same content, so that damage to one of them does no harm.
     static let names = ["manifest", "manifest.copy"]
-    static let format = 5
 
     init(identity: LogIdentity) {
         self.identity = identity
@@ -45,7 +46,7 @@ struct Manifest: Sendable {
 
     var text: String {
         var text = """
-            shardkv data format \(Self.format)
+            shardkv data format \(format)
             cluster \(identity.cluster)
             node \(identity.node)
             step \(step) \(isClosed ? "closed" : "open") damaged \(damagedShards.text)
@@ -124,8 +125,9 @@ extension Manifest {
                 let bytes = window.bytes(at: 0, count: window.size),
                 let parts = Self.parts(of: String(decoding: bytes, as: UTF8.self))
             else { continue }
-            if parts.format != Self.format { throw .otherFormat(parts.format) }
-            guard let manifest = Manifest(lines: parts.lines) else { continue }
+            guard DataFormat.supported.contains(parts.format) else { throw .otherFormat(parts.format) }
+            guard var manifest = Manifest(lines: parts.lines) else { continue }
+            manifest.format = parts.format
             if manifest.step > newest?.step ?? -1 { newest = manifest }
         }
         if newest == nil {

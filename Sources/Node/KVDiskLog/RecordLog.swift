@@ -49,6 +49,7 @@ package final class RecordLog: Sendable {
     private let lastCheckpointBytes = Atomic(0)
     private let flushedAt: Atomic<UInt64>
     private let confirmedAt: Atomic<UInt64>
+    private let wantedFormat = Atomic(0)
     private let lastDamage: Mutex<DamageReport>
     private let scrubber: Mutex<Scrubber>
     private let disk: any Disk
@@ -106,6 +107,12 @@ package final class RecordLog: Sendable {
     package func setNote(_ name: String, to bytes: [UInt8]) { notes.set(name, to: bytes) }
 
     package func note(_ name: String) -> [UInt8]? { notes[name] }
+
+    /// Marks the directory with the cluster's format, with the next flush that begins.
+    /// A format that this program lacks is ignored.
+    package func raiseFormat(to format: Int) {
+        if DataFormat.supported.contains(format) { wantedFormat.max(format, ordering: .releasing) }
+    }
 
     // MARK: For the thread that writes
 
@@ -183,6 +190,8 @@ package final class RecordLog: Sendable {
                 lastDamage.withLock { $0 = damage }
                 lastState.withLock { $0 = state }
             }
+            let format = wantedFormat.load(ordering: .acquiring)
+            if format > writer.catalog.manifest.format { writer.catalog.manifest.format = format }
             return try body(&writer, appenders)
         }
     }

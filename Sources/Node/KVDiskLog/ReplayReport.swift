@@ -88,8 +88,8 @@ package enum LogError: Error, Hashable, CustomStringConvertible {
             """
         case .otherFormat(let format):
             """
-            the data has format \(format); this release reads format \(Manifest.format): use the release that wrote it, \
-            or start a node with an empty directory
+            the data has format \(format); this release reads format \
+            \(DataFormat.supported.map(String.init).joined(separator: " or ")): use the release that wrote it
             """
         case .otherOwner(let found, let expected) where found.node == expected.node:
             """

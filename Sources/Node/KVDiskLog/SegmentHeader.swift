@@ -38,7 +38,8 @@ struct SegmentHeader: Hashable {
     /// how much is flushed. Damage to the file's end cannot erase that.
     static let flushMarkOffset = size - 512
     private static let checksumOffset = flushMarkOffset - 4
-    static let format = UInt32(Manifest.format)
+    /// The `DataFormat` that introduced this layout of a file.
+    static let format: UInt32 = 5
     private static let magic: UInt64 = 0x0a56_4b64_7261_6853  // "ShardKV\n"
 
     var bytes: [UInt8] {

@@ -1,6 +1,6 @@
 package import KVCore
 
-/// The cluster-wide durability level and size limits, stored in the registry under `key`.
+/// The cluster-wide durability level, size limits and format, stored in the registry under `key`.
 ///
 /// The value also records each node's capacity. Starting a node and changing the settings both update this one value by
 /// compare-and-set. So the two cannot race, and leave a running node with settings that it cannot support.
@@ -20,6 +20,8 @@ package struct ClusterSettings: Sendable, Hashable {
     }
 
     package static let key = "settings"
+    /// The format of clusters and programs that name none.
+    package static let firstFormat = 5
 
     /// The durability level of writes that do not specify one.
     package private(set) var durability: Durability
@@ -27,6 +29,8 @@ package struct ClusterSettings: Sendable, Hashable {
     package private(set) var limits: Limits
     /// The greatest limits that the cluster has ever had. No stored key or value exceeds them.
     package private(set) var storedLimits: Limits
+    /// The format of all that the nodes store and send to each other. It only grows.
+    package private(set) var format: Int
     /// The capacity that each node reported at its last start, ordered by node name.
     package private(set) var nodes: [NodeCapacity] = []
     /// When the last good backup began, in milliseconds since 1970. It is kept here because every node follows this
@@ -34,7 +38,8 @@ package struct ClusterSettings: Sendable, Hashable {
     package private(set) var lastBackupMilliseconds: UInt64?
     package var unknownFields = UnknownFields()
 
-    package init(durability: Durability, limits: Limits = Limits()) {
+    package init(durability: Durability, limits: Limits = Limits(), format: Int = firstFormat) {
+        self.format = format
         self.durability = durability
         self.limits = limits
         storedLimits = limits
@@ -43,6 +48,7 @@ package struct ClusterSettings: Sendable, Hashable {
     package func applying(_ change: SettingsChange) -> ClusterSettings {
         var next = self
         next.durability = change.durability ?? durability
+        next.format = max(format, change.format ?? format)
         next.limits.maxKeyBytes = change.maxKeyBytes ?? limits.maxKeyBytes
         next.limits.maxValueBytes = change.maxValueBytes ?? limits.maxValueBytes
         next.storedLimits.maxKeyBytes = max(storedLimits.maxKeyBytes, next.limits.maxKeyBytes)
@@ -69,6 +75,14 @@ package struct ClusterSettings: Sendable, Hashable {
 
     /// Explains why a node cannot meet these settings and how to fix that. Returns nil if the node can meet them.
     package func objection(to capacity: NodeCapacity) -> String? {
+        if format > capacity.formats.upperBound {
+            return "format \(format) is too new for the program of \(capacity.node), which has formats up to "
+                + "\(capacity.formats.upperBound): run a newer release there"
+        }
+        if format < capacity.formats.lowerBound {
+            return "format \(format) is too old for the program of \(capacity.node), which needs at least "
+                + "\(capacity.formats.lowerBound): first run shardkv settings --upgrade-format with an earlier release"
+        }
         if durability > .memory, !capacity.hasDisk {
             return "the durability level \(durability) needs a disk, and \(capacity.node) has none: "
                 + "start it with --data-dir DIR"
@@ -86,9 +100,17 @@ package struct NodeCapacity: Sendable, Hashable {
     package let hasDisk: Bool
     /// The size of the largest request that the node has enough memory to receive and store.
     package let requestBytes: Int
+    /// The formats that the node's program can read and write.
+    package let formats: ClosedRange<Int>
     package var unknownFields = UnknownFields()
 
-    package init(node: String, hasDisk: Bool, requestBytes: Int) {
+    package init(
+        node: String,
+        hasDisk: Bool,
+        requestBytes: Int,
+        formats: ClosedRange<Int> = ClusterSettings.firstFormat...ClusterSettings.firstFormat
+    ) {
+        self.formats = formats
         self.node = node
         self.hasDisk = hasDisk
         self.requestBytes = requestBytes
@@ -105,21 +127,29 @@ package struct SettingsChange: Sendable, Hashable {
     package var maxValueBytes: Int?
     /// Set only by `shardkv backup`, which has no other change.
     package var lastBackupMilliseconds: UInt64?
+    /// Only `shardkv settings` sets it. A new cluster has the newest format of its first server.
+    package var format: Int?
     package var unknownFields = UnknownFields()
 
-    package init(durability: ClusterSettings.Durability? = nil, maxKeyBytes: Int? = nil, maxValueBytes: Int? = nil) {
+    package init(
+        durability: ClusterSettings.Durability? = nil,
+        maxKeyBytes: Int? = nil,
+        maxValueBytes: Int? = nil,
+        format: Int? = nil
+    ) {
+        self.format = format
         self.durability = durability
         self.maxKeyBytes = maxKeyBytes
         self.maxValueBytes = maxValueBytes
     }
 
-    /// Creates a change that sets every field to its value in `settings`.
+    /// Creates a change that sets the durability level and each limit to its value in `settings`.
     package init(to settings: ClusterSettings) {
         let limits = settings.limits
         self.init(durability: settings.durability, maxKeyBytes: limits.maxKeyBytes, maxValueBytes: limits.maxValueBytes)
     }
 
-    package var isEmpty: Bool { durability == nil && maxKeyBytes == nil && maxValueBytes == nil }
+    package var isEmpty: Bool { durability == nil && maxKeyBytes == nil && maxValueBytes == nil && format == nil }
 
     /// Returns only the fields of this change that differ from `settings`.
     package func differing(from settings: ClusterSettings) -> SettingsChange {
@@ -157,6 +187,7 @@ extension ClusterSettings: RegistryValue {
             maxKeyBytes: fields.take("storedKeyBytes"),
             maxValueBytes: fields.take("storedValueBytes")
         )
+        format = try fields.takeIfPresent("dataFormat") ?? Self.firstFormat
         nodes = try fields.take("nodes")
         lastBackupMilliseconds = try fields.takeIfPresent("lastBackupMilliseconds")
         if let fault { throw RegistryValueError(fault) }
@@ -171,6 +202,7 @@ extension ClusterSettings: RegistryValue {
         fields.put("maxValueBytes", limits.maxValueBytes)
         fields.put("storedKeyBytes", storedLimits.maxKeyBytes)
         fields.put("storedValueBytes", storedLimits.maxValueBytes)
+        fields.put("dataFormat", format)
         fields.put("nodes", nodes)
         fields.put("lastBackupMilliseconds", lastBackupMilliseconds)
     }
@@ -181,12 +213,18 @@ extension NodeCapacity: RegistryObject {
         node = try fields.take("node")
         hasDisk = try fields.take("disk")
         requestBytes = try fields.take("requestBytes")
+        let oldest: Int = try fields.takeIfPresent("oldestFormat") ?? ClusterSettings.firstFormat
+        let newest: Int = try fields.takeIfPresent("newestFormat") ?? oldest
+        guard oldest <= newest else { throw RegistryValueError("\"oldestFormat\" is above \"newestFormat\"") }
+        formats = oldest...newest
     }
 
     package func write(to fields: inout RegistryWriter) {
         fields.put("node", node)
         fields.put("disk", hasDisk)
         fields.put("requestBytes", requestBytes)
+        fields.put("oldestFormat", formats.lowerBound)
+        fields.put("newestFormat", formats.upperBound)
     }
 }
 

@@ -16,6 +16,7 @@ from time import monotonic
 
 import report
 import steps
+import upgrade
 from access import Access
 from drill import Drill
 from harness import HarnessError
@@ -49,6 +50,7 @@ def parse_options() -> argparse.Namespace:
         parser.add_argument(option, type=positive)
     parser.add_argument("--durability", choices=["logged", "durable"])
     parser.add_argument("--result", type=Path)
+    parser.add_argument("--upgrade-to", type=Path)
     parser.set_defaults(**(SMALL if parser.parse_args().small else FULL))
     options = parser.parse_args()
     if options.result and not options.result.parent.is_dir():
@@ -78,6 +80,8 @@ def run(drill: Drill) -> None:
             drill.load = first_cluster.enter_context(Load(access, drill.options.clients, drill.options.rate))
         with_disks = steps.SMALL if drill.options.small else steps.UNDER_LOAD
         actions = steps.WITHOUT_DISKS if drill.options.without_disks else with_disks
+        if drill.options.upgrade_to:
+            actions = upgrade.STEPS
         for action in actions:
             with step(drill, action.__doc__):
                 drill.load.resume(drill.cluster)
@@ -90,6 +94,11 @@ def run(drill: Drill) -> None:
                 drill.check(drill.cluster, is_complete=action is actions[-1])
     if not drill.ledger.counts[REDIS_WRITES]:
         raise HarnessError("no write through the Redis port was acknowledged; that takes 10 clients or more")
+    if drill.options.upgrade_to:
+        if failures := drill.ledger.failures:
+            raise HarnessError("\n".join(f"{count} calls have failed: {why}" for why, count in failures.most_common(9)))
+        drill.measured("failed calls", "0", "0", is_met=True)
+        return
     for action in steps.AFTERWARDS:
         with step(drill, action.__doc__):
             action(drill)

@@ -45,6 +45,8 @@ class Drill:
     load_alone_seconds: float
     """How long one node took to read its disk while the machine was otherwise idle."""
     backup_began_at: float
+    first_format: int
+    """The cluster's format before an upgrade."""
 
     def __init__(self, options: Namespace, backup: Path) -> None:
         self.options, self.backup = options, backup

@@ -66,7 +66,13 @@ class Audit(NamedTuple):
     balances: Sequence[int]
 
 
-Event = Write | Read | Increment | Tenure | Audit
+class Failure(NamedTuple):
+    """A call that has ended with an error. Only planned changes must have none."""
+
+    reason: str
+
+
+Event = Write | Read | Increment | Tenure | Audit | Failure
 
 
 class Kind(enum.Enum):
@@ -94,6 +100,8 @@ class Ledger:
         self._audits: list[Audit] = []
         self.counts: Counter[str] = Counter()
         """The acknowledged events by kind, and the writes in doubt."""
+        self.failures: Counter[str] = Counter()
+        """The failed calls by their reason, including the writes in doubt."""
 
     def record(self, events: Iterable[Event]) -> None:
         for event in events:
@@ -114,6 +122,9 @@ class Ledger:
                 case Audit():
                     self._audits.append(event)
                     name = "audits"
+                case Failure():
+                    self.failures[event.reason] += 1
+                    name = "failed calls"
             is_in_doubt = isinstance(event, Write | Increment) and event.acknowledged_at == IN_DOUBT
             self.counts["writes in doubt" if is_in_doubt else name] += 1
 

@@ -18,10 +18,10 @@ from typing import Any
 import values
 from access import LONG_TTL_SECONDS, Access
 from harness import Cluster, HarnessError
-from ledger import IN_DOUBT, Audit, Event, Increment, Read, Tenure, Write
+from ledger import IN_DOUBT, Audit, Event, Failure, Increment, Read, Tenure, Write
 from redis_user import DATABASE, RedisUser
 
-from shardkv import AsyncClient, Do, LockLostError, ShardKVError
+from shardkv import AsyncClient, Do, LockLostError, LockTimeoutError, ShardKVError
 from shardkv.operations import Operation
 
 WORKERS = 2
@@ -143,12 +143,31 @@ class User:
             await asyncio.sleep(self._random.uniform(0, 2 * mean_pause))
             if is_paused.is_set():
                 return
-            # A failed call that is not in doubt has had no effect.
-            with contextlib.suppress(ShardKVError):
+            with self._noting_failure():
                 if self._number % 10 < 2:
                     await self._work_under_lock(is_paused)
                 else:
                     await self._random.choices(list(weights), list(weights.values()))[0]()
+
+    @contextlib.contextmanager
+    def _noting_failure(self) -> Iterator[None]:
+        """A failed call that is not in doubt has had no effect. To find a lock taken is no failure."""
+        try:
+            yield
+        except LockTimeoutError:
+            pass
+        except ShardKVError as error:
+            self._events.append(Failure(repr(error)))
+
+    async def _outcome(self, write: Awaitable[Any]) -> tuple[Any, float]:
+        """The result of a write and the time of its acknowledgement, or else None and IN_DOUBT."""
+        try:
+            return await write, monotonic()
+        except ShardKVError as error:
+            if not error.is_indeterminate:
+                raise
+            self._events.append(Failure(repr(error)))
+            return None, IN_DOUBT
 
     async def _log_in(self) -> None:
         """Most sessions are never written again, so that no later write hides a loss."""
@@ -180,14 +199,14 @@ class User:
         """A key is not used again after a write in doubt, which might still take effect after the next one."""
         ttl, began_at = self._random.choice([10, *[LONG_TTL_SECONDS] * 9]), monotonic()
         call = self._client.delete(key) if number is None else self._client.set(key, values.value(number), ttl=ttl)
-        _, acknowledged_at = await _outcome(call)
+        _, acknowledged_at = await self._outcome(call)
         self._events.append(Write(key, number, ttl, began_at, acknowledged_at))
         if number is not None and acknowledged_at != IN_DOUBT:
             self._sessions.append(key)
 
     async def _count(self) -> None:
         key = b"counter:%d" % self._random.randrange(COUNTERS)
-        self._events.append(Increment(key, *await _outcome(self._client.increment(key, ttl=LONG_TTL_SECONDS))))
+        self._events.append(Increment(key, *await self._outcome(self._client.increment(key, ttl=LONG_TTL_SECONDS))))
 
     async def _transfer(self) -> None:
         """The transaction also counts itself, because the balances would not show the loss of a whole transfer."""
@@ -195,7 +214,7 @@ class User:
         source, target = (b"%s:account:%d" % (bank, each) for each in self._random.sample(range(ACCOUNTS), 2))
         amounts = {source: -amount, bank + b":transfers": 1, target: amount}
         steps = [Do.increment(key, by, ttl=LONG_TTL_SECONDS) for key, by in amounts.items()]
-        outcome, acknowledged_at = await _outcome(self._client.transact([], then=steps))
+        outcome, acknowledged_at = await self._outcome(self._client.transact([], then=steps))
         self._events.append(Increment(bank + b":transfers", outcome.results[1] if outcome else None, acknowledged_at))
 
     async def _audit(self) -> None:
@@ -211,23 +230,14 @@ class User:
                 began_at = held_at = monotonic()
                 goal = len(self._sessions) + 3
                 while len(self._sessions) < goal and not is_paused.is_set():
-                    with contextlib.suppress(ShardKVError):
+                    with self._noting_failure():
                         await self._log_in()
                     await asyncio.sleep(0.1)
                     now = monotonic()
                     held_at = now if lock.is_held else held_at
-        except LockLostError:
+        except LockLostError as error:
+            self._events.append(Failure(repr(error)))
             # The client enters the block with two thirds of the time to live left, or more.
             was_taken_away = began_at is not None and monotonic() < began_at + LOCK_TTL_SECONDS / 2
         if began_at is not None:
             self._events.append(Tenure(lock.key, lock.token, began_at, held_at, was_taken_away))
-
-
-async def _outcome(write: Awaitable[Any]) -> tuple[Any, float]:
-    """The result of a write and the time of its acknowledgement, or else None and IN_DOUBT."""
-    try:
-        return await write, monotonic()
-    except ShardKVError as error:
-        if not error.is_indeterminate:
-            raise
-        return None, IN_DOUBT

@@ -11,7 +11,7 @@ from typing import Any
 import redis.asyncio
 import values
 from access import LONG_TTL_SECONDS, Access
-from ledger import IN_DOUBT, Event, Increment, Write
+from ledger import IN_DOUBT, Event, Failure, Increment, Write
 
 DATABASE = b"{db0}"
 """The hash tag of the database. It is also one of the banks, so scripts and native transactions share accounts."""
@@ -37,12 +37,19 @@ class RedisUser:
     async def run(self, is_paused: asyncio.Event, mean_pause: float, addresses: list[tuple[str, int]]) -> None:
         while not is_paused.is_set():
             try:
+                # As redis-py's pool does, notice a connection that the server has closed before using it.
+                if self._connection.is_connected and await self._connection.can_read():
+                    await self._connection.disconnect(nowait=True)
                 if not self._connection.is_connected:
                     self._connection.host, self._connection.port = self._random.choice(addresses)
                     await self._connection.connect()
                 await self._random.choice([self._log_in, self._count, self._transfer])()
-            except (redis.ConnectionError, redis.TimeoutError, redis.exceptions.TryAgainError):
-                # The connection was not made, or the command was not executed.
+            except (redis.ConnectionError, redis.TimeoutError):
+                # No command was sent. A load balancer would choose another node.
+                await self._connection.disconnect(nowait=True)
+            except redis.exceptions.TryAgainError as error:
+                # The command was not executed.
+                self._events.append(Failure(f"Redis: {error}"))
                 await self._connection.disconnect(nowait=True)
             await asyncio.sleep(self._random.uniform(0, 2 * mean_pause))
 
@@ -63,9 +70,11 @@ class RedisUser:
         try:
             await self._connection.send_command(*command)
             return await self._connection.read_response(), monotonic()
-        except (redis.ConnectionError, redis.TimeoutError):
+        except (redis.ConnectionError, redis.TimeoutError) as error:
+            self._events.append(Failure(f"Redis: {error}"))
             await self._connection.disconnect(nowait=True)
         except redis.ResponseError as error:
             if not str(error).startswith("INDETERMINATE"):
                 raise
+            self._events.append(Failure(f"Redis: {error}"))
         return None, IN_DOUBT

@@ -23,6 +23,19 @@ import Testing
         )
     }
 
+    @Test func theFormatOnlyGrowsAndEachNodeMustHaveIt() throws {
+        func node(_ formats: ClosedRange<Int>) -> NodeCapacity {
+            NodeCapacity(node: "n1", hasDisk: true, requestBytes: 1 << 20, formats: formats)
+        }
+        let first = ClusterSettings(durability: .memory, limits: small.limits, format: 7).recording(node(7...8))
+        let raised = first.applying(SettingsChange(format: 8))
+        #expect(first.format == 7 && raised.format == 8 && raised.applying(SettingsChange(format: 7)) == raised)
+        #expect(first.objection(to: node(6...7)) == nil && raised.objection(to: node(7...8)) == nil)
+        #expect(raised.objection(to: node(6...7))?.contains("too new") == true)
+        #expect(first.objection(to: node(8...9))?.contains("--upgrade-format") == true)
+        #expect(try ClusterSettings(json: raised.json) == raised)
+    }
+
     @Test(arguments: [0, Limits.largestPayloadBytes, .max]) func noClusterHasTheValueLimit(bytes: Int) {
         let settings = small.applying(SettingsChange(maxValueBytes: bytes))
         #expect(settings.fault != nil)

@@ -579,10 +579,14 @@ struct  Kv__Settings
    * When the last good backup began, in milliseconds since 1970, or 0 if none was recorded.
    */
   uint64_t last_backup_ms;
+  /*
+   * The format of all that the nodes store and send to each other.
+   */
+  uint32_t format;
 };
 #define KV__SETTINGS__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__settings__descriptor) \
-    , KV__DURABILITY__DURABILITY_UNSPECIFIED, 0, 0, 0, 0 }
+    , KV__DURABILITY__DURABILITY_UNSPECIFIED, 0, 0, 0, 0, 0 }
 
 
 /*
@@ -600,10 +604,14 @@ struct  Kv__ChangeSettingsRequest
    * Records a good backup that began at this time, in milliseconds since 1970.
    */
   uint64_t last_backup_ms;
+  /*
+   * It cannot be lowered.
+   */
+  uint32_t format;
 };
 #define KV__CHANGE_SETTINGS_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__change_settings_request__descriptor) \
-    , KV__DURABILITY__DURABILITY_UNSPECIFIED, 0, 0, 0 }
+    , KV__DURABILITY__DURABILITY_UNSPECIFIED, 0, 0, 0, 0 }
 
 
 /*

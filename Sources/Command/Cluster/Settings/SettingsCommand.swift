@@ -1,4 +1,5 @@
 import ArgumentParser
+import KVDiskLog
 import KVSharding
 import KVStatus
 import KVWire
@@ -8,7 +9,7 @@ import ShardKVServer
 struct SettingsCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "settings",
-        abstract: "Show or change the cluster's durability level and size limits.",
+        abstract: "Show or change the cluster's durability level, size limits and format.",
         discussion: """
             A change needs the permission administer, and no restart. It is refused if a node of the cluster cannot meet \
             it. A lowered limit applies only to new writes. With --registry the command asks no node, so it also works \
@@ -18,10 +19,14 @@ struct SettingsCommand: AsyncParsableCommand {
               shardkv settings
               shardkv settings --durability logged
               shardkv settings --max-value-bytes 1MiB --json
+              shardkv settings --upgrade-format
             """
     )
 
     @OptionGroup var values: SettingsOptions
+
+    @Flag(help: "Use this program's format, \(DataFormat.newest), if all nodes can. Older programs cannot come back.")
+    var upgradeFormat = false
 
     @Flag(help: "Print one JSON object instead of the table.")
     var json = false
@@ -29,17 +34,29 @@ struct SettingsCommand: AsyncParsableCommand {
     @OptionGroup var registry: RegistryOptions
     @OptionGroup var options: ClientOptions
 
+    private var change: SettingsChange {
+        var change = values.change
+        if upgradeFormat { change.format = DataFormat.newest }
+        return change
+    }
+
     func run() async throws {
         let settings: SettingsReport
         if registry.location == nil {
             settings = try await options.withClient { client throws(CommandFailure) in try await ask(client) }
         } else {
             let stored = StoredSettings(try OperatedCluster(registry).registry)
-            do throws(RPCError) { settings = try await stored.change(values.change) } catch {
+            do throws(RPCError) { settings = try await stored.change(change) } catch {
                 throw CommandFailure(error.description)
             }
         }
         try StandardStream.output.write(json ? settings.document.jsonText : settings.table)
+        guard settings.format < DataFormat.newest else { return }
+        // A server that predates the setting ignores it.
+        if upgradeFormat { throw CommandFailure("the format is unchanged: upgrade all nodes first") }
+        StandardStream.note(
+            "note: this program has format \(DataFormat.newest); once all nodes run it: shardkv settings --upgrade-format"
+        )
     }
 
     private func ask(_ client: ShardKVClient) async throws(CommandFailure) -> SettingsReport {
@@ -55,10 +72,10 @@ struct SettingsCommand: AsyncParsableCommand {
             let advice = status.nodes.contains(where: \.isRefusal) ? "" : "; for a stopped cluster, add --registry"
             throw CommandFailure("no node returned the settings: \(status.faults.first ?? "none answers")\(advice)")
         }
-        if values.change.isEmpty { return current }
+        if change.isEmpty { return current }
         let changed: SettingsReport
         do throws(ShardKVError) {
-            let request = ChangeSettingsRequest(change: values.change)
+            let request = ChangeSettingsRequest(change: change)
             changed = try await client.send(request, to: node, timeout: options.readTimeout)
         } catch { throw CommandFailure(error) }
         await wait(for: answering, toReach: changed.revision, client, map)
@@ -88,6 +105,7 @@ extension SettingsReport {
             ["durability", levelName],
             ["max-key-bytes", SettingsChange.text(bytes: maxKeyBytes)],
             ["max-value-bytes", SettingsChange.text(bytes: maxValueBytes)],
+            ["format", "\(format)"],
         ]
     }
 

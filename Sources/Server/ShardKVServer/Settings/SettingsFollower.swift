@@ -1,12 +1,14 @@
 import KVCore
+import KVDiskLog
 import KVNode
 import KVRegistry
 import KVSharding
 import Logging
 import Synchronization
 
-/// Applies the cluster's settings (durability level and size limits) to a server. It chooses the settings of a new
-/// cluster, refuses to start if the node lacks the disk or the memory that they require, and logs their changes.
+/// Applies the cluster's settings (durability level, size limits and format) to a server. It chooses the settings of a
+/// new cluster, refuses to start if the node lacks the disk, the memory or the format that they require, and logs their
+/// changes.
 final class SettingsFollower: Sendable {
     /// The settings at startup, which determine how the server divides its memory. They are the cluster's, or the ones
     /// that this server would choose for a new cluster.
@@ -40,7 +42,8 @@ final class SettingsFollower: Sendable {
         capacity = NodeCapacity(
             node: configuration.node,
             hasDisk: hasDisk,
-            requestBytes: memory.requestBytes
+            requestBytes: memory.requestBytes,
+            formats: DataFormat.supported
         )
         self.registry = registry
         self.logger = logger
@@ -55,7 +58,8 @@ final class SettingsFollower: Sendable {
         let durability = choices.compactMap(\.durability).last ?? (hasDisk ? .durable : .memory)
         let keyBytes = choices.compactMap(\.maxKeyBytes).last ?? Limits.defaultMaxKeyBytes
         func settings(valueBytes: Int) -> ClusterSettings {
-            ClusterSettings(durability: durability, limits: Limits(maxKeyBytes: keyBytes, maxValueBytes: valueBytes))
+            let limits = Limits(maxKeyBytes: keyBytes, maxValueBytes: valueBytes)
+            return ClusterSettings(durability: durability, limits: limits, format: DataFormat.newest)
         }
         if let chosen = choices.compactMap(\.maxValueBytes).last { return settings(valueBytes: chosen) }
         // No limit on values was requested, so halve the default until it suits this server's memory.
@@ -104,7 +108,8 @@ final class SettingsFollower: Sendable {
 
     private func requireMet(_ settings: ClusterSettings, exist: Bool) throws(StartFailure) {
         guard let objection = settings.objection(to: capacity) else { return }
-        let change = exist ? ", or change the settings with shardkv settings --registry \(registry.location)" : ""
+        let mayChange = exist && capacity.formats.contains(settings.format)
+        let change = mayChange ? ", or change the settings with shardkv settings --registry \(registry.location)" : ""
         throw StartFailure("\(capacity.node) cannot meet the cluster's settings: \(objection)\(change)")
     }
 

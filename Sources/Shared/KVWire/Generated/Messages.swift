@@ -3304,19 +3304,23 @@ package struct SettingsReport: GeneratedMessage, Hashable {
     package var revision: UInt64
     /// When the last good backup began, in milliseconds since 1970, or 0 if none was recorded.
     package var lastBackupMilliseconds: UInt64
+    /// The format of all that the nodes store and send to each other.
+    package var format: Int
 
     package init(
         durability: DurabilityLevel = .sameLevel,
         maxKeyBytes: Int = 0,
         maxValueBytes: Int = 0,
         revision: UInt64 = 0,
-        lastBackupMilliseconds: UInt64 = 0
+        lastBackupMilliseconds: UInt64 = 0,
+        format: Int = 0
     ) {
         self.durability = durability
         self.maxKeyBytes = maxKeyBytes
         self.maxValueBytes = maxValueBytes
         self.revision = revision
         self.lastBackupMilliseconds = lastBackupMilliseconds
+        self.format = format
     }
 
     package init(_ message: Kv__Settings) {
@@ -3325,10 +3329,11 @@ package struct SettingsReport: GeneratedMessage, Hashable {
         self.maxValueBytes = Int(clamping: message.max_value_bytes)
         self.revision = message.revision
         self.lastBackupMilliseconds = message.last_backup_ms
+        self.format = Int(clamping: message.format)
     }
 
     package var maxEncodedBytes: Int {
-        38
+        45
     }
 
     @inline(__always)
@@ -3348,6 +3353,7 @@ package struct SettingsReport: GeneratedMessage, Hashable {
         message.max_value_bytes = UInt32(clamping: self.maxValueBytes)
         message.revision = self.revision
         message.last_backup_ms = self.lastBackupMilliseconds
+        message.format = UInt32(clamping: self.format)
         return message
     }
 }
@@ -3361,17 +3367,21 @@ package struct ChangeSettingsRequest: GeneratedMessage, Hashable {
     package var maxValueBytes: Int
     /// Records a good backup that began at this time, in milliseconds since 1970.
     package var lastBackupMilliseconds: UInt64
+    /// It cannot be lowered.
+    package var format: Int
 
     package init(
         durability: DurabilityLevel = .sameLevel,
         maxKeyBytes: Int = 0,
         maxValueBytes: Int = 0,
-        lastBackupMilliseconds: UInt64 = 0
+        lastBackupMilliseconds: UInt64 = 0,
+        format: Int = 0
     ) {
         self.durability = durability
         self.maxKeyBytes = maxKeyBytes
         self.maxValueBytes = maxValueBytes
         self.lastBackupMilliseconds = lastBackupMilliseconds
+        self.format = format
     }
 
     package init(_ message: Kv__ChangeSettingsRequest) {
@@ -3379,10 +3389,11 @@ package struct ChangeSettingsRequest: GeneratedMessage, Hashable {
         self.maxKeyBytes = Int(clamping: message.max_key_bytes)
         self.maxValueBytes = Int(clamping: message.max_value_bytes)
         self.lastBackupMilliseconds = message.last_backup_ms
+        self.format = Int(clamping: message.format)
     }
 
     package var maxEncodedBytes: Int {
-        28
+        35
     }
 
     @inline(__always)
@@ -3401,6 +3412,7 @@ package struct ChangeSettingsRequest: GeneratedMessage, Hashable {
         message.max_key_bytes = UInt32(clamping: self.maxKeyBytes)
         message.max_value_bytes = UInt32(clamping: self.maxValueBytes)
         message.last_backup_ms = self.lastBackupMilliseconds
+        message.format = UInt32(clamping: self.format)
         return message
     }
 }

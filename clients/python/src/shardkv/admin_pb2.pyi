@@ -45,16 +45,18 @@ class ChangePolicyRequest(_message.Message):
     def __init__(self, mode: _Optional[_Union[PlacementMode, str]] = ..., replicas: _Optional[int] = ..., min_members: _Optional[int] = ..., replace_after_ms: _Optional[int] = ..., pause_ms: _Optional[int] = ..., remove: _Optional[_Iterable[str]] = ..., add: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ChangeSettingsRequest(_message.Message):
-    __slots__ = ["durability", "last_backup_ms", "max_key_bytes", "max_value_bytes"]
+    __slots__ = ["durability", "format", "last_backup_ms", "max_key_bytes", "max_value_bytes"]
     DURABILITY_FIELD_NUMBER: _ClassVar[int]
+    FORMAT_FIELD_NUMBER: _ClassVar[int]
     LAST_BACKUP_MS_FIELD_NUMBER: _ClassVar[int]
     MAX_KEY_BYTES_FIELD_NUMBER: _ClassVar[int]
     MAX_VALUE_BYTES_FIELD_NUMBER: _ClassVar[int]
     durability: Durability
+    format: int
     last_backup_ms: int
     max_key_bytes: int
     max_value_bytes: int
-    def __init__(self, durability: _Optional[_Union[Durability, str]] = ..., max_key_bytes: _Optional[int] = ..., max_value_bytes: _Optional[int] = ..., last_backup_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, durability: _Optional[_Union[Durability, str]] = ..., max_key_bytes: _Optional[int] = ..., max_value_bytes: _Optional[int] = ..., last_backup_ms: _Optional[int] = ..., format: _Optional[int] = ...) -> None: ...
 
 class ConnectionUsage(_message.Message):
     __slots__ = ["bytes", "count", "ended_for_memory", "limit", "limit_bytes", "reserved", "turned_away"]
@@ -393,18 +395,20 @@ class ReplicaMove(_message.Message):
     def __init__(self, shard: _Optional[int] = ..., source: _Optional[str] = ..., target: _Optional[str] = ...) -> None: ...
 
 class Settings(_message.Message):
-    __slots__ = ["durability", "last_backup_ms", "max_key_bytes", "max_value_bytes", "revision"]
+    __slots__ = ["durability", "format", "last_backup_ms", "max_key_bytes", "max_value_bytes", "revision"]
     DURABILITY_FIELD_NUMBER: _ClassVar[int]
+    FORMAT_FIELD_NUMBER: _ClassVar[int]
     LAST_BACKUP_MS_FIELD_NUMBER: _ClassVar[int]
     MAX_KEY_BYTES_FIELD_NUMBER: _ClassVar[int]
     MAX_VALUE_BYTES_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
     durability: Durability
+    format: int
     last_backup_ms: int
     max_key_bytes: int
     max_value_bytes: int
     revision: int
-    def __init__(self, durability: _Optional[_Union[Durability, str]] = ..., max_key_bytes: _Optional[int] = ..., max_value_bytes: _Optional[int] = ..., revision: _Optional[int] = ..., last_backup_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, durability: _Optional[_Union[Durability, str]] = ..., max_key_bytes: _Optional[int] = ..., max_value_bytes: _Optional[int] = ..., revision: _Optional[int] = ..., last_backup_ms: _Optional[int] = ..., format: _Optional[int] = ...) -> None: ...
 
 class ShardStatus(_message.Message):
     __slots__ = ["awaited", "bytes", "copied_bytes", "copied_keys", "copy_elapsed_ms", "digest", "epoch", "ids_refused_ms", "joining", "keys", "members", "shard", "source", "state", "tombstones"]
