@@ -41,7 +41,7 @@ final class NodeContext: Sendable {
         (self.settings, self.times, self.ablations) = (NodeSettings(settings), times, ablations)
         (self.pool, budget, self.log) = (pool, MemoryBudget(pool: pool), log)
         secret = ClusterSecret(cluster.secret)
-        callers = Callers(secret: secret)
+        callers = Callers(cluster: cluster.name)
         self.environment = environment
         let passed = log.flatMap { $0.clock.inherited.absolute ?? $0.clock.inherited.relative }
         clock = ClusterClock(node: name, times: times, passed: passed, environment: environment)

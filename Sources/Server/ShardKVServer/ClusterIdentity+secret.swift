@@ -16,12 +16,13 @@ extension ClusterIdentity {
         )
     }
 
-    /// Returns this identity with the actual secret, after checking `fileSecret` against the stored fingerprint.
+    /// Returns this identity with the actual secret, after checking that one of the secrets in `fileSecret` has the
+    /// stored fingerprint.
     package func unlocked(by fileSecret: String?) throws(RegistryError) -> ClusterIdentity {
         let fault: String
         switch (fileSecret, secret.hasPrefix(Self.filePrefix)) {
         case (nil, false): return self
-        case (let text?, true) where Self.entry(text) == secret:
+        case (let text?, true) where Self.entries(text).contains(secret):
             return ClusterIdentity(name: name, shardCount: shardCount, hashTags: hashTags, secret: text)
         case (_?, true): fault = "has another secret: copy the --cluster-secret-file of its other nodes"
         case (nil, true): fault = "has its secret in a file: add --cluster-secret-file FILE"
@@ -32,5 +33,25 @@ extension ClusterIdentity {
         throw RegistryError(.unusable, "cluster \(name) \(fault)")
     }
 
-    private static func entry(_ fileSecret: String) -> String { filePrefix + ClusterSecret(fileSecret).fingerprint }
+    fileprivate static func entry(_ fileSecret: String) -> String { entries(fileSecret)[0] }
+
+    private static func entries(_ fileSecret: String) -> [String] {
+        ClusterSecret(fileSecret).fingerprints.map { filePrefix + $0 }
+    }
+}
+
+extension Membership {
+    /// Stores the fingerprint of the secret that this server uses, which is the first in its file. So the registry
+    /// follows a rotation, and afterwards refuses a server that has only the old secret.
+    func recordFingerprint(of fileSecret: String) async throws(RegistryError) {
+        while let stored = try await entry("cluster") {
+            var identity: ClusterIdentity = try registry.value(of: stored)
+            _ = try identity.unlocked(by: fileSecret)
+            if identity.secret == ClusterIdentity.entry(fileSecret) { return }
+            identity.secret = ClusterIdentity.entry(fileSecret)
+            _ = try await registry.replace([
+                RegistryChange(key: stored.key, expected: stored.revision, value: identity.json)
+            ])
+        }
+    }
 }

@@ -70,6 +70,7 @@ struct Startup {
             configuration.redis?.address(boundTo: $0, nodeHost: addresses.advertised.host)
         }
         try await settings.join()
+        if let secret = configuration.fileSecret { try await membership.recordFingerprint(of: secret) }
         try await register(node, at: addresses.advertised, redisAddress: redisAddress, data)
         return NodeServer(
             configuration,

@@ -8,7 +8,7 @@ import sys
 from contextlib import ExitStack
 from pathlib import Path
 
-from harness import ROOT, HarnessError, Machine, Network, eventually
+from harness import ROOT, HarnessError, Machine, Network, eventually, fetch
 
 FIRST = "A secure cluster in five commands"
 INSTALL = "shardkv setup install cluster"
@@ -94,6 +94,9 @@ class Site(ExitStack):
             assert replies.readline() == "+OK\n"
             return replies.readline().strip()
 
+    def fetch(self, number, path):
+        return fetch(f"http://{self._addresses[number]}:9100{path}")
+
     def shows(self, number, port, authority, file):
         """Whether a server shows this certificate of the folder, under the strict rules of Python 3.13."""
         folder = self.operator.root / "root/cluster"
@@ -157,6 +160,22 @@ def scheduled_backups(site):
     site.hosts[3].run("systemctl is-active shardkv-backup.timer")
 
 
+def changes_with_restarts(site):
+    before = site.processes()
+    for host in site.hosts.values():
+        host.run("dpkg --install shardkv_*.deb")
+    site.follow("Upgrade and roll back")
+    assert all(sorted(old) != sorted(new) for old, new in zip(before, site.processes()))
+    assert all(b"shardkv_build_info" in site.fetch(number, "/metrics") for number in site.hosts)
+
+    site.run("cp -a cluster older")
+    for _ in range(3):
+        site.follow("Replace the keys")
+    site.expect("n1 n2 n3", "e1 e2 e3")
+    failure(site.run, "ETCDCTL_CERT=older/hosts/n1/etcd-client.pem ETCDCTL_KEY=older/hosts/n1/etcd-client.key etcdctl get x")
+    assert "changes that this folder lacks" in failure(site.run, "shardkv setup install older")
+
+
 def changes_of_hosts(site):
     site.boot(4)
     site.follow("Add a host")
@@ -204,6 +223,7 @@ def main():
             first_write(site)
             changes_without_restarts(site)
             scheduled_backups(site)
+            changes_with_restarts(site)
             changes_of_hosts(site)
         except (AssertionError, HarnessError):
             for host in site.hosts.values():

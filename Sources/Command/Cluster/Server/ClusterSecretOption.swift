@@ -9,7 +9,8 @@ struct ClusterSecretOption: ParsableArguments {
         help: ArgumentHelp(
             """
             A file with the secret by which servers authenticate each other. All nodes need the same one, from the \
-            cluster's first start. (default: a random secret in the registry)
+            cluster's first start. During a rotation it has two lines: the first is used, and both are accepted. \
+            (default: a random secret in the registry)
             """,
             valueName: "file"
         ),
@@ -17,16 +18,18 @@ struct ClusterSecretOption: ParsableArguments {
     )
     var clusterSecretFile: String?
 
-    /// Reads the secret, or returns nil if the option is not given.
+    /// Reads the secrets, one in each line, or returns nil if the option is not given.
     func read() throws(CommandFailure) -> String? {
         guard let path = clusterSecretFile else { return nil }
-        let secret = try TokenFile.read(path).filter { !$0.isWhitespace }
-        guard secret.utf8.count >= Self.leastBytes else {
+        let lines = try TokenFile.read(path).split(whereSeparator: \.isNewline)
+        let secrets = lines.map { line -> String in line.filter { !$0.isWhitespace } }.filter { !$0.isEmpty }
+        let shortest = secrets.map(\.utf8.count).min() ?? 0
+        guard shortest >= Self.leastBytes else {
             throw CommandFailure(
-                "the secret in \(path) is too short: \(secret.utf8.count) bytes (at least \(Self.leastBytes)); "
+                "a secret in \(path) is too short: \(shortest) bytes (at least \(Self.leastBytes) in each line); "
                     + "make one with openssl rand -hex 32"
             )
         }
-        return secret
+        return secrets.joined(separator: "\n")
     }
 }

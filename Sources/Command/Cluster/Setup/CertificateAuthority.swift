@@ -62,6 +62,15 @@ struct CertificateAuthority {
         try folder.write("\(file).pem", Self.sign(key, subject: name, extensions, days: days, by: self))
     }
 
+    /// Whether this CA has signed the certificate FILE.pem.
+    func hasIssued(_ file: String, in folder: PrivateFolder) throws(CommandFailure) -> Bool {
+        let issued = try Self.read(folder["\(file).pem"], "a certificate", X509_free) {
+            PEM_read_bio_X509($0, nil, nil, nil)
+        }
+        defer { ERR_clear_error() }
+        return withExtendedLifetime((issued, key)) { X509_verify(issued.pointer, key.pointer) == 1 }
+    }
+
     /// Reads a private key, which it first generates if the file is missing.
     private static func key(_ file: String, in folder: PrivateFolder) throws(CommandFailure) -> Object {
         if folder.has(file) {

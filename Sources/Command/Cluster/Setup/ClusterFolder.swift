@@ -68,11 +68,12 @@ final class ClusterFolder {
         try checkEditedFiles()
         let before = inventory.hosts
         try change(&inventory)
+        try inventory.rotation?.apply(to: own)
         for host in inventory.hosts { try write(host, days: days, renews: renews || !before.contains(host)) }
         try BackupSchedule.writeFiles(of: self, before: before)
-        if renews || !own.has("etcd-client.pem") {
-            try CertificateAuthority("etcd-ca", in: own).issue("etcd-client", in: own, to: "operator", days: days)
-        }
+        try issue("etcd-client", in: own, by: "etcd-ca", to: "operator", days: days, renews: renews)
+        if inventory.rotation != nil { try rotateClients(days: days) }
+        try FolderHistory.record(inventory.hosts.map { try PrivateFolder(path(of: $0)) }, in: own)
         try own.write("env", environment)
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.prettyPrinted, .sortedKeys]
@@ -81,6 +82,24 @@ final class ClusterFolder {
         for old in before where hosts.has(old.node) && !inventory.hosts.contains(where: { $0.node == old.node }) {
             try hosts.move(old.node, to: PrivateFolder(root["retired"]))
         }
+    }
+
+    /// Begins a rotation of the CAs and the secret, or its next stage.
+    func rotate(days: Int) throws {
+        guard inventory.isBootstrapped else {
+            throw CommandFailure("the cluster was never installed: run shardkv setup create with a new folder instead")
+        }
+        try update(days: days) { inventory in
+            try inventory.rotation?.advance()
+            if inventory.rotation == nil { inventory.rotation = try Rotation(in: own) }
+        }
+    }
+
+    /// Notes that all hosts run with the rotation's current stage. The last stage ends the rotation.
+    func completeRotationStage() throws {
+        let isLast = inventory.rotation?.stage == .revoke
+        try update { if isLast { $0.rotation = nil } else { $0.rotation?.isInstalled = true } }
+        if isLast { try Rotation.deleteFiles(in: own) }
     }
 
     /// Issues or renews a client's certificate, and lists it in the tokens file.
@@ -140,15 +159,46 @@ final class ClusterFolder {
         )
     }
 
+    /// Issues FILE.pem if it is missing or `renews` is set. During a rotation it also replaces a certificate of the
+    /// previous CA, together with its key.
+    private func issue(
+        _ file: String,
+        in folder: PrivateFolder,
+        by authority: String,
+        to name: String,
+        hosts: [HostName] = [],
+        days: Int,
+        renews: Bool
+    ) throws {
+        let (pem, key) = ("\(file).pem", "\(file).key")
+        if inventory.rotation != nil, folder.has(pem),
+            try !CertificateAuthority(authority, in: own).hasIssued(file, in: folder)
+        {
+            try folder.delete(key)
+        }
+        guard renews || !folder.has(pem) || !folder.has(key) else { return }
+        try CertificateAuthority(authority, in: own).issue(file, in: folder, to: name, hosts: hosts, days: days)
+    }
+
+    private func rotateClients(days: Int) throws {
+        guard root.has("clients") else { return }
+        let clients = try PrivateFolder(root["clients"])
+        for name in try clients.names() where clients.has("\(name)/client.pem") {
+            let folder = try PrivateFolder(clients[name])
+            try folder.write("ca.pem", own.read("ca.pem"))
+            try issue("client", in: folder, by: "ca", to: name, days: days, renews: false)
+        }
+    }
+
     private func write(_ host: Inventory.Host, days: Int, renews: Bool) throws {
         let folder = try PrivateFolder(path(of: host))
         func issue(_ file: String, by authority: String, to name: String, hosts: [HostName]) throws {
-            guard renews || !folder.has("\(file).pem") || !folder.has("\(file).key") else { return }
-            try CertificateAuthority(authority, in: own).issue(file, in: folder, to: name, hosts: hosts, days: days)
+            try self.issue(file, in: folder, by: authority, to: name, hosts: hosts, days: days, renews: renews)
         }
         for name in ["ca.pem", "etcd-ca.pem", "secret"] { try folder.write(name, own.read(name)) }
         // Link the tokens file, because a stale copy could bring a revoked token back.
         try folder.link("tokens", to: "../../operator/tokens")
+        try folder.link(FolderHistory.file, to: "../../operator/\(FolderHistory.file)")
         try issue("node", by: "ca", to: host.node, hosts: [host.address] + inventory.sharedNames)
         try issue("etcd-client", by: "etcd-ca", to: host.node, hosts: [])
         try folder.write("\(host.node).env", nodeSettings(of: host) + own.read("server.env"))
@@ -165,7 +215,7 @@ final class ClusterFolder {
         SHARDKV_SERVER_TLS_LISTEN=\(host.address.listener(Inventory.Port.native))
         SHARDKV_SERVER_GRPC_LISTEN=\(host.address.listener(Inventory.Port.grpc))
         SHARDKV_SERVER_REDIS_LISTEN=\(host.address.listener(Inventory.Port.redis))
-        SHARDKV_SERVER_ADMIN_LISTEN=127.0.0.1:\(Inventory.Port.admin)
+        SHARDKV_SERVER_ADMIN_LISTEN=\(host.address.listener(Inventory.Port.admin))
         SHARDKV_SERVER_ZONE=\(host.zone ?? "")
         SHARDKV_SERVER_DATA_DIR=/var/lib/shardkv/\(host.node)
         SHARDKV_SERVER_TLS_CA=\(Self.installed)/ca.pem

@@ -49,6 +49,8 @@ struct Inventory: Codable, Equatable {
     var startedMembers = 0
     /// It is nil if no backups are scheduled.
     var backups: BackupSchedule?
+    /// The replacement of the CAs and the secret that is under way.
+    var rotation: Rotation?
     /// The number of the newest node. Numbers are never reused, so a retired host that comes back cannot be mistaken
     /// for a new node.
     private var lastNode: Int

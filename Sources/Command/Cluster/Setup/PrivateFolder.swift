@@ -1,5 +1,11 @@
 import Glibc
 
+#if canImport(FoundationEssentials)
+    import FoundationEssentials
+#else
+    import Foundation
+#endif
+
 /// A folder for keys and secrets: only its owner can read the files that are created in it.
 struct PrivateFolder {
     /// The folder's absolute path.
@@ -20,6 +26,9 @@ struct PrivateFolder {
 
     func has(_ name: String) -> Bool { access(self[name], F_OK) == 0 }
 
+    /// The names of its entries, in order.
+    func names() throws -> [String] { try FileManager.default.contentsOfDirectory(atPath: path).sorted() }
+
     func read(_ name: String) throws(CommandFailure) -> String { try TokenFile.read(self[name]) }
 
     /// Replaces the file atomically, unless it has this content already.
@@ -34,6 +43,14 @@ struct PrivateFolder {
 
     func move(_ name: String, to folder: PrivateFolder) throws(CommandFailure) {
         guard rename(self[name], folder[name]) == 0 else { throw Self.failure(folder[name]) }
+    }
+
+    /// Deletes a file or a folder, if it exists.
+    func delete(_ name: String) throws(CommandFailure) {
+        guard has(name) else { return }
+        do { try FileManager.default.removeItem(atPath: self[name]) } catch {
+            throw CommandFailure("cannot delete \(self[name]): \(error)")
+        }
     }
 
     private static func failure(_ path: String) -> CommandFailure {

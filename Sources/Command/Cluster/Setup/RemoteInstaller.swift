@@ -4,25 +4,36 @@ struct RemoteInstaller {
         /// Checks that the folder can be installed on the host, without changing anything.
         case check = "--check"
         case install = ""
-        /// Also restarts a node that runs with older options.
+        /// Also restarts an outdated node.
         case restart = "--restart"
+        /// Also restarts an outdated member of etcd.
+        case restartEtcd = "--restart-etcd"
+    }
+
+    /// The exit codes of `shardkv-install` that are not failures of the host.
+    enum Outcome: Int32 {
+        case done = 0
+        /// The node runs with an older program, options, CA or secret than is installed.
+        case nodeIsOutdated = 10
+        /// The member of etcd runs with an older CA, and so may the node.
+        case etcdIsOutdated = 11
+        /// The folder does not descend from the installed one, and nothing was changed.
+        case folderIsOutdated = 12
     }
 
     /// A shell command that takes a host and a remote command, as ssh does.
     let ssh: String
 
     /// Copies `folder` to the host, and runs one step there.
-    /// - Returns: whether the host's node needs a restart, because it runs with older options than those installed.
-    @discardableResult
-    func run(_ step: Step, on host: Inventory.Host, folder: String) throws(CommandFailure) -> Bool {
+    func run(_ step: Step, on host: Inventory.Host, folder: String) throws(CommandFailure) -> Outcome {
         let remote = """
             folder=$(mktemp -d) && trap 'rm -rf "$folder"' EXIT && tar -xmof - -C "$folder" && \
             $([ "$(id -u)" = 0 ] || echo sudo -n) /usr/sbin/shardkv-install \(step.rawValue) "$folder"
             """
         let login = "\(ssh) \(host.address) \("sh -c \(remote.quotedForShell)".quotedForShell)"
-        switch Shell.exitCode(of: "tar -chf - -C \(folder.quotedForShell) . | \(login)") {
-        case 0: return false
-        case 10: return true
+        let code = Shell.exitCode(of: "tar -chf - -C \(folder.quotedForShell) . | \(login)")
+        if let outcome = code.flatMap(Outcome.init) { return outcome }
+        switch code {
         case 127: throw CommandFailure("\(host.label) lacks the package shardkv, or a program that is named above")
         case 255: throw CommandFailure("cannot log in to \(host.label): check the host, and --ssh")
         default: throw CommandFailure("shardkv-install fails on \(host.label): see its message above")

@@ -26,19 +26,29 @@ struct Rollout {
         ]
     }
 
+    private typealias Outcomes = [(host: Inventory.Host, outcome: RemoteInstaller.Outcome)]
+
+    /// Ends the whole command, unlike the failure of one host.
+    private struct OutdatedFolder: Error, CustomStringConvertible {
+        let host: Inventory.Host
+
+        var description: String {
+            "\(host.label) has changes that this folder lacks: make your change in the newest copy of the folder. "
+                + "If that is lost, see docs/operations.md, \"The cluster's folder\""
+        }
+    }
+
     func run() async throws {
         try folder.update()
-        if !inventory.isBootstrapped { for host in inventory.hosts { try run(.check, on: host) } }
-        // Continue after a failed host, so that changes such as a revoked token still reach the others.
-        var (outdated, missed) = ([Inventory.Host](), [Inventory.Host]())
-        for host in inventory.hosts where !inventory.joiners.contains(host) {
-            do throws(CommandFailure) { if try run(.install, on: host) { outdated.append(host) } } catch {
-                guard inventory.isBootstrapped else { throw error }
-                StandardStream.note("warning: \(error.message)")
-                missed.append(host)
-            }
+        let hosts = inventory.hosts.filter { !inventory.joiners.contains($0) }
+        // Ask all hosts before any is changed, because one that was down may not know of the newest folder.
+        let checked = try run(.check, onEach: hosts)
+        var installed = try run(.install, onEach: checked.map(\.host))
+        let missed = hosts.filter { !installed.map(\.host).contains($0) }
+        // If no host has accepted the folder, it may be outdated, and must not change etcd's members.
+        if !installed.isEmpty {
+            if inventory.isBootstrapped { installed += try await replaceMembers() } else { try await bootstrap() }
         }
-        if inventory.isBootstrapped { outdated += try await replaceMembers() } else { try await bootstrap() }
         guard missed.isEmpty else {
             throw CommandFailure(
                 "the old files stay in force on \(missed.map(\.label).listed), and no node was removed or restarted: "
@@ -46,21 +56,43 @@ struct Rollout {
             )
         }
         try await replaceNodes()
-        for host in outdated {
+        try await restartMembers(on: installed.filter { $0.outcome == .etcdIsOutdated }.map(\.host))
+        for (host, outcome) in installed where outcome != .done {
             try await NodeCommand.MayStop.parse([host.node, "--wait", timeoutArgument] + clientArguments).run()
             try run(.restart, on: host)
         }
         try await StatusCommand.parse(["--wait-ready", timeoutArgument] + clientArguments).run()
+        guard let rotation = inventory.rotation else { return }
+        try folder.completeRotationStage()
+        StandardStream.note(rotation.advice)
+    }
+
+    /// Runs a step on hosts. In a running cluster it continues after a failed host, so that changes such as a revoked
+    /// token still reach the others.
+    /// - Returns: the hosts on which the step has succeeded.
+    private func run(_ step: RemoteInstaller.Step, onEach hosts: [Inventory.Host]) throws -> Outcomes {
+        try hosts.compactMap { host in
+            do {
+                return (host, try run(step, on: host))
+            } catch let failure as CommandFailure where inventory.isBootstrapped {
+                StandardStream.note("warning: \(failure.message)")
+                return nil
+            }
+        }
     }
 
     @discardableResult
-    private func run(_ step: RemoteInstaller.Step, on host: Inventory.Host) throws(CommandFailure) -> Bool {
+    private func run(_ step: RemoteInstaller.Step, on host: Inventory.Host) throws -> RemoteInstaller.Outcome {
         let path = folder.path(of: host)
-        if let installer { return try installer.run(step, on: host, folder: path) }
-        if step == .install {
-            StandardStream.note("copy \(path) to \(host.address) now, and run shardkv-install there")
+        guard let installer else {
+            if step == .install {
+                StandardStream.note("copy \(path) to \(host.address) now, and run shardkv-install there")
+            }
+            return .done
         }
-        return false
+        let outcome = try installer.run(step, on: host, folder: path)
+        if outcome == .folderIsOutdated { throw OutdatedFolder(host: host) }
+        return outcome
     }
 
     // MARK: etcd
@@ -84,8 +116,8 @@ struct Rollout {
     /// Replaces etcd members. It removes the old member before it adds the new one, as etcd's manual advises. Otherwise
     /// a cluster of three could have four members with only two running, which is no quorum. etcd itself refuses a
     /// change that would lose its quorum.
-    /// - Returns: the hosts whose nodes need a restart.
-    private func replaceMembers() async throws -> [Inventory.Host] {
+    /// - Returns: the hosts that it has installed.
+    private func replaceMembers() async throws -> Outcomes {
         guard !inventory.joiners.isEmpty else { return [] }
         for host in inventory.joiners { try run(.check, on: host) }
         let etcd = try openEtcd()
@@ -96,7 +128,7 @@ struct Rollout {
             try await etcd.remove(old)
             return false
         }
-        var outdated: [Inventory.Host] = []
+        var installed: Outcomes = []
         for host in inventory.joiners {
             try await wait(for: "etcd to admit \(host.address)", advice) {
                 if try await etcd.listMembers().contains(where: { $0.peerURL == host.peerURL && !isRetired($0) }) {
@@ -105,11 +137,31 @@ struct Rollout {
                 try await etcd.addMember(peerURL: host.peerURL)
                 return false
             }
-            if try run(.install, on: host) { outdated.append(host) }
+            installed.append((host, try run(.install, on: host)))
             try await waitForMembers([host], of: etcd)
             try folder.update { $0.startedMembers = host.member! }
         }
-        return outdated
+        return installed
+    }
+
+    /// Restarts members of etcd, which read their CA only at the start. Each waits until all members are healthy.
+    private func restartMembers(on hosts: [Inventory.Host]) async throws {
+        guard !hosts.isEmpty else { return }
+        var monitor = EtcdMonitor(try openEtcd())
+        func waitUntilHealthy() async throws {
+            try await wait(for: "all members of etcd", Self.etcdAdvice) {
+                let members = await monitor.probe()
+                for member in members {
+                    if let failure = member.failure { throw CommandFailure("\(member.name): \(failure)") }
+                }
+                return !members.isEmpty
+            }
+        }
+        try await waitUntilHealthy()
+        for host in hosts {
+            try run(.restartEtcd, on: host)
+            try await waitUntilHealthy()
+        }
     }
 
     private func isRetired(_ member: EtcdPeer) -> Bool {
@@ -118,11 +170,12 @@ struct Rollout {
             && !inventory.members.contains { $0.peerURL == member.peerURL }
     }
 
+    private static let etcdAdvice =
+        "read journalctl -u shardkv-etcd there, and check the ports \(Inventory.Port.etcdClient), also from this "
+        + "machine, and \(Inventory.Port.etcdPeer)"
+
     private func waitForMembers(_ hosts: [Inventory.Host], of etcd: EtcdRegistry) async throws {
-        let advice =
-            "read journalctl -u shardkv-etcd there, and check the ports \(Inventory.Port.etcdClient), also from this "
-            + "machine, and \(Inventory.Port.etcdPeer)"
-        try await wait(for: "etcd on \(hosts.map(\.address.rawValue).listed)", advice) {
+        try await wait(for: "etcd on \(hosts.map(\.address.rawValue).listed)", Self.etcdAdvice) {
             let started = try await etcd.listMembers().filter(\.hasStarted).map(\.name)
             return hosts.allSatisfy { started.contains($0.memberName) }
         }
@@ -154,7 +207,8 @@ struct Rollout {
                 if error.isTransient { throw error }
             }
             StandardStream.note(
-                "\(host.label) has left the cluster: shut it down, and erase its disks, which hold keys"
+                "\(host.label) has left the cluster: shut it down, and erase its disks. Its keys stay valid until "
+                    + "shardkv setup rotate"
             )
         }
         try folder.update { $0.retired = [] }

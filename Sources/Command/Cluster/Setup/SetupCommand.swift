@@ -8,7 +8,7 @@ struct SetupCommand: ParsableCommand {
         abstract: "Prepare and install a cluster with TLS, tokens and etcd, and change its hosts.",
         discussion: """
             A folder on your machine describes the cluster, and holds its keys. Only install touches the hosts; the \
-            other subcommands change the folder. None of them replaces a key, or deletes data.
+            other subcommands change the folder. None of them deletes data, and only rotate replaces keys.
 
             EXAMPLES
               shardkv setup create cluster 10.0.0.1 10.0.0.2 10.0.0.3
@@ -16,8 +16,8 @@ struct SetupCommand: ParsableCommand {
               source cluster/operator/env
             """,
         subcommands: [
-            Create.self, Install.self, Add.self, Replace.self, Remove.self, Renew.self, Client.self, Backups.self,
-            Certificates.self,
+            Create.self, Install.self, Add.self, Replace.self, Remove.self, Renew.self, Rotate.self, Client.self,
+            Backups.self, Certificates.self,
         ]
     )
 
@@ -124,8 +124,9 @@ struct SetupCommand: ParsableCommand {
             discussion: """
                 Each host needs the packages shardkv and etcd-server, and a login as root or with sudo without a \
                 password. The command starts the services, bootstraps a new cluster, exchanges the etcd members and \
-                nodes of replaced hosts, and restarts nodes whose options have changed, one at a time. Run it after \
-                each change of the folder, and again after a failure.
+                nodes of replaced hosts, and restarts nodes whose program, options or keys have changed, one at a \
+                time. Run it after each change of the folder or the package, and again after a failure. It refuses a \
+                folder that lacks a change that is already installed.
 
                 EXAMPLES
                   shardkv setup install cluster
@@ -208,6 +209,31 @@ struct SetupCommand: ParsableCommand {
                     inventory.sharedNames.append(name)
                 }
             }
+        }
+    }
+
+    struct Rotate: ParsableCommand {
+        static let configuration = CommandConfiguration(
+            abstract: "Replace both CAs, all keys and the cluster's secret, without an outage.",
+            discussion: """
+                Use it after a host has left, or a key has leaked. Run it three times, and install after each: the hosts \
+                first accept the new keys, then use them, and then refuse the old ones. After each stage, install says \
+                which files the clients need.
+
+                EXAMPLES
+                  shardkv setup rotate cluster
+                  shardkv setup install cluster
+                """
+        )
+
+        @OptionGroup var target: Target
+        @OptionGroup var lifetime: Lifetime
+
+        func run() throws {
+            let cluster = try target.open()
+            try cluster.rotate(days: lifetime.days)
+            let stage = cluster.inventory.rotation!.stage.rawValue
+            try StandardStream.output.write("stage \(stage) of 3 is prepared\n\(target.nextStep)")
         }
     }
 

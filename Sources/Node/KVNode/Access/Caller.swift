@@ -59,11 +59,12 @@ struct Caller: BitwiseCopyable, @unchecked Sendable {
 final class Callers: Sendable {
     /// The caller of requests that need no token: those at a server without an ACL, and the cluster's own.
     let unrestricted: Caller
-    private let secret: ClusterSecret
+    /// Hashes names to ids. Its key is the cluster's name, because the ids must outlast a rotation of the secret.
+    private let hasher: ClusterSecret
     private let known = Mutex<[[UInt8]: Caller]>([:])
 
-    init(secret: ClusterSecret) {
-        self.secret = secret
+    init(cluster: String) {
+        hasher = ClusterSecret(cluster)
         unrestricted = Self.allocate(.unrestricted, CallerGrant(readPrefixes: [[]], writePrefixes: [[]]))
     }
 
@@ -88,7 +89,7 @@ final class Callers: Sendable {
         let encoded = grant.encoded()
         return known.withLock { known in
             if let caller = known[encoded] { return caller }
-            let caller = Self.allocate(CallerID(nameHash: secret.number(for: "caller", Array(grant.name.utf8))), grant)
+            let caller = Self.allocate(CallerID(nameHash: hasher.number(for: "caller", Array(grant.name.utf8))), grant)
             known[encoded] = caller
             return caller
         }
