@@ -45,6 +45,7 @@ FIELD_NAMES = {
     "PeerStatus.reached": "isReached",
     "PeerStatus.unstable": "isUnstable",
     "Policy.planned": "isPlanned",
+    "RebuildRegistryRequest.confirmed": "isConfirmed",
     "RecoverRequest.confirmed": "isConfirmed",
     "RecoverRequest.node": "recipient",
     "RecoverRequest.without": "without node",

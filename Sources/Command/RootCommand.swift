@@ -38,7 +38,7 @@ struct RootCommand: AsyncParsableCommand {
                 subcommands: [
                     SetupCommand.self, InitCommand.self, ServerCommand.self, StatusCommand.self, TopCommand.self,
                     NodeCommand.self, PlanCommand.self, PolicyCommand.self, SettingsCommand.self, TokenCommand.self,
-                    RedisCommand.self,
+                    RegistryCommand.self, RedisCommand.self,
                 ]
             ),
             CommandGroup(

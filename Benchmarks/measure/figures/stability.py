@@ -21,9 +21,9 @@ from stress import Stress
 OPTIONS = {"seconds": (int, 3600, 10, "of the run")}
 
 
-def views(cluster: Cluster) -> int:
-    """Grows by one with each new view."""
-    return sum(cluster.view(shard)[0] for shard in cluster.owners)
+def views(cluster: Cluster) -> set[tuple[str, int]]:
+    """Each shard with the number of its view."""
+    return {(shard, cluster.view(shard)[0]) for shard in cluster.owners}
 
 
 def drops(report: Report, options: Namespace) -> None:
@@ -31,11 +31,13 @@ def drops(report: Report, options: Namespace) -> None:
         for node in cluster.nodes.values():
             prefer(node.process.id, nice=0)
         cluster.wait_settled()
-        counts, loads = [views(cluster)], []
+        seen, loads = views(cluster), []
+        counts = [len(seen)]
         with Stress(cluster, get_qps=100, set_qps=100, ttl="none", duration=f"{options.seconds}s") as stress:
             while (left := stress.began + options.seconds - time.time()) > 0:
                 time.sleep(min(10, left))
-                counts.append(views(cluster))
+                seen |= views(cluster)
+                counts.append(len(seen))
                 loads.append(os.getloadavg()[0])
                 if counts[-1] != counts[-2]:
                     note(f"{time.strftime('%X')}: {counts[-1] - counts[-2]} new views, load average {loads[-1]:.1f}")

@@ -1111,6 +1111,96 @@ void   kv__raise_versions_response__free_unpacked
   assert(message->base.descriptor == &kv__raise_versions_response__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
+void   kv__rebuild_registry_request__init
+                     (Kv__RebuildRegistryRequest         *message)
+{
+  static const Kv__RebuildRegistryRequest init_value = KV__REBUILD_REGISTRY_REQUEST__INIT;
+  *message = init_value;
+}
+size_t kv__rebuild_registry_request__get_packed_size
+                     (const Kv__RebuildRegistryRequest *message)
+{
+  assert(message->base.descriptor == &kv__rebuild_registry_request__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t kv__rebuild_registry_request__pack
+                     (const Kv__RebuildRegistryRequest *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &kv__rebuild_registry_request__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t kv__rebuild_registry_request__pack_to_buffer
+                     (const Kv__RebuildRegistryRequest *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &kv__rebuild_registry_request__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Kv__RebuildRegistryRequest *
+       kv__rebuild_registry_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Kv__RebuildRegistryRequest *)
+     protobuf_c_message_unpack (&kv__rebuild_registry_request__descriptor,
+                                allocator, len, data);
+}
+void   kv__rebuild_registry_request__free_unpacked
+                     (Kv__RebuildRegistryRequest *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &kv__rebuild_registry_request__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   kv__rebuild_registry_response__init
+                     (Kv__RebuildRegistryResponse         *message)
+{
+  static const Kv__RebuildRegistryResponse init_value = KV__REBUILD_REGISTRY_RESPONSE__INIT;
+  *message = init_value;
+}
+size_t kv__rebuild_registry_response__get_packed_size
+                     (const Kv__RebuildRegistryResponse *message)
+{
+  assert(message->base.descriptor == &kv__rebuild_registry_response__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t kv__rebuild_registry_response__pack
+                     (const Kv__RebuildRegistryResponse *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &kv__rebuild_registry_response__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t kv__rebuild_registry_response__pack_to_buffer
+                     (const Kv__RebuildRegistryResponse *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &kv__rebuild_registry_response__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Kv__RebuildRegistryResponse *
+       kv__rebuild_registry_response__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Kv__RebuildRegistryResponse *)
+     protobuf_c_message_unpack (&kv__rebuild_registry_response__descriptor,
+                                allocator, len, data);
+}
+void   kv__rebuild_registry_response__free_unpacked
+                     (Kv__RebuildRegistryResponse *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &kv__rebuild_registry_response__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 static const ProtobufCFieldDescriptor kv__get_status_request__field_descriptors[2] =
 {
   {
@@ -3817,6 +3907,121 @@ const ProtobufCMessageDescriptor kv__raise_versions_response__descriptor =
   (ProtobufCMessageInit) kv__raise_versions_response__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
+static const ProtobufCFieldDescriptor kv__rebuild_registry_request__field_descriptors[2] =
+{
+  {
+    "without",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Kv__RebuildRegistryRequest, n_without),
+    offsetof(Kv__RebuildRegistryRequest, without),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "confirmed",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__RebuildRegistryRequest, confirmed),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__rebuild_registry_request__field_indices_by_name[] = {
+  1,   /* field[1] = confirmed */
+  0,   /* field[0] = without */
+};
+static const ProtobufCIntRange kv__rebuild_registry_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor kv__rebuild_registry_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.RebuildRegistryRequest",
+  "RebuildRegistryRequest",
+  "Kv__RebuildRegistryRequest",
+  "kv",
+  sizeof(Kv__RebuildRegistryRequest),
+  2,
+  kv__rebuild_registry_request__field_descriptors,
+  kv__rebuild_registry_request__field_indices_by_name,
+  1,  kv__rebuild_registry_request__number_ranges,
+  (ProtobufCMessageInit) kv__rebuild_registry_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__rebuild_registry_response__field_descriptors[3] =
+{
+  {
+    "registry",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Kv__RebuildRegistryResponse, registry),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "nodes",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Kv__RebuildRegistryResponse, n_nodes),
+    offsetof(Kv__RebuildRegistryResponse, nodes),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "doubtful_shards",
+    3,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_INT32,
+    offsetof(Kv__RebuildRegistryResponse, n_doubtful_shards),
+    offsetof(Kv__RebuildRegistryResponse, doubtful_shards),
+    NULL,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__rebuild_registry_response__field_indices_by_name[] = {
+  2,   /* field[2] = doubtful_shards */
+  1,   /* field[1] = nodes */
+  0,   /* field[0] = registry */
+};
+static const ProtobufCIntRange kv__rebuild_registry_response__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor kv__rebuild_registry_response__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.RebuildRegistryResponse",
+  "RebuildRegistryResponse",
+  "Kv__RebuildRegistryResponse",
+  "kv",
+  sizeof(Kv__RebuildRegistryResponse),
+  3,
+  kv__rebuild_registry_response__field_descriptors,
+  kv__rebuild_registry_response__field_indices_by_name,
+  1,  kv__rebuild_registry_response__number_ranges,
+  (ProtobufCMessageInit) kv__rebuild_registry_response__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
 static const ProtobufCEnumValue kv__shard_state__enum_values_by_number[5] =
 {
   { "SHARD_STATE_UNSPECIFIED", "KV__SHARD_STATE__SHARD_STATE_UNSPECIFIED", 0 },
@@ -3951,7 +4156,7 @@ const ProtobufCEnumDescriptor kv__recovery_outcome__descriptor =
   kv__recovery_outcome__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };
-static const ProtobufCMethodDescriptor kv__admin_service__method_descriptors[8] =
+static const ProtobufCMethodDescriptor kv__admin_service__method_descriptors[9] =
 {
   { "GetStatus", &kv__get_status_request__descriptor, &kv__get_status_response__descriptor },
   { "Recover", &kv__recover_request__descriptor, &kv__recover_response__descriptor },
@@ -3961,6 +4166,7 @@ static const ProtobufCMethodDescriptor kv__admin_service__method_descriptors[8] 
   { "GetPolicy", &kv__get_policy_request__descriptor, &kv__policy__descriptor },
   { "ChangePolicy", &kv__change_policy_request__descriptor, &kv__policy__descriptor },
   { "GetPlan", &kv__get_plan_request__descriptor, &kv__get_plan_response__descriptor },
+  { "RebuildRegistry", &kv__rebuild_registry_request__descriptor, &kv__rebuild_registry_response__descriptor },
 };
 const unsigned kv__admin_service__method_indices_by_name[] = {
   6,        /* ChangePolicy */
@@ -3970,6 +4176,7 @@ const unsigned kv__admin_service__method_indices_by_name[] = {
   0,        /* GetStatus */
   4,        /* GetTop */
   2,        /* RaiseVersions */
+  8,        /* RebuildRegistry */
   1         /* Recover */
 };
 const ProtobufCServiceDescriptor kv__admin_service__descriptor =
@@ -3979,7 +4186,7 @@ const ProtobufCServiceDescriptor kv__admin_service__descriptor =
   "AdminService",
   "Kv__AdminService",
   "kv",
-  8,
+  9,
   kv__admin_service__method_descriptors,
   kv__admin_service__method_indices_by_name
 };
@@ -4046,6 +4253,14 @@ void kv__admin_service__get_plan(ProtobufCService *service,
 {
   assert(service->descriptor == &kv__admin_service__descriptor);
   service->invoke(service, 7, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
+void kv__admin_service__rebuild_registry(ProtobufCService *service,
+                                         const Kv__RebuildRegistryRequest *input,
+                                         Kv__RebuildRegistryResponse_Closure closure,
+                                         void *closure_data)
+{
+  assert(service->descriptor == &kv__admin_service__descriptor);
+  service->invoke(service, 8, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void kv__admin_service__init (Kv__AdminService_Service *service,
                               Kv__AdminService_ServiceDestroy destroy)

@@ -757,6 +757,96 @@ void   kv__get_commits_response__free_unpacked
   assert(message->base.descriptor == &kv__get_commits_response__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
+void   kv__get_registry_copy_request__init
+                     (Kv__GetRegistryCopyRequest         *message)
+{
+  static const Kv__GetRegistryCopyRequest init_value = KV__GET_REGISTRY_COPY_REQUEST__INIT;
+  *message = init_value;
+}
+size_t kv__get_registry_copy_request__get_packed_size
+                     (const Kv__GetRegistryCopyRequest *message)
+{
+  assert(message->base.descriptor == &kv__get_registry_copy_request__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t kv__get_registry_copy_request__pack
+                     (const Kv__GetRegistryCopyRequest *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &kv__get_registry_copy_request__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t kv__get_registry_copy_request__pack_to_buffer
+                     (const Kv__GetRegistryCopyRequest *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &kv__get_registry_copy_request__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Kv__GetRegistryCopyRequest *
+       kv__get_registry_copy_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Kv__GetRegistryCopyRequest *)
+     protobuf_c_message_unpack (&kv__get_registry_copy_request__descriptor,
+                                allocator, len, data);
+}
+void   kv__get_registry_copy_request__free_unpacked
+                     (Kv__GetRegistryCopyRequest *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &kv__get_registry_copy_request__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   kv__get_registry_copy_response__init
+                     (Kv__GetRegistryCopyResponse         *message)
+{
+  static const Kv__GetRegistryCopyResponse init_value = KV__GET_REGISTRY_COPY_RESPONSE__INIT;
+  *message = init_value;
+}
+size_t kv__get_registry_copy_response__get_packed_size
+                     (const Kv__GetRegistryCopyResponse *message)
+{
+  assert(message->base.descriptor == &kv__get_registry_copy_response__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t kv__get_registry_copy_response__pack
+                     (const Kv__GetRegistryCopyResponse *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &kv__get_registry_copy_response__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t kv__get_registry_copy_response__pack_to_buffer
+                     (const Kv__GetRegistryCopyResponse *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &kv__get_registry_copy_response__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Kv__GetRegistryCopyResponse *
+       kv__get_registry_copy_response__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Kv__GetRegistryCopyResponse *)
+     protobuf_c_message_unpack (&kv__get_registry_copy_response__descriptor,
+                                allocator, len, data);
+}
+void   kv__get_registry_copy_response__free_unpacked
+                     (Kv__GetRegistryCopyResponse *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &kv__get_registry_copy_response__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 static const ProtobufCFieldDescriptor kv__introduce_request__field_descriptors[7] =
 {
   {
@@ -2200,7 +2290,148 @@ const ProtobufCMessageDescriptor kv__get_commits_response__descriptor =
   (ProtobufCMessageInit) kv__get_commits_response__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCMethodDescriptor kv__peer_service__method_descriptors[7] =
+static const ProtobufCFieldDescriptor kv__get_registry_copy_request__field_descriptors[1] =
+{
+  {
+    "generation",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetRegistryCopyRequest, generation),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__get_registry_copy_request__field_indices_by_name[] = {
+  0,   /* field[0] = generation */
+};
+static const ProtobufCIntRange kv__get_registry_copy_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor kv__get_registry_copy_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.GetRegistryCopyRequest",
+  "GetRegistryCopyRequest",
+  "Kv__GetRegistryCopyRequest",
+  "kv",
+  sizeof(Kv__GetRegistryCopyRequest),
+  1,
+  kv__get_registry_copy_request__field_descriptors,
+  kv__get_registry_copy_request__field_indices_by_name,
+  1,  kv__get_registry_copy_request__number_ranges,
+  (ProtobufCMessageInit) kv__get_registry_copy_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__get_registry_copy_response__field_descriptors[6] =
+{
+  {
+    "entries",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Kv__GetRegistryCopyResponse, n_entries),
+    offsetof(Kv__GetRegistryCopyResponse, entries),
+    &kv__registry_entry__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "generation",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetRegistryCopyResponse, generation),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "is_registered",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetRegistryCopyResponse, is_registered),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "disk",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetRegistryCopyResponse, disk),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "finds_registry_sound",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetRegistryCopyResponse, finds_registry_sound),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "finds_registry_stale",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetRegistryCopyResponse, finds_registry_stale),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__get_registry_copy_response__field_indices_by_name[] = {
+  3,   /* field[3] = disk */
+  0,   /* field[0] = entries */
+  4,   /* field[4] = finds_registry_sound */
+  5,   /* field[5] = finds_registry_stale */
+  1,   /* field[1] = generation */
+  2,   /* field[2] = is_registered */
+};
+static const ProtobufCIntRange kv__get_registry_copy_response__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 6 }
+};
+const ProtobufCMessageDescriptor kv__get_registry_copy_response__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.GetRegistryCopyResponse",
+  "GetRegistryCopyResponse",
+  "Kv__GetRegistryCopyResponse",
+  "kv",
+  sizeof(Kv__GetRegistryCopyResponse),
+  6,
+  kv__get_registry_copy_response__field_descriptors,
+  kv__get_registry_copy_response__field_indices_by_name,
+  1,  kv__get_registry_copy_response__number_ranges,
+  (ProtobufCMessageInit) kv__get_registry_copy_response__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCMethodDescriptor kv__peer_service__method_descriptors[8] =
 {
   { "Introduce", &kv__introduce_request__descriptor, &kv__introduce_response__descriptor },
   { "Heartbeat", &kv__heartbeat_request__descriptor, &kv__heartbeat_response__descriptor },
@@ -2209,11 +2440,13 @@ static const ProtobufCMethodDescriptor kv__peer_service__method_descriptors[7] =
   { "GetPositions", &kv__get_positions_request__descriptor, &kv__get_positions_response__descriptor },
   { "GetCommits", &kv__get_commits_request__descriptor, &kv__get_commits_response__descriptor },
   { "ReportFlushes", &kv__report_flushes_request__descriptor, &kv__report_flushes_response__descriptor },
+  { "GetRegistryCopy", &kv__get_registry_copy_request__descriptor, &kv__get_registry_copy_response__descriptor },
 };
 const unsigned kv__peer_service__method_indices_by_name[] = {
   3,        /* Gather */
   5,        /* GetCommits */
   4,        /* GetPositions */
+  7,        /* GetRegistryCopy */
   1,        /* Heartbeat */
   0,        /* Introduce */
   6,        /* ReportFlushes */
@@ -2226,7 +2459,7 @@ const ProtobufCServiceDescriptor kv__peer_service__descriptor =
   "PeerService",
   "Kv__PeerService",
   "kv",
-  7,
+  8,
   kv__peer_service__method_descriptors,
   kv__peer_service__method_indices_by_name
 };
@@ -2285,6 +2518,14 @@ void kv__peer_service__report_flushes(ProtobufCService *service,
 {
   assert(service->descriptor == &kv__peer_service__descriptor);
   service->invoke(service, 6, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
+void kv__peer_service__get_registry_copy(ProtobufCService *service,
+                                         const Kv__GetRegistryCopyRequest *input,
+                                         Kv__GetRegistryCopyResponse_Closure closure,
+                                         void *closure_data)
+{
+  assert(service->descriptor == &kv__peer_service__descriptor);
+  service->invoke(service, 7, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void kv__peer_service__init (Kv__PeerService_Service *service,
                              Kv__PeerService_ServiceDestroy destroy)

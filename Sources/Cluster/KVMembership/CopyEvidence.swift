@@ -22,6 +22,7 @@ struct CopyEvidence {
     private let holders: [(holder: ShardView.Holder, position: Version?)]
     private let vouchers: [Voucher]
     private let countsHolders: Bool
+    private let lastCommitted: UInt64
 
     init(_ view: ShardView, reports: [String: CopyReport], _ known: Knowledge) {
         func position(of replica: ShardView.Replica) -> Version? {
@@ -37,6 +38,7 @@ struct CopyEvidence {
         self.view = view
         countsHolders = known.keeps(.missingHolders)
         let lastWritable = known.keeps(.lastWritable) ? view.lastWritable : 0
+        lastCommitted = known.keeps(.lastWritable) ? view.lastCommitted : 0
         lastMembers = view.members + view.former.filter { $0.leftIn > lastWritable }.map(\.replica)
         holders = view.holders.map { ($0, position(of: $0.replica)) }
         vouchers = lastMembers.compactMap { replica in
@@ -59,7 +61,9 @@ struct CopyEvidence {
     func loss(with copy: CopyState) -> ShardView.Loss.Kind? {
         let version = copy.position.version
         if copy.position.isMixed { return copy.newest.isNone ? .everything : .mixedCopy }
-        if !view.hasAbandoned(copy.newest) {
+        // All disks may have been restored from snapshots, and then agree with each other.
+        let isRolledBack = view.copies > 0 && version.view < lastCommitted
+        if !view.hasAbandoned(copy.newest), !isRolledBack {
             let reached = vouchers.filter { $0.position <= version }
             if missingHolders(beyond: version).count < view.copies || reached.contains(where: \.isIntact) { return nil }
             if !reached.isEmpty, view.copies == 0 { return .recentWrites }

@@ -13,6 +13,8 @@ struct Knowledge: Sendable {
     var grants: Grants
     var registry: RegistryContact
     var wall = WallTime.zero
+    /// The earliest time that may be the right one, which one clock that is ahead does not affect.
+    var earliestWall = WallTime.zero
     var disk = DiskCondition.good
     /// Whether the cluster's durability level is `durable`.
     var isDurable = false
@@ -35,6 +37,11 @@ struct Knowledge: Sendable {
     var now: MonotonicTime { links.now }
     var isLeaving: Bool { drain != nil }
     var isPlannerPaused: Bool { wall.milliseconds < roster.policy?.pausedUntilMilliseconds ?? 0 }
+
+    /// Returns the number for a view that follows the one with `number`. It is never behind the clock.
+    func viewNumber(after number: UInt64) -> UInt64 {
+        max(number + 1, ShardView.leastNumber(wallMilliseconds: earliestWall.milliseconds))
+    }
 
     /// Whether the protocol rule is enabled. It is always true outside mutation tests.
     func keeps(_ rule: MembershipRule) -> Bool { disabled.isEmpty || !disabled.contains(rule) }

@@ -103,9 +103,15 @@ package struct ReplicationCoordinator: Sendable {
         inheritedSince ?? (known.roster.incarnation > 0 ? known.roster.incarnation : nil)
     }
 
-    package mutating func step(_ input: ReplicationInput, now: MonotonicTime, wall: WallTime) -> [ReplicationAction] {
+    /// - Parameter earliestWall: the earliest time that may be the right one, if the nodes' clocks leave a doubt.
+    package mutating func step(
+        _ input: ReplicationInput,
+        now: MonotonicTime,
+        wall: WallTime,
+        earliestWall: WallTime? = nil
+    ) -> [ReplicationAction] {
         known.links.advance(to: now)
-        known.wall = wall
+        (known.wall, known.earliestWall) = (wall, earliestWall ?? wall)
         take(input)
         refreshLinks()
         while case let shards = queue.takeMarked(), !shards.isEmpty {
@@ -288,7 +294,10 @@ package struct ReplicationCoordinator: Sendable {
                 learn(try ShardView(json: entry.value), of: shard, from: entry)
             } else if parts.count == 2, parts[0] == "node" {
                 guard entry.revision > known.roster.incarnation(of: parts[1]) else { return }
-                take(try NodeRegistration(json: entry.value), of: parts[1], revision: entry.revision)
+                let registration = try NodeRegistration(json: entry.value)
+                let incarnation = registration.incarnation ?? entry.revision
+                guard incarnation > known.roster.incarnation(of: parts[1]) else { return }
+                take(registration, of: parts[1], revision: incarnation)
             } else if entry.key == ClusterPolicy.key {
                 guard entry.revision > known.roster.policyRevision else { return }
                 known.roster.take(try ClusterPolicy(json: entry.value), revision: entry.revision)
@@ -470,9 +479,11 @@ package struct ReplicationCoordinator: Sendable {
         publish(shard)
     }
 
-    /// Checks whether the view's opening entry is committed, if the next view depends on that (R18).
+    /// Checks whether the view's opening entry is committed, which the next view records (R10, R18).
     private mutating func noteCommit(_ shard: Int) {
-        guard let view = self[shard].view, view.awaitsCommit, let commit = lookUpCopy(shard)?.commit else { return }
+        guard let view = self[shard].view, view.awaitsCommit || view.isDurable, !self[shard].hasSeenCommit,
+            let commit = lookUpCopy(shard)?.commit
+        else { return }
         if commit.view == view.number, commit.count > 0 { self[shard].hasSeenCommit = true }
     }
 

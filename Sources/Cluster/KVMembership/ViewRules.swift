@@ -43,6 +43,7 @@ struct ViewRules {
             next.copies = copies(after: view, in: next)
             next.former = former(after: view, in: next)
             let isRecovery = next.streamStart != view.streamStart
+            if replica.hasSeenCommit, view.isDurable, !isRecovery { next.lastCommitted = view.number }
             next.needsPause = view.needsPause || isRecovery && replica.recovery?.plan.leavesOutReader == true
         }
         return .change(next)
@@ -75,7 +76,7 @@ struct ViewRules {
 
     private func decideByRole(_ view: ShardView) -> Decision {
         var next = view
-        next.number += 1
+        next.number = known.viewNumber(after: view.number)
         switch replica.role {
         case .outside(let outsider): return join(next, as: outsider)
         case .joining(let joiner): return decide(next, as: joiner)
@@ -90,14 +91,15 @@ struct ViewRules {
         guard known.wants(replica.shard) else { return .stay }
         guard replica.outsider?.copy == Replica.Outsider.KeptCopy.none else { return .wait }
         if let view = replica.view {
-            guard let mine = roster.replica(at: node, joined: view.number + 1) else { return .stay }
+            let number = known.viewNumber(after: view.number)
+            guard let mine = roster.replica(at: node, joined: number) else { return .stay }
             var next = view.restarted(by: mine, at: .none, leavesGap: true)
             next.isDurable = known.isDurable
             return .change(next)
         }
         // Nodes that started empty bootstrap the shard together. A node with old data joins later, because it must
         // first back up or erase that data.
-        let number = ShardView.firstNumber(wallMilliseconds: known.wall.milliseconds)
+        let number = known.viewNumber(after: 0)
         let founders = owners.filter {
             $0 == node || links.isInContact($0) && roster.registrations[$0]?.node.hasStartedEmpty == true
         }
@@ -110,7 +112,7 @@ struct ViewRules {
     private func recover(_ view: ShardView, _ plan: RecoveryPlan, with winner: RecoveryPlan.Winner) -> Decision {
         // A write's version begins with its view's number. Choose a number above that of every copy, so that versions
         // keep growing even if the registry has lost views.
-        let number = max(view.number, plan.newestView) + 1
+        let number = known.viewNumber(after: max(view.number, plan.newestView))
         guard let member = roster.replica(at: winner.node, joined: number) else { return .wait }
         // A holder that has kept running reports the position of its memory, which its disk may not have reached.
         let running = view.holder(winner.node).flatMap { $0.replica.process == member.process ? $0 : nil }
@@ -231,7 +233,9 @@ struct ViewRules {
         var isDue = isInDoubt
         if isInDoubt { RareBranch.proposalInDoubt.reach() }
         if let primary = replica.primary {
-            if primary.raiseAbove >= view.number { (next.number, isDue) = (primary.raiseAbove + 1, true) }
+            if primary.raiseAbove >= view.number {
+                (next.number, isDue) = (known.viewNumber(after: primary.raiseAbove), true)
+            }
             if let loss = view.loss, loss.view <= primary.acknowledgedThrough { next.loss = nil }
             next.isDurable = known.isDurable
             if view.awaitsCommit {

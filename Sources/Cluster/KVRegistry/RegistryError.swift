@@ -29,10 +29,13 @@ package struct RegistryError: Error, Sendable, Hashable, CustomStringConvertible
     package var isRetryable: Bool { reason == .unavailable }
 
     /// What to do about a registry that has lost writes.
-    package static let howToRepair = """
-        stop no server; put its newest state back, or move the data to a new cluster with shardkv backup and \
-        shardkv restore (docs/operations.md, "When the registry is lost")
-        """
+    package static let howToRepair = "run shardkv registry rebuild (docs/operations.md, \"When the registry is lost\")"
+
+    /// The error of a process that has promised to use only a later generation of the registry.
+    package static let awaitsRebuild = RegistryError(
+        .wentBack,
+        "it is being rebuilt; if that was interrupted, \(howToRepair)"
+    )
 
     package var description: String { message }
 }

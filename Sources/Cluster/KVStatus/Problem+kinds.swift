@@ -146,7 +146,9 @@ extension Problem {
             about: .nodes,
             nodes: [node],
             "the registry fails, so no shard can change its nodes: \(reason)",
-            remedy: "repair the registry or the network to it, and stop no node meanwhile"
+            remedy:
+                "repair the registry or the network to it, and stop no node meanwhile; if it is lost for good, start "
+                + "an empty one, and run shardkv registry rebuild"
         )
     }
 
@@ -283,6 +285,16 @@ extension Problem {
             nodes: [node],
             "\(node) has found damage on its disk (\(fault)), and \(isRepaired ? "has rewritten" : "will rewrite") its files",
             remedy: "check that disk, and replace it if this happens again"
+        )
+    }
+
+    package static func diskRolledBack(at node: String) -> Problem {
+        Problem(
+            .diskDamaged,
+            .notice,
+            nodes: [node],
+            "\(node) has started with a disk that is older than the registry knows it to be, as after a snapshot",
+            remedy: "it catches up if other nodes have its shards; otherwise start it with the newer disk"
         )
     }
 

@@ -153,6 +153,9 @@ struct RestoreCommand: AsyncParsableCommand {
         _ transfer: Transfer
     ) async throws(CommandFailure) {
         let map = try await transfer.persist { _ throws(CommandFailure) in try await options.shardMap(of: client) }
+        // The backup's cluster has gone on after the backup, but its views are no newer than the present time.
+        let now = ShardView.leastNumber(wallMilliseconds: await ClusterTime(client, options).milliseconds)
+        let version = max(version, Version(view: now, count: 0))
         for shard in map.shards where !map.members(of: shard).isEmpty {
             try await transfer.persist { _ throws(CommandFailure) in
                 do throws(ShardKVError) {

@@ -62,6 +62,19 @@ package final class LogReplay: Sendable {
         } catch { return nil }
     }
 
+    /// Reads the metadata notes without loading any records. Each log file begins with all notes, so this reads only
+    /// the newest file that has any.
+    package func peekAtNotes() -> [String: [UInt8]] {
+        for file in manifest.files.reversed() {
+            do {
+                var reader = try SegmentReader(disk.open(file.name, room: nil), file)
+                let notes = reader.read { _ in }.notes
+                if !notes.isEmpty { return notes.mapValues(\.bytes) }
+            } catch { continue }
+        }
+        return [:]
+    }
+
     /// Reads the next file, and passes its entries to `body`. Returns false if no file was left.
     package func loadNext(_ body: (LogEntry) -> Void) -> Bool {
         let index = state.withLock { state in
@@ -138,10 +151,10 @@ package final class LogReplay: Sendable {
         // delete it.
         for case (let file, nil) in zip(manifest.files, state.withLock { $0.outcomes }) where names.contains(file.name)
         {
-            throw DiskError("read \(file.name)", "check its owner and mode, or move it away to start without it")
+            throw DiskError("read \(file.name)", "check its owner and mode, and try again")
         }
         if let error = state.withLock({ $0.outcomes.compactMap { $0?.outage }.first }) {
-            throw DiskError(error.action, "\(error.reason): repair the disk, or move the file away to start without it")
+            throw DiskError(error.action, "\(error.reason): repair the disk; otherwise \(LogError.howToBeginAnew)")
         }
         // Rewrite and flush the tail of each unsealed file. A killed process may have left writes there unflushed; they
         // have just been replayed, so a power cut must not lose them.

@@ -120,11 +120,11 @@ extension Manifest {
     /// Reads the newest intact copy of the manifest. Returns nil if the directory is new.
     init?(_ disk: any Disk) throws(LogError) {
         var newest: Manifest?
+        var readErrors: [String: DiskError] = [:]
         for name in Self.names {
-            guard let file = try? disk.open(name, room: nil), var window = try? FileWindow(file),
-                let bytes = window.bytes(at: 0, count: window.size),
-                let parts = Self.parts(of: String(decoding: bytes, as: UTF8.self))
-            else { continue }
+            var text = ""
+            do { text = try Self.text(of: name, on: disk) } catch { readErrors[name] = error }
+            guard let parts = Self.parts(of: text) else { continue }
             guard DataFormat.supported.contains(parts.format) else { throw .otherFormat(parts.format) }
             guard var manifest = Manifest(lines: parts.lines) else { continue }
             manifest.format = parts.format
@@ -133,10 +133,24 @@ extension Manifest {
         if newest == nil {
             let names: [String]
             do { names = try disk.names() } catch { throw .disk(error) }
+            // A copy that could not be read may well be intact.
+            for name in Self.names where names.contains(name) { if let error = readErrors[name] { throw .disk(error) } }
             if names.contains(where: { FileName($0)?.kind != nil || Self.names.contains($0) }) { throw .noManifest }
         }
         guard let newest else { return nil }
         self = newest
+    }
+
+    private static func text(of name: String, on disk: any Disk) throws(DiskError) -> String {
+        var reason = "a sector is unreadable"
+        do {
+            var window = try FileWindow(disk.open(name, room: nil))
+            let size = window.size
+            let text = window.bytes(at: 0, count: size).map { String(decoding: $0, as: UTF8.self) }
+            if let text, !window.hasFailed(in: 0..<size) { return text }
+            reason = window.outage?.reason ?? reason
+        } catch { reason = error.reason }
+        throw DiskError("read \(name)", "\(reason); nothing was changed: check the file and its disk, and try again")
     }
 }
 

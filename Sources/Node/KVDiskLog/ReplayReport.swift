@@ -74,6 +74,11 @@ package enum LogError: Error, Hashable, CustomStringConvertible {
     case otherFormat(Int)
     case otherOwner(found: LogIdentity, expected: LogIdentity)
 
+    /// The advice for a data directory that its node cannot use, and that may still have the last copy of a shard.
+    package static let howToBeginAnew =
+        "rename the directory, so that the node copies its shards from others; keep it until shardkv status is ready, "
+        + "because it may have the last copy"
+
     package var description: String {
         switch self {
         case .disk(let error): "\(error)"
@@ -84,7 +89,7 @@ package enum LogError: Error, Hashable, CustomStringConvertible {
         case .noManifest:
             """
             the files \(Manifest.names.joined(separator: " and ")) are damaged or missing, and without them no record can be \
-            trusted: put one back from a backup, or begin with an empty directory
+            trusted: \(Self.howToBeginAnew)
             """
         case .otherFormat(let format):
             """
@@ -94,7 +99,7 @@ package enum LogError: Error, Hashable, CustomStringConvertible {
         case .otherOwner(let found, let expected) where found.node == expected.node:
             """
             the data belongs to cluster \(found.cluster), not to cluster \(expected.cluster): name that cluster's \
-            --registry; if it is lost, start with an empty directory, and load this one with shardkv restore
+            --registry; if that is lost, name an empty one, and run shardkv registry rebuild
             """
         case .otherOwner(let found, let expected):
             """

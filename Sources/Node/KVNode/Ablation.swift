@@ -59,6 +59,8 @@ package enum Ablation: String, Sendable, CaseIterable {
     case committedTombstones = "committed-tombstones"
     /// R12: a process starts without asking the running nodes whether the registry is stale.
     case admission
+    /// R19: a node follows any generation of the registry, even after it has promised a later one.
+    case generation
     /// R13: a replica rejects entries when it is at its memory limit.
     case fullReplica = "full-replica"
     /// R14: a replica becomes a member before it has flushed the records that it copied.

@@ -32,6 +32,7 @@ package final class Node: Sendable {
     let reporter: StatusReporter
     let info: NodeInfo
     let forwarder: Forwarder
+    let rebuilder: RegistryRebuilder
     let proofs: MembershipProofs
     let lockQueues = LockQueues()
     package let redis: RedisSupport
@@ -110,6 +111,7 @@ package final class Node: Sendable {
             replicas: replicas,
             copies: copies,
             aside: aside,
+            registry: found?.registry ?? RegistryCopy(),
             intactSince: found?.intactSince,
             now: now
         )
@@ -117,6 +119,7 @@ package final class Node: Sendable {
         disk = NodeDisk(context, replicas: replicas, membership: membership, checkpointer: checkpointer)
         damage = DamageWatch(context)
         info = NodeInfo(serverVersion: serverVersion, registry: registry, startedAt: now)
+        rebuilder = RegistryRebuilder(context, membership: membership, location: registry)
         redis = RedisSupport(context)
         reporter = StatusReporter(
             context,
@@ -200,6 +203,15 @@ package final class Node: Sendable {
     /// Applies entries of the registry: all of them at first, and later the changed ones.
     package func registryChanged(_ entries: [RegistryEntry]) { membership.registryChanged(entries) }
 
+    /// All that the node has seen of the registry, including what its disk remembers.
+    package var registryCopy: RegistryCopy { membership.gate.copy }
+
+    /// Applies `registryCopy`, so that a process which waits for a rebuild of the registry can take part in it.
+    package func recallRegistry() { membership.recallRegistry() }
+
+    /// Whether the registry was rebuilt without this node. If so, this process must exit.
+    package var isLeftOut: Bool { membership.gate.isLeftOut }
+
     /// The shard map in force, or nil before the first one.
     package var map: ShardMap? { membership.read { $0.map } }
 
@@ -261,7 +273,17 @@ package final class Node: Sendable {
     // MARK: Disk
 
     /// The id of the node's data directory, or nil if it has none.
-    package var diskID: UInt64? { log?.label.id }
+    package var diskID: UInt64? { log?.diskID }
+
+    /// Checks whether the disk is older than the registry knows it to be. If so, it gets a new `diskID`, and the status
+    /// reports that. Call it before the process registers.
+    /// - Parameter registry: all entries of the registry.
+    package func checkDiskAge(against registry: [RegistryEntry]) -> Problem? {
+        guard disk.relabelIfRolledBack(registry) else { return nil }
+        let problem = Problem.diskRolledBack(at: name)
+        setProblems([problem], from: "disk's age")
+        return problem
+    }
 
     /// Writes this process's incarnation, the number under which it has registered, to the disk. Call it before
     /// serving: the next process reads that number to tell which process the data came from.

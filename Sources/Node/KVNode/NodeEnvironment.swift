@@ -38,6 +38,19 @@ package protocol NodeEnvironment: Sendable {
 
     func findEnded(_ processes: [UInt64], _ completion: @escaping @Sendable (Set<UInt64>) -> Void)
 
+    /// Reads all entries of the registry, even if it has lost writes.
+    func inspectRegistry(_ completion: @escaping @Sendable (Result<[RegistryEntry], RegistryError>) -> Void)
+
+    /// Stops using the registry until it has this generation.
+    func rejectRegistry(generationsBefore generation: UInt64)
+
+    /// Writes a new generation of the registry, and puts it in force. `completion` gets nil after a success.
+    func installRegistry(
+        _ entries: [RegistryEntry],
+        generation: UInt64,
+        _ completion: @escaping @Sendable (RegistryError?) -> Void
+    )
+
     /// Changes the cluster's settings in the registry, unless some node cannot support the new settings.
     func changeSettings(
         _ change: SettingsChange,
@@ -62,6 +75,20 @@ extension NodeEnvironment {
     package var streamObserver: (any StreamObserver)? { nil }
     package var stopwatch: StopwatchTime { StopwatchTime(nanoseconds: now.milliseconds * 1_000_000) }
     package var workNanoseconds: UInt64 { now.milliseconds * 1_000_000 }
+
+    package func inspectRegistry(_ completion: @escaping @Sendable (Result<[RegistryEntry], RegistryError>) -> Void) {
+        readRegistry { completion(.success($0)) }
+    }
+
+    package func rejectRegistry(generationsBefore generation: UInt64) {}
+
+    package func installRegistry(
+        _ entries: [RegistryEntry],
+        generation: UInt64,
+        _ completion: @escaping @Sendable (RegistryError?) -> Void
+    ) {
+        completion(RegistryError(.unusable, "the registry of this cluster cannot be rebuilt"))
+    }
 
     package func changeSettings(
         _ change: SettingsChange,

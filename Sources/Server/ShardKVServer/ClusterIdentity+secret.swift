@@ -1,3 +1,4 @@
+import KVRegistries
 package import KVRegistry
 import KVSecurity
 package import KVSharding

@@ -27,7 +27,12 @@ package struct ClusterRecord: Sendable {
 
     /// - Throws: if the registry fails, or one of its values cannot be read.
     package init(reading registry: any Registry) async throws(RegistryError) {
-        for entry in try await registry.read().entries {
+        try self.init(await registry.read().entries, of: registry)
+    }
+
+    /// - Throws: if one of the values cannot be read.
+    init(_ entries: [RegistryEntry], of registry: any Registry) throws(RegistryError) {
+        for entry in entries {
             let parts = entry.key.split(separator: "/", maxSplits: 1).map(String.init)
             switch parts.first {
             case "cluster": identity = try registry.value(of: entry) as ClusterIdentity
@@ -39,7 +44,8 @@ package struct ClusterRecord: Sendable {
                 (map, mapEntry) = (try? ShardMap(json: entry.value), entry)
                 if map == nil { throw registry.unreadable(entry, "it is not a shard map") }
             case "node" where parts.count == 2:
-                registrations[parts[1]] = (try registry.value(of: entry), entry.revision)
+                let registration: NodeRegistration = try registry.value(of: entry)
+                registrations[parts[1]] = (registration, registration.incarnation ?? entry.revision)
             case "shard" where parts.count == 2:
                 if let shard = Int(parts[1]) { views[shard] = try registry.value(of: entry) as ShardView }
             default: break

@@ -48,6 +48,13 @@ struct DataDirectory: Sendable {
         } catch { throw StartFailure("\(node) can't use its data directory \(path): \(error)") }
     }
 
+    /// Reads the directory's copy of the registry, without its records. The copy is empty if `open` would fail.
+    static func registryCopy(in path: String) -> RegistryCopy {
+        RegistryCopy(
+            notes: (try? LogReplay(disk: FileDisk(path: path, creates: false), identity: nil).peekAtNotes()) ?? [:]
+        )
+    }
+
     private static func disk(_ path: String) throws(LogError) -> FileDisk {
         do throws(DiskError) { return try FileDisk(path: path, creates: true) } catch { throw .disk(error) }
     }

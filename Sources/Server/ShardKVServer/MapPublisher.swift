@@ -1,3 +1,4 @@
+import KVRegistries
 package import KVRegistry
 package import KVSharding
 import Synchronization

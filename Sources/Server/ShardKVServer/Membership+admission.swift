@@ -1,3 +1,4 @@
+import KVRegistries
 import KVRegistry
 import KVNode
 import KVSharding
@@ -10,9 +11,12 @@ extension Membership {
     /// The timeout for connecting to each other node, so that a hung or unreachable one cannot block the startup.
     private static let helloMilliseconds: UInt32 = 500
 
-    /// Checks with the running servers that this process may join, before it writes anything.
+    /// Checks with the running servers whether this process may join. It writes nothing.
     /// - Parameter map: this server's map file. It supplies the addresses if the registry has lost its data.
-    func seekAdmission(map: ShardMap?, tls: TLSOptions?) async throws -> Admission {
+    /// - Returns: the registry's entries for further checks, and the servers' objection, if any.
+    func seekAdmission(map: ShardMap?, tls: TLSOptions?) async throws(RegistryError)
+        -> (admission: Admission, objection: Admission.Objection?)
+    {
         var addresses = map?.nodes ?? [:]
         let record = try await ClusterRecord(reading: registry)
         let inUse = record.nodesInUse.union([node])
@@ -21,12 +25,10 @@ extension Membership {
         for (name, registration) in record.registrations {
             addresses[name] = inUse.contains(name) ? registration.node.address : nil
         }
-        let hellos = await Self.hellos(at: addresses, tls: tls)
+        let hellos = await Self.hellos(at: addresses, tls: tls).filter { $0.process != process }
         let admission = Admission(node: node, registry: registry.location, entries: try await registry.read().entries)
-        if let objection = hellos.compactMap(admission.objection(of:)).first {
-            throw StartFailure(objection)
-        }
-        return admission
+        let objections = hellos.compactMap { admission.objection(of: $0) }
+        return (admission, objections.first { !$0.needsRebuild } ?? objections.first)
     }
 
     private static func hellos(at addresses: [String: NodeAddress], tls: TLSOptions?) async -> [Hello] {

@@ -1,18 +1,20 @@
-import KVRegistries
+package import KVRegistries
 package import KVRegistry
 package import KVSharding
 
 /// A process's access to its cluster's registry, through which it learns the cluster's identity and registers as a
 /// node.
 package struct Membership: Sendable {
-    package let registry: any Registry
+    package let registry: GenerationalRegistry
     let node: String
     package let process: UInt64
 
     /// Gives an operator's command access to the registry, without joining as a node.
-    package init(operatorOf registry: any Registry) { self.init(registry: registry, node: "an operator", process: 1) }
+    package init(operatorOf registry: GenerationalRegistry) {
+        self.init(registry: registry, node: "an operator", process: 1)
+    }
 
-    private init(registry: any Registry, node: String, process: UInt64) {
+    private init(registry: GenerationalRegistry, node: String, process: UInt64) {
         self.registry = registry
         self.node = node
         self.process = process
@@ -47,7 +49,7 @@ package struct Membership: Sendable {
                 }
             }
             try await registry.begin(process: process, node: node)
-            return Membership(registry: registry, node: node, process: process)
+            return Membership(registry: GenerationalRegistry(registry), node: node, process: process)
         } catch { throw RegistryError(.unusable, "\(node) can't join its cluster: \(error.message)") }
     }
 

@@ -203,12 +203,13 @@ package final class NodeServer: Sendable {
             await waitForEnd(signals)
             manager?.announceEnd()
             defer { group.cancelAll() }
-            return await drain()
+            return node.isLeftOut ? [] : await drain()
         }
         server.shutDown()
         security.writeAuditLog(endsPeriod: true)
         node.noteCleanStop()
         try data?.close()
+        if node.isLeftOut { throw .leftOut(node: node.name) }
         if data == nil, !lastCopies.isEmpty { throw .lastCopyLost(shards: lastCopies) }
         logger.info("ended")
     }
@@ -243,6 +244,7 @@ package final class NodeServer: Sendable {
     }
 
     private func checkRegistry() async {
+        if node.isLeftOut { dismissals.continuation.yield() }
         do throws(RegistryError) {
             try await membership.registry.check()
             node.setRegistryFailure(nil)
@@ -250,7 +252,7 @@ package final class NodeServer: Sendable {
     }
 
     private func probeEtcd() async {
-        guard let etcd = membership.registry as? EtcdRegistry else { return }
+        guard let etcd = membership.registry.store as? EtcdRegistry else { return }
         var monitor = EtcdMonitor(etcd)
         while !Task.isCancelled {
             let next = ContinuousClock.now + EtcdMonitor.interval
@@ -268,8 +270,8 @@ package final class NodeServer: Sendable {
         }
     }
 
-    /// Returns when a shutdown signal arrives, another process has replaced this node, or the node lacks the disk or
-    /// the memory that changed settings require.
+    /// Returns when a shutdown signal arrives, another process has replaced this node, the registry was rebuilt
+    /// without it, or it lacks the disk or the memory that changed settings require.
     private func waitForEnd(_ signals: ServerSignals) async {
         await withTaskGroup(of: Void.self) { group in
             group.addTask { for await _ in signals.ends { return } }

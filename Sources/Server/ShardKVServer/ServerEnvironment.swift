@@ -1,5 +1,6 @@
 import KVCore
 import KVMembership
+import KVRegistries
 import KVRegistry
 import KVSecurity
 import KVNode
@@ -18,14 +19,14 @@ final class ServerEnvironment: NodeEnvironment {
     private let operatorCalls = Atomic(0)
     private let clock = SteadyClock()
     private let eventLoopGroup: any EventLoopGroup
-    private let registry: any Registry
+    private let registry: GenerationalRegistry
     /// Sends requests to other nodes. Its connections live in the server's event loops.
     let dialer: Dialer
 
     /// - Parameter options: the credentials with which this server authenticates to the others.
     /// - Parameter secret: the cluster's secret.
     init(
-        registry: any Registry,
+        registry: GenerationalRegistry,
         times: ReplicationTimes,
         options: ConnectionOptions,
         secret: ClusterSecret,
@@ -83,6 +84,32 @@ final class ServerEnvironment: NodeEnvironment {
 
     func readRegistry(_ completion: @escaping @Sendable ([RegistryEntry]) -> Void) {
         Task { if let snapshot = try? await registry.read() { completion(snapshot.entries) } }
+    }
+
+    func inspectRegistry(_ completion: @escaping @Sendable (Result<[RegistryEntry], RegistryError>) -> Void) {
+        let finish: @Sendable (Result<[RegistryEntry], RPCError>) -> Void = { result in
+            completion(result.mapError { RegistryError(.unavailable, $0.message) })
+        }
+        serve(finish) { [registry] () throws(RPCError) in
+            do throws(RegistryError) { return try await registry.inspect() } catch {
+                throw RPCError(.unavailable, error.message)
+            }
+        }
+    }
+
+    func rejectRegistry(generationsBefore generation: UInt64) { registry.reject(generationsBefore: generation) }
+
+    func installRegistry(
+        _ entries: [RegistryEntry],
+        generation: UInt64,
+        _ completion: @escaping @Sendable (RegistryError?) -> Void
+    ) {
+        Task {
+            do throws(RegistryError) {
+                try await registry.install(entries, generation: generation)
+                completion(nil)
+            } catch { completion(error) }
+        }
     }
 
     func changeSettings(

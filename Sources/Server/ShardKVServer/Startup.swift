@@ -10,6 +10,7 @@ import KVRegistry
 import KVScripting
 import KVSecurity
 import KVSharding
+import KVStatus
 import KVStorage
 import Logging
 import NIOPosix
@@ -17,7 +18,8 @@ import NIOPosix
 /// Starts a node: joins the cluster, recovers the data directory, opens the ports, and registers the process.
 ///
 /// Registration comes last, because it replaces any earlier process of the same node. A start that fails before that
-/// point leaves a running node alone.
+/// point leaves a running node alone. If the registry has lost writes, a node with a data directory starts from its own
+/// copy of the registry, and waits with open ports until an operator has rebuilt it.
 struct Startup {
     private static let defaultPort = 9000
     private static let wildcards = ["0.0.0.0", "::"]
@@ -43,25 +45,25 @@ struct Startup {
     /// - Throws: `StartFailure` or `RegistryError`.
     func run() async throws -> NodeServer {
         // Retry while etcd is unavailable. After a power cut, or on a busy host, it may start later than this server.
-        let etcd = registry as? EtcdRegistry
-        etcd?.waitWhileUnavailable { [logger] in logger.warning("the start waits for the registry: \($0.message)") }
+        let etcd = membership.registry.store as? EtcdRegistry
+        etcd?.waitWhileUnavailable { [logger] in
+            let advice = "if it is lost for good, start an empty one, and \(RegistryError.howToRepair)"
+            logger.warning("the start waits for the registry: \($0.message); \(advice)")
+        }
         defer { etcd?.waitWhileUnavailable(nil) }
 
-        let record = try await awaitCluster()
+        let remembered = configuration.dataDirectory.map(DataDirectory.registryCopy) ?? RegistryCopy()
+        let record = try await awaitCluster(remembered)
         try mapFollower.requireMap(in: record)
         let settings = try SettingsFollower(configuration, in: record, of: registry, logger)
-        let admission = try await membership.seekAdmission(map: mapFollower.initialMap, tls: peerTLS)
+        let (admission, objection) = try await seekAdmission(remembered)
         let identity = try await identity(of: record)
         if let objection = configuration.redis?.objection(to: identity.routing) { throw StartFailure(objection) }
-        let mapError = try await mapFollower.publishInitialMap(
-            with: MapPublisher(membership),
-            routing: identity.routing,
-            isPlanned: record.isPlanned
-        )
-        let addresses = try addresses(in: await ClusterRecord(reading: registry))
+        let mapError = objection == nil ? try await publishMap(identity, record) : ""
+        let addresses = try addresses(in: objection == nil ? await ClusterRecord(reading: registry) : record)
 
         let environment = makeEnvironment(identity)
-        let (node, data) = try makeNode(identity, settings.atStart, admission, environment)
+        let (node, data) = try makeNode(identity, settings.atStart, environment)
         node.setMapError(mapError)
         let scripts = configureRedis(of: node)
         let server = makeServer(at: addresses.listen, node, environment.dialer)
@@ -69,6 +71,12 @@ struct Startup {
         let redisAddress = try listen(server).flatMap {
             configuration.redis?.address(boundTo: $0, nodeHost: addresses.advertised.host)
         }
+        var entries = admission.entries
+        if let data, let objection = objection ?? admission.objection(ofDisk: data.found.incarnation) {
+            entries = try await awaitRebuild(because: objection, node, data, environment)
+            node.setMapError(try await publishMap(identity, record))
+        }
+        if let problem = node.checkDiskAge(against: entries) { logger.error("\(problem.summary): \(problem.remedy)") }
         try await settings.join()
         if let secret = configuration.fileSecret { try await membership.recordFingerprint(of: secret) }
         try await register(node, at: addresses.advertised, redisAddress: redisAddress, data)
@@ -96,16 +104,24 @@ struct Startup {
         return configuration.security.peerCredentials.map { TLSOptions(credentials: $0, serverName: .node) }
     }
 
-    /// Returns the cluster's metadata. A server without a map file cannot bootstrap a cluster, so it waits until
-    /// `shardkv init`, or a server with a map file, has done so.
-    private func awaitCluster() async throws(RegistryError) -> ClusterRecord {
+    /// Returns the cluster's metadata, from the data directory if the registry has lost it. A server without a map file
+    /// cannot bootstrap a cluster, so it waits until `shardkv init`, or a server with a map file, has done so.
+    private func awaitCluster(_ remembered: RegistryCopy) async throws(RegistryError) -> ClusterRecord {
         var hasLogged = false
         while true {
-            let record = try await ClusterRecord(reading: registry)
+            let entries = try await registry.read().entries
+            let record = try ClusterRecord(entries, of: registry)
+            if remembered.knowsCluster, remembered.standing(of: entries) == .stale {
+                let own = try ClusterRecord(remembered.entries, of: registry)
+                if record.identity == nil || record.identity?.name == own.identity?.name { return own }
+            }
             if configuration.shardMapPath != nil || record.map != nil || record.isPlanned { return record }
             if !hasLogged {
                 logger.notice(
-                    "the registry has no cluster yet: waiting for shardkv init --registry \(registry.location) --nodes 3"
+                    """
+                    the registry has no cluster yet: waiting for shardkv init --registry \(registry.location) --nodes 3, \
+                    or for shardkv registry rebuild if it has lost its cluster
+                    """
                 )
             }
             hasLogged = true
@@ -113,7 +129,58 @@ struct Startup {
         }
     }
 
+    /// Checks the registry against the running servers and the data directory.
+    /// - Returns: an objection if the registry needs a rebuild, and this node can take part in it.
+    /// - Throws: any other objection.
+    private func seekAdmission(_ remembered: RegistryCopy) async throws -> (Admission, Admission.Objection?) {
+        let (admission, ofServers) = try await membership.seekAdmission(map: mapFollower.initialMap, tls: peerTLS)
+        guard let objection = ofServers ?? admission.objection(of: remembered) else { return (admission, nil) }
+        guard objection.needsRebuild, remembered.knowsCluster else { throw StartFailure(objection.message) }
+        return (admission, objection)
+    }
+
+    /// Answers for the node's copy of the registry until the registry is sound again, and returns its entries then.
+    private func awaitRebuild(
+        because first: Admission.Objection,
+        _ node: Node,
+        _ data: DataDirectory,
+        _ environment: ServerEnvironment
+    ) async throws -> [RegistryEntry] {
+        guard node.registryCopy.knowsCluster else { throw StartFailure(first.message) }
+        logger.error("the start waits: \(first.message)")
+        node.recallRegistry()
+        environment.update(node.addresses)
+        node.setRegistryFailure(first.message)
+        defer { node.setRegistryFailure(nil) }
+        return try await withThrowingTaskGroup(of: Void.self) { group in
+            // A rebuild needs the node to flush its promise.
+            group.addTask { await data.run(node) }
+            defer { group.cancelAll() }
+            while true {
+                try await Task.sleep(for: .milliseconds(500))
+                do {
+                    let (admission, objection) = try await seekAdmission(node.registryCopy)
+                    guard let objection = objection ?? admission.objection(ofDisk: data.found.incarnation) else {
+                        return admission.entries
+                    }
+                    node.setRegistryFailure(objection.message)
+                } catch let error as RegistryError { node.setRegistryFailure(error.message) }
+            }
+        }
+    }
+
+    /// Offers the server's map file to the cluster. Returns why it was refused, or an empty string.
+    private func publishMap(_ identity: ClusterIdentity, _ record: ClusterRecord) async throws(RegistryError) -> String
+    {
+        try await mapFollower.publishInitialMap(
+            with: MapPublisher(membership),
+            routing: identity.routing,
+            isPlanned: record.isPlanned
+        )
+    }
+
     private func identity(of record: ClusterRecord) async throws(RegistryError) -> ClusterIdentity {
+        if let known = record.identity { return try known.unlocked(by: configuration.fileSecret) }
         let policy = record.isPlanned ? record.policy : nil
         let planned = policy.map { KeyRouting(shardCount: $0.shardCount, hashTags: true) }
         let (routing, secret) = (planned ?? mapFollower.initialMap?.routing, configuration.fileSecret)
@@ -126,7 +193,7 @@ struct Startup {
         in record: ClusterRecord
     ) throws(StartFailure) -> (advertised: NodeAddress, listen: NodeAddress) {
         let (node, zone, file) = (configuration.node, configuration.zone, mapFollower.initialMap)
-        let isOneMachine = registry is DirectoryRegistry
+        let isOneMachine = membership.registry.store is DirectoryRegistry
         let (filed, inForce) = (file?.nodes[node], record.map?.nodes[node])
         guard record.isPlanned else {
             if let address = filed ?? inForce { return (address, address) }
@@ -194,7 +261,6 @@ struct Startup {
     private func makeNode(
         _ identity: ClusterIdentity,
         _ settings: ClusterSettings,
-        _ admission: Admission,
         _ environment: ServerEnvironment
     ) throws(StartFailure) -> (Node, DataDirectory?) {
         let recordBytes = configuration.memory.recordBytes(under: settings)
@@ -208,9 +274,6 @@ struct Startup {
                 routing: identity.routing,
                 logger
             )
-        }
-        if let objection = admission.objection(ofDisk: data?.found.incarnation ?? 0) {
-            throw StartFailure(objection)
         }
         let node = Node(
             name: configuration.node,

@@ -10,6 +10,8 @@ package struct NodeRegistration: Sendable, Hashable {
     package var disk: UInt64?
     /// Where Redis clients reach the node; nil if it has no Redis port.
     package var redisAddress: NodeAddress?
+    /// The process's incarnation, if a rebuild of the registry has given this entry another revision.
+    package var incarnation: UInt64?
     package var unknownFields = UnknownFields()
 
     /// Whether the process started without any records: it has no data directory, or is the first to use it.
@@ -30,6 +32,7 @@ extension NodeRegistration: RegistryValue {
         zone = try fields.takeIfPresent("zone")
         disk = try fields.takeIfPresent("disk")
         redisAddress = try (fields.takeIfPresent("redis") as String?).flatMap { NodeAddress(parsing: $0) }
+        incarnation = try fields.takeIfPresent("incarnation")
         guard address.port <= 65_535 else { throw RegistryValueError("\"port\" is above 65535") }
     }
 
@@ -40,5 +43,6 @@ extension NodeRegistration: RegistryValue {
         fields.put("zone", zone)
         fields.put("disk", disk)
         fields.put("redis", redisAddress?.description)
+        fields.put("incarnation", incarnation)
     }
 }

@@ -128,6 +128,9 @@ package struct ShardView: Sendable, Hashable {
     package var isDurable = false
     /// Every committed entry is on the disks of this many `holders`. With 0 the view promises nothing (R18).
     package var copies = 0
+    /// The number of the last view whose opening entry is known to have been committed on disks, or 0. A copy from
+    /// before that view lacks committed entries, whatever else speaks for it (R10).
+    package var lastCommitted: UInt64 = 0
     /// Whether a recovery has left out a member that may still answer reads, so that the winner must pause before it
     /// serves (R7). It is cleared after the next commit.
     package var needsPause = false
@@ -148,10 +151,10 @@ package struct ShardView: Sendable, Hashable {
     /// The number of gaps that a view remembers. A copy that missed more recoveries catches up without a backup.
     private static let maxGaps = 8
 
-    /// Returns the number of a shard's first view: the seconds since 2026. A write's version begins with its view's
-    /// number, so a new cluster's versions exceed an older cluster's. The cap of 2^31 leaves room for later views even
-    /// if the clock is far ahead.
-    package static func firstNumber(wallMilliseconds: UInt64) -> UInt64 {
+    /// Returns the least number of a view that is made at this time: the seconds since 2026. A write's version begins
+    /// with its view's number, so a new view's versions exceed those of any earlier view, even one that the cluster has
+    /// forgotten, or one of another cluster. The cap of 2^31 leaves room for later views if the clock is far ahead.
+    package static func leastNumber(wallMilliseconds: UInt64) -> UInt64 {
         let start: UInt64 = 1_767_225_600
         return min(max(wallMilliseconds / 1000, start + 2) - start, 1 << 31)
     }
@@ -177,6 +180,7 @@ package struct ShardView: Sendable, Hashable {
             // Drop the gaps that begin at or after `position`, because the new gap covers them.
             let earlier = gaps.filter { $0.position < position }.suffix(Self.maxGaps - 1)
             next.gaps = earlier + [Gap(view: next.number, position: position)]
+            next.lastCommitted = 0
         }
         return next
     }
@@ -236,6 +240,7 @@ extension ShardView: RegistryValue {
         lastWritable = try fields.take("lastWritable")
         isDurable = try fields.take("durable")
         copies = try fields.take("copies")
+        lastCommitted = try fields.takeIfPresent("lastCommitted") ?? 0
         needsPause = try fields.takeIfPresent("needsPause") ?? false
         streamStart = try fields.take("streamStart")
         if let position: UInt64 = try fields.takeIfPresent("restartedAt") {
@@ -257,6 +262,7 @@ extension ShardView: RegistryValue {
         fields.put("lastWritable", lastWritable)
         fields.put("durable", isDurable)
         fields.put("copies", copies)
+        fields.put("lastCommitted", lastCommitted > 0 ? lastCommitted : nil)
         fields.put("needsPause", needsPause ? true : nil)
         fields.put("streamStart", streamStart)
         fields.put("restartedAt", hasEarlierStream ? base.rawValue : nil)

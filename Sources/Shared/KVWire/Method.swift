@@ -23,7 +23,9 @@ public struct Method: Sendable, Hashable, RawRepresentable {
 
     @usableFromInline var mayTakeLong: Bool {
         switch self {
-        case .getShardContents, .getStatus, .getShardMap, .recover, .gather, .scan, .getPositions, .getTop: true
+        case .getShardContents, .getStatus, .getShardMap, .recover, .gather, .scan, .getPositions, .getTop,
+            .getRegistryCopy:
+            true
         default: false
         }
     }

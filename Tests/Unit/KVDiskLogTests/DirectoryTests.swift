@@ -52,6 +52,14 @@ import Testing
         #expect(refusal(identity: .test) == .noManifest, "there are records")
     }
 
+    @Test func aManifestThatCannotBeReadIsNotDamaged() throws {
+        try begin()
+        disk.setFaults { $0.badSectors = ["manifest": 0..<1, "manifest.copy": 0..<1] }
+        #expect(refusal(identity: .test)?.description.contains("nothing was changed") == true)
+        disk.setFaults { $0.badSectors = [:] }
+        #expect(refusal(identity: .test) == nil)
+    }
+
     /// The frames that are left are whole, so only the file's size tells.
     @Test func aTruncatedLogIsDamage() throws {
         let log = try Loaded(disk).logReplay.start(now: 0)

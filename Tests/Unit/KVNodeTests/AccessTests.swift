@@ -70,12 +70,12 @@ struct AccessTests {
     private static let allowed: [(Permissions, Set<Method>)] = [
         (.read, [.get, .getShardContents, .scan, .watch, .run]),
         (.write, [.set, .delete, .replicate, .raiseVersions, .increment, .touch, .transact, .lock]),
-        (.administer, [.recover, .changeSettings, .getTop, .getPolicy, .changePolicy, .getPlan]),
+        (.administer, [.recover, .changeSettings, .getTop, .getPolicy, .changePolicy, .getPlan, .rebuildRegistry]),
     ]
     private static let forKnownCallers: Set<Method> = [.getStatus, .getShardMap, .getView]
     private static let forEverybody: Set<Method> = [.authenticate, .introduce]
     private static let forServers: Set<Method> = [
-        .heartbeat, .store, .gather, .getPositions, .getCommits, .reportFlushes,
+        .heartbeat, .store, .gather, .getPositions, .getCommits, .reportFlushes, .getRegistryCopy,
     ]
 
     private static func isRefused(_ code: StatusCode?) -> Bool {

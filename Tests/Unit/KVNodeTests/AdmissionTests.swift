@@ -20,7 +20,7 @@ import Testing
         var hello = Hello(serverTimeMilliseconds: 0, limits: Limits(), node: node, serverVersion: "", mapEpoch: 0)
         hello.cluster = cluster
         hello.registryRevision = revision
-        return admission.objection(of: hello) ?? "none"
+        return admission.objection(of: hello)?.message ?? "none"
     }
 
     @Test func runningServersObject() {

@@ -38,8 +38,10 @@ import Testing
                 }
                 if frames.isEmpty {
                     // It names another node, which is not there.
-                    for sent in server.world.takeSent() where sent.method == method {
-                        sent.complete(.failure(.refused))
+                    let asked = method == .rebuildRegistry ? .getRegistryCopy : method
+                    for sent in server.world.takeSent() where sent.method == asked { sent.complete(.failure(.refused)) }
+                    while asked != method, case let timers = server.world.takeTimers(), !timers.isEmpty {
+                        for timer in timers { timer() }
                     }
                     frames = server.exchange([])
                 }

@@ -48,9 +48,9 @@ import Testing
     /// Requests use 0 and 1 for "no view", and a version has 32 bits for the number.
     @Test func aWrongClockGivesAUsableFirstNumber() {
         let early: [UInt64] = [0, newYear - 1000, newYear, newYear + 1000]
-        for wall in early { #expect(ShardView.firstNumber(wallMilliseconds: wall) == 2) }
+        for wall in early { #expect(ShardView.leastNumber(wallMilliseconds: wall) == 2) }
         let half: UInt64 = 1 << 31
         let late: [UInt64] = [newYear + (half + 1) * 1000, UInt64.max]
-        for wall in late { #expect(ShardView.firstNumber(wallMilliseconds: wall) == half) }
+        for wall in late { #expect(ShardView.leastNumber(wallMilliseconds: wall) == half) }
     }
 }

@@ -105,17 +105,21 @@ struct MethodTests {
             (.changeSettings, "kv.AdminService.ChangeSettings"), (.getTop, "kv.AdminService.GetTop"),
             (.getPolicy, "kv.AdminService.GetPolicy"), (.changePolicy, "kv.AdminService.ChangePolicy"),
             (.getPlan, "kv.AdminService.GetPlan"), (.run, "kv.Kv.Run"), (.replicate, "kv.Kv.Replicate"),
+            (.rebuildRegistry, "kv.AdminService.RebuildRegistry"),
             (.introduce, "kv.PeerService.Introduce"), (.heartbeat, "kv.PeerService.Heartbeat"),
             (.store, "kv.PeerService.Store"),
             (.gather, "kv.PeerService.Gather"),
             (.getPositions, "kv.PeerService.GetPositions"),
             (.getCommits, "kv.PeerService.GetCommits"),
             (.reportFlushes, "kv.PeerService.ReportFlushes"),
+            (.getRegistryCopy, "kv.PeerService.GetRegistryCopy"),
         ]
         #expect(Method.all.map(\.method) == expected.map(\.0))
         #expect(Method.all.map(\.name) == expected.map(\.1))
         let retired: [UInt16] = [9, 0x104]
-        let numbers = (Array(0...23) + Array(0x100...0x106) + [0x110] as [UInt16]).filter { !retired.contains($0) }
+        let numbers = (Array(0...24) + Array(0x100...0x106) + [0x110, 0x111] as [UInt16]).filter {
+            !retired.contains($0)
+        }
         #expect(Method.all.map(\.method.rawValue) == numbers)
     }
 }

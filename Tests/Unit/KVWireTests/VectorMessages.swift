@@ -26,6 +26,8 @@ enum VectorMessages {
         case "ChangePolicyRequest": ChangePolicyRequest(pauseMilliseconds: fields.number("pause_ms") as UInt64)
         case "Policy": PolicyReport(isPlanned: fields.flag("planned"), replicas: fields.number("replicas"))
         case "GetPlanRequest": GetPlanRequest(node: fields.text("node"))
+        case "RebuildRegistryRequest": RebuildRegistryRequest(isConfirmed: fields.flag("confirmed"))
+        case "RebuildRegistryResponse": RebuildRegistryResponse(registry: fields.text("registry"))
         case "GetPlanResponse": GetPlanResponse(awaitedNodes: fields.number("awaited_nodes"))
         case "GetTopRequest": GetTopRequest(node: fields.text("node"))
         case "GetTopResponse": GetTopResponse(recordBytes: fields.number("record_bytes"))
@@ -173,6 +175,7 @@ enum VectorMessages {
         "GetPositionsRequest": GetPositionsRequest.self, "GetPositionsResponse": GetPositionsResponse.self,
         "GetCommitsRequest": GetCommitsRequest.self, "GetCommitsResponse": GetCommitsResponse.self,
         "ReportFlushesRequest": ReportFlushesRequest.self, "ReportFlushesResponse": ReportFlushesResponse.self,
+        "GetRegistryCopyRequest": GetRegistryCopyRequest.self, "GetRegistryCopyResponse": GetRegistryCopyResponse.self,
     ]
 
     /// Further messages of which the vectors set all fields.

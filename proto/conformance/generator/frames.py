@@ -139,6 +139,9 @@ def write_frames():
     method = "kv.AdminService.RaiseVersions"
     yield request("raise versions", method, {"shard": 3, "above": VERSION})
     yield response("raise versions", method, {})
+    method = "kv.AdminService.RebuildRegistry"
+    yield request("rebuild the registry", method, {"confirmed": True})
+    yield response("rebuild the registry", method, {"registry": "etcd://10.0.0.1:2379/shardkv"})
     yield request("top", "kv.AdminService.GetTop", {"node": "n2"})
     yield response("top", "kv.AdminService.GetTop", {"record_bytes": "4096"})
 

@@ -44,6 +44,8 @@ typedef struct Kv__RecoverRequest Kv__RecoverRequest;
 typedef struct Kv__RecoverResponse Kv__RecoverResponse;
 typedef struct Kv__RaiseVersionsRequest Kv__RaiseVersionsRequest;
 typedef struct Kv__RaiseVersionsResponse Kv__RaiseVersionsResponse;
+typedef struct Kv__RebuildRegistryRequest Kv__RebuildRegistryRequest;
+typedef struct Kv__RebuildRegistryResponse Kv__RebuildRegistryResponse;
 
 
 /* --- enums --- */
@@ -929,6 +931,52 @@ struct  Kv__RaiseVersionsResponse
      }
 
 
+/*
+ * Rebuilds a lost or stale registry from the copies that the nodes keep. The recipient asks all nodes, and writes to
+ * its own registry. The call fails with ALREADY_EXISTS if the recipient finds that sound, and with FAILED_PRECONDITION
+ * if `without` does not name exactly the silent nodes. It may take 40 s, and may be retried after any failure.
+ */
+struct  Kv__RebuildRegistryRequest
+{
+  ProtobufCMessage base;
+  /*
+   * The nodes that are switched off. They can only join anew.
+   */
+  size_t n_without;
+  char **without;
+  /*
+   * If false, the request is a dry run.
+   */
+  protobuf_c_boolean confirmed;
+};
+#define KV__REBUILD_REGISTRY_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__rebuild_registry_request__descriptor) \
+    , 0,NULL, 0 }
+
+
+struct  Kv__RebuildRegistryResponse
+{
+  ProtobufCMessage base;
+  /*
+   * The registry's location.
+   */
+  char *registry;
+  /*
+   * The nodes that have answered.
+   */
+  size_t n_nodes;
+  char **nodes;
+  /*
+   * The shards that may have acknowledged writes without those nodes. Each will report a possible loss.
+   */
+  size_t n_doubtful_shards;
+  int32_t *doubtful_shards;
+};
+#define KV__REBUILD_REGISTRY_RESPONSE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__rebuild_registry_response__descriptor) \
+    , (char *)protobuf_c_empty_string, 0,NULL, 0,NULL }
+
+
 /* Kv__GetStatusRequest methods */
 void   kv__get_status_request__init
                      (Kv__GetStatusRequest         *message);
@@ -1397,6 +1445,44 @@ Kv__RaiseVersionsResponse *
 void   kv__raise_versions_response__free_unpacked
                      (Kv__RaiseVersionsResponse *message,
                       ProtobufCAllocator *allocator);
+/* Kv__RebuildRegistryRequest methods */
+void   kv__rebuild_registry_request__init
+                     (Kv__RebuildRegistryRequest         *message);
+size_t kv__rebuild_registry_request__get_packed_size
+                     (const Kv__RebuildRegistryRequest   *message);
+size_t kv__rebuild_registry_request__pack
+                     (const Kv__RebuildRegistryRequest   *message,
+                      uint8_t             *out);
+size_t kv__rebuild_registry_request__pack_to_buffer
+                     (const Kv__RebuildRegistryRequest   *message,
+                      ProtobufCBuffer     *buffer);
+Kv__RebuildRegistryRequest *
+       kv__rebuild_registry_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   kv__rebuild_registry_request__free_unpacked
+                     (Kv__RebuildRegistryRequest *message,
+                      ProtobufCAllocator *allocator);
+/* Kv__RebuildRegistryResponse methods */
+void   kv__rebuild_registry_response__init
+                     (Kv__RebuildRegistryResponse         *message);
+size_t kv__rebuild_registry_response__get_packed_size
+                     (const Kv__RebuildRegistryResponse   *message);
+size_t kv__rebuild_registry_response__pack
+                     (const Kv__RebuildRegistryResponse   *message,
+                      uint8_t             *out);
+size_t kv__rebuild_registry_response__pack_to_buffer
+                     (const Kv__RebuildRegistryResponse   *message,
+                      ProtobufCBuffer     *buffer);
+Kv__RebuildRegistryResponse *
+       kv__rebuild_registry_response__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   kv__rebuild_registry_response__free_unpacked
+                     (Kv__RebuildRegistryResponse *message,
+                      ProtobufCAllocator *allocator);
 /* --- per-message closures --- */
 
 typedef void (*Kv__GetStatusRequest_Closure)
@@ -1483,6 +1569,12 @@ typedef void (*Kv__RaiseVersionsRequest_Closure)
 typedef void (*Kv__RaiseVersionsResponse_Closure)
                  (const Kv__RaiseVersionsResponse *message,
                   void *closure_data);
+typedef void (*Kv__RebuildRegistryRequest_Closure)
+                 (const Kv__RebuildRegistryRequest *message,
+                  void *closure_data);
+typedef void (*Kv__RebuildRegistryResponse_Closure)
+                 (const Kv__RebuildRegistryResponse *message,
+                  void *closure_data);
 
 /* --- services --- */
 
@@ -1522,6 +1614,10 @@ struct Kv__AdminService_Service
                    const Kv__GetPlanRequest *input,
                    Kv__GetPlanResponse_Closure closure,
                    void *closure_data);
+  void (*rebuild_registry)(Kv__AdminService_Service *service,
+                           const Kv__RebuildRegistryRequest *input,
+                           Kv__RebuildRegistryResponse_Closure closure,
+                           void *closure_data);
 };
 typedef void (*Kv__AdminService_ServiceDestroy)(Kv__AdminService_Service *);
 void kv__admin_service__init (Kv__AdminService_Service *service,
@@ -1537,7 +1633,8 @@ void kv__admin_service__init (Kv__AdminService_Service *service,
       function_prefix__ ## get_top,\
       function_prefix__ ## get_policy,\
       function_prefix__ ## change_policy,\
-      function_prefix__ ## get_plan  }
+      function_prefix__ ## get_plan,\
+      function_prefix__ ## rebuild_registry  }
 void kv__admin_service__get_status(ProtobufCService *service,
                                    const Kv__GetStatusRequest *input,
                                    Kv__GetStatusResponse_Closure closure,
@@ -1570,6 +1667,10 @@ void kv__admin_service__get_plan(ProtobufCService *service,
                                  const Kv__GetPlanRequest *input,
                                  Kv__GetPlanResponse_Closure closure,
                                  void *closure_data);
+void kv__admin_service__rebuild_registry(ProtobufCService *service,
+                                         const Kv__RebuildRegistryRequest *input,
+                                         Kv__RebuildRegistryResponse_Closure closure,
+                                         void *closure_data);
 
 /* --- descriptors --- */
 
@@ -1605,6 +1706,8 @@ extern const ProtobufCMessageDescriptor kv__recover_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__recover_response__descriptor;
 extern const ProtobufCMessageDescriptor kv__raise_versions_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__raise_versions_response__descriptor;
+extern const ProtobufCMessageDescriptor kv__rebuild_registry_request__descriptor;
+extern const ProtobufCMessageDescriptor kv__rebuild_registry_response__descriptor;
 extern const ProtobufCServiceDescriptor kv__admin_service__descriptor;
 
 PROTOBUF_C__END_DECLS

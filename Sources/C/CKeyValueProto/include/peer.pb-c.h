@@ -36,6 +36,8 @@ typedef struct Kv__GetCommitsRequest Kv__GetCommitsRequest;
 typedef struct Kv__GetCommitsRequest__Wanted Kv__GetCommitsRequest__Wanted;
 typedef struct Kv__GetCommitsResponse Kv__GetCommitsResponse;
 typedef struct Kv__GetCommitsResponse__Commit Kv__GetCommitsResponse__Commit;
+typedef struct Kv__GetRegistryCopyRequest Kv__GetRegistryCopyRequest;
+typedef struct Kv__GetRegistryCopyResponse Kv__GetRegistryCopyResponse;
 
 
 /* --- enums --- */
@@ -456,6 +458,51 @@ struct  Kv__GetCommitsResponse
     , 0,NULL }
 
 
+/*
+ * Asks for the newest entries of the registry that a node has seen, in order to rebuild it.
+ */
+struct  Kv__GetRegistryCopyRequest
+{
+  ProtobufCMessage base;
+  /*
+   * If set, the node first rejects all earlier generations of the registry, and flushes that to its disk.
+   */
+  uint64_t generation;
+};
+#define KV__GET_REGISTRY_COPY_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__get_registry_copy_request__descriptor) \
+    , 0 }
+
+
+struct  Kv__GetRegistryCopyResponse
+{
+  ProtobufCMessage base;
+  size_t n_entries;
+  Kv__RegistryEntry **entries;
+  /*
+   * The only generation of the registry that the node accepts.
+   */
+  uint64_t generation;
+  /*
+   * The process has registered. Otherwise its entries come from its disk.
+   */
+  protobuf_c_boolean is_registered;
+  /*
+   * The id of the node's data directory, or 0 if it has none or that is damaged.
+   */
+  uint64_t disk;
+  /*
+   * The node has just read its registry, which has all of these entries, or lacks some. Neither is set if the registry
+   * has not answered, or the request has a generation.
+   */
+  protobuf_c_boolean finds_registry_sound;
+  protobuf_c_boolean finds_registry_stale;
+};
+#define KV__GET_REGISTRY_COPY_RESPONSE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__get_registry_copy_response__descriptor) \
+    , 0,NULL, 0, 0, 0, 0, 0 }
+
+
 /* Kv__IntroduceRequest methods */
 void   kv__introduce_request__init
                      (Kv__IntroduceRequest         *message);
@@ -775,6 +822,44 @@ Kv__GetCommitsResponse *
 void   kv__get_commits_response__free_unpacked
                      (Kv__GetCommitsResponse *message,
                       ProtobufCAllocator *allocator);
+/* Kv__GetRegistryCopyRequest methods */
+void   kv__get_registry_copy_request__init
+                     (Kv__GetRegistryCopyRequest         *message);
+size_t kv__get_registry_copy_request__get_packed_size
+                     (const Kv__GetRegistryCopyRequest   *message);
+size_t kv__get_registry_copy_request__pack
+                     (const Kv__GetRegistryCopyRequest   *message,
+                      uint8_t             *out);
+size_t kv__get_registry_copy_request__pack_to_buffer
+                     (const Kv__GetRegistryCopyRequest   *message,
+                      ProtobufCBuffer     *buffer);
+Kv__GetRegistryCopyRequest *
+       kv__get_registry_copy_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   kv__get_registry_copy_request__free_unpacked
+                     (Kv__GetRegistryCopyRequest *message,
+                      ProtobufCAllocator *allocator);
+/* Kv__GetRegistryCopyResponse methods */
+void   kv__get_registry_copy_response__init
+                     (Kv__GetRegistryCopyResponse         *message);
+size_t kv__get_registry_copy_response__get_packed_size
+                     (const Kv__GetRegistryCopyResponse   *message);
+size_t kv__get_registry_copy_response__pack
+                     (const Kv__GetRegistryCopyResponse   *message,
+                      uint8_t             *out);
+size_t kv__get_registry_copy_response__pack_to_buffer
+                     (const Kv__GetRegistryCopyResponse   *message,
+                      ProtobufCBuffer     *buffer);
+Kv__GetRegistryCopyResponse *
+       kv__get_registry_copy_response__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   kv__get_registry_copy_response__free_unpacked
+                     (Kv__GetRegistryCopyResponse *message,
+                      ProtobufCAllocator *allocator);
 /* --- per-message closures --- */
 
 typedef void (*Kv__IntroduceRequest_Closure)
@@ -840,6 +925,12 @@ typedef void (*Kv__GetCommitsResponse__Commit_Closure)
 typedef void (*Kv__GetCommitsResponse_Closure)
                  (const Kv__GetCommitsResponse *message,
                   void *closure_data);
+typedef void (*Kv__GetRegistryCopyRequest_Closure)
+                 (const Kv__GetRegistryCopyRequest *message,
+                  void *closure_data);
+typedef void (*Kv__GetRegistryCopyResponse_Closure)
+                 (const Kv__GetRegistryCopyResponse *message,
+                  void *closure_data);
 
 /* --- services --- */
 
@@ -875,6 +966,10 @@ struct Kv__PeerService_Service
                          const Kv__ReportFlushesRequest *input,
                          Kv__ReportFlushesResponse_Closure closure,
                          void *closure_data);
+  void (*get_registry_copy)(Kv__PeerService_Service *service,
+                            const Kv__GetRegistryCopyRequest *input,
+                            Kv__GetRegistryCopyResponse_Closure closure,
+                            void *closure_data);
 };
 typedef void (*Kv__PeerService_ServiceDestroy)(Kv__PeerService_Service *);
 void kv__peer_service__init (Kv__PeerService_Service *service,
@@ -889,7 +984,8 @@ void kv__peer_service__init (Kv__PeerService_Service *service,
       function_prefix__ ## gather,\
       function_prefix__ ## get_positions,\
       function_prefix__ ## get_commits,\
-      function_prefix__ ## report_flushes  }
+      function_prefix__ ## report_flushes,\
+      function_prefix__ ## get_registry_copy  }
 void kv__peer_service__introduce(ProtobufCService *service,
                                  const Kv__IntroduceRequest *input,
                                  Kv__IntroduceResponse_Closure closure,
@@ -918,6 +1014,10 @@ void kv__peer_service__report_flushes(ProtobufCService *service,
                                       const Kv__ReportFlushesRequest *input,
                                       Kv__ReportFlushesResponse_Closure closure,
                                       void *closure_data);
+void kv__peer_service__get_registry_copy(ProtobufCService *service,
+                                         const Kv__GetRegistryCopyRequest *input,
+                                         Kv__GetRegistryCopyResponse_Closure closure,
+                                         void *closure_data);
 
 /* --- descriptors --- */
 
@@ -942,6 +1042,8 @@ extern const ProtobufCMessageDescriptor kv__get_commits_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_commits_request__wanted__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_commits_response__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_commits_response__commit__descriptor;
+extern const ProtobufCMessageDescriptor kv__get_registry_copy_request__descriptor;
+extern const ProtobufCMessageDescriptor kv__get_registry_copy_response__descriptor;
 extern const ProtobufCServiceDescriptor kv__peer_service__descriptor;
 
 PROTOBUF_C__END_DECLS

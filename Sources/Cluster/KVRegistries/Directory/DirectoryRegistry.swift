@@ -100,3 +100,13 @@ extension DirectoryRegistry {
         }
     }
 }
+
+extension DirectoryRegistry: RegistryStore {
+    /// If the directory was replaced, this process takes its node's lock there too. Otherwise it would seem to have
+    /// exited.
+    package func reopened() throws(RegistryError) -> any Registry {
+        let registry = try DirectoryRegistry(path: location)
+        if let (process, node) = own.withLock({ $0 }) { _ = try registry.takeName(of: node, for: process) }
+        return registry
+    }
+}

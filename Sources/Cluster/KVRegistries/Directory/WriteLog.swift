@@ -139,7 +139,7 @@ extension WriteLog {
         if try readHead() != name { return false }
         throw RegistryError(
             .unusable,
-            "the files in \(writes.path) are damaged; stop all servers, remove this registry, and start them again"
+            "the files in \(writes.path) are damaged; rename the registry's directory, and \(RegistryError.howToRepair)"
         )
     }
 

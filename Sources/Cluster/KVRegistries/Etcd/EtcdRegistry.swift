@@ -223,3 +223,9 @@ package final class EtcdRegistry: Registry {
 
     package func begin(process: UInt64, node: String) async throws(RegistryError) {}
 }
+
+extension EtcdRegistry: RegistryStore {
+    package func reopened() throws(RegistryError) -> any Registry {
+        EtcdRegistry(try EtcdAddress(location), timeout: timeout, tls: tls)
+    }
+}

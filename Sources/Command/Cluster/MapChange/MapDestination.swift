@@ -1,3 +1,4 @@
+import KVRegistries
 import KVRegistry
 import KVSharding
 import KVStatus

@@ -1,4 +1,5 @@
 import Glibc
+import KVRegistries
 import KVRegistry
 import KVSharding
 import KVStatus
@@ -7,13 +8,13 @@ import ShardKVServer
 
 /// Gives a command direct access to a cluster's registry: the etcd or directory that stores its metadata.
 struct OperatedCluster {
-    let registry: any Registry
+    let registry: GenerationalRegistry
 
     init(_ options: RegistryOptions) throws(CommandFailure) {
         let registry: (any Registry)?
         do throws(RegistryError) { registry = try options.open() } catch { throw CommandFailure(error.message) }
         guard let registry else { throw CommandFailure("name the servers' --registry") }
-        self.registry = registry
+        self.registry = GenerationalRegistry(registry)
     }
 
     /// Opens the registry that the nodes use.

@@ -234,14 +234,16 @@ final class ClusterFolder {
     private func etcdSettings(of host: Inventory.Host, _ name: String, _ number: Int) -> String {
         // The founding members list each other. Later members join one at a time, and each must list exactly the
         // members that etcd has once it is added.
-        let isFounder = number <= inventory.members.count
+        let isFounder = number <= inventory.lastFounder ?? inventory.members.count
+        // The token keeps the members of an earlier etcd out.
+        let token = inventory.lastFounder.map { "\nETCD_INITIAL_CLUSTER_TOKEN=shardkv-\($0)" } ?? ""
         let peers = inventory.members.filter { isFounder || $0.member! <= number }
         return """
             # shardkv setup writes this file, and overwrites changes.
             ETCD_NAME=\(name)
             ETCD_DATA_DIR=/var/lib/shardkv-etcd/\(name)
             ETCD_INITIAL_CLUSTER=\(peers.map { "\($0.memberName!)=\($0.peerURL)" }.joined(separator: ","))
-            ETCD_INITIAL_CLUSTER_STATE=\(isFounder ? "new" : "existing")
+            ETCD_INITIAL_CLUSTER_STATE=\(isFounder ? "new" : "existing")\(token)
             ETCD_INITIAL_ADVERTISE_PEER_URLS=\(host.peerURL)
             ETCD_LISTEN_PEER_URLS=https://\(host.address.listener(Inventory.Port.etcdPeer))
             ETCD_ADVERTISE_CLIENT_URLS=https://\(host.address.at(Inventory.Port.etcdClient))

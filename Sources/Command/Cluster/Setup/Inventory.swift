@@ -54,6 +54,10 @@ struct Inventory: Codable, Equatable {
     /// The number of the newest node. Numbers are never reused, so a retired host that comes back cannot be mistaken
     /// for a new node.
     private var lastNode: Int
+    /// The number of the last founding member, if etcd was founded anew.
+    private(set) var lastFounder: Int?
+    /// Set while a new etcd has yet to be installed.
+    var hasNewEtcd: Bool?
 
     /// Creates the inventory of a new cluster, and spreads etcd's members over the zones.
     init(_ places: [Place], memberCount: Int, shards: Int, sharedNames: [HostName]) throws(CommandFailure) {
@@ -119,6 +123,17 @@ struct Inventory: Codable, Equatable {
             hosts.remove(at: index)
         }
         retired.append(old)
+    }
+
+    /// Replaces all members of etcd at once. The new ones found an empty etcd on the same hosts.
+    mutating func replaceEtcd() throws(CommandFailure) {
+        guard isBootstrapped else { throw CommandFailure("the cluster was never installed, so it has no etcd yet") }
+        var number = hosts.compactMap(\.member).max()!
+        for index in hosts.indices where hosts[index].member != nil {
+            number += 1
+            hosts[index].member = number
+        }
+        (startedMembers, lastFounder, hasNewEtcd) = (number, number, true)
     }
 
     mutating func remove(_ name: String) throws(CommandFailure) {

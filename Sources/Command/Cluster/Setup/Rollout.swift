@@ -55,6 +55,7 @@ struct Rollout {
                     + "repair that or run shardkv setup replace, then install again"
             )
         }
+        if inventory.hasNewEtcd == true { return try await finishNewEtcd() }
         try await replaceNodes()
         try await restartMembers(on: installed.filter { $0.outcome == .etcdIsOutdated }.map(\.host))
         for (host, outcome) in installed where outcome != .done {
@@ -162,6 +163,14 @@ struct Rollout {
             try run(.restartEtcd, on: host)
             try await waitUntilHealthy()
         }
+    }
+
+    /// Waits for the empty etcd of `setup replace-etcd`. Only the operator can say which nodes are switched off, so the
+    /// rebuild is left to them.
+    private func finishNewEtcd() async throws {
+        try await waitForMembers(inventory.members, of: openEtcd())
+        try folder.update { $0.hasNewEtcd = nil }
+        StandardStream.note("etcd is empty. Next: shardkv registry rebuild; if hosts have changed, then install again")
     }
 
     private func isRetired(_ member: EtcdPeer) -> Bool {

@@ -16,8 +16,8 @@ struct SetupCommand: ParsableCommand {
               source cluster/operator/env
             """,
         subcommands: [
-            Create.self, Install.self, Add.self, Replace.self, Remove.self, Renew.self, Rotate.self, Client.self,
-            Backups.self, Certificates.self,
+            Create.self, Install.self, Add.self, Replace.self, ReplaceEtcd.self, Remove.self, Renew.self, Rotate.self,
+            Client.self, Backups.self, Certificates.self,
         ]
     )
 
@@ -183,6 +183,23 @@ struct SetupCommand: ParsableCommand {
         @OptionGroup var lifetime: Lifetime
 
         func run() throws { try target.update(days: lifetime.days) { try $0.replace(old, by: new) } }
+    }
+
+    struct ReplaceEtcd: ParsableCommand {
+        static let configuration = CommandConfiguration(
+            abstract: "Replace an etcd that has lost its quorum for good with a new, empty one.",
+            discussion: """
+                Replace the lost hosts first. The old members' data stays on their hosts. After shardkv setup install, \
+                fill the new etcd with shardkv registry rebuild.
+
+                EXAMPLES
+                  shardkv setup replace-etcd cluster
+                """
+        )
+
+        @OptionGroup var target: Target
+
+        func run() throws { try target.update { try $0.replaceEtcd() } }
     }
 
     struct Remove: ParsableCommand {

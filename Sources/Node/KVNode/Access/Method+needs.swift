@@ -22,7 +22,7 @@ extension Method {
         case .run: .permission(.read)
         case .get, .getShardContents, .scan, .watch: .permission(.read)
         case .set, .delete, .replicate, .raiseVersions, .increment, .touch, .transact, .lock: .permission(.write)
-        case .heartbeat, .store, .gather, .getPositions, .getCommits, .reportFlushes: .membership
+        case .heartbeat, .store, .gather, .getPositions, .getCommits, .reportFlushes, .getRegistryCopy: .membership
         case .recover, .changeSettings: .permission(.administer)
         default: Method.all.contains { $0.method == self } ? .permission(.administer) : .nothing
         }

@@ -8,7 +8,7 @@ import Synchronization
 /// Distinguishes a data directory from any other that its node has used. Without it, a recovery could mistake an
 /// unmounted volume for a disk whose shards are empty (rule R10 of docs/replication.md).
 struct DiskLabel: Sendable {
-    /// The random id of the first process that used the directory.
+    /// The random id of the first process that used the directory, or of the one that found it rolled back.
     let id: UInt64
     /// The incarnation (registration number) of the last process that wrote to the directory, or 0 if none has.
     var incarnation: UInt64 = 0

@@ -33,6 +33,7 @@ package struct FoundRecords: Sendable {
     package let incarnation: UInt64
     /// The incarnation since which the node has always shut down cleanly, or nil if the last shutdown was not clean.
     let intactSince: UInt64?
+    let registry: RegistryCopy
     /// Whether the log was closed cleanly and is undamaged, and so contains every record that the last process had in
     /// memory.
     package let wasClosed: Bool
@@ -122,6 +123,7 @@ package struct FoundRecords: Sendable {
         for (shard, ceiling) in zip(1..., stop?.callCeilings ?? []) { copies[shard]?.mark.callCeiling = ceiling }
         self.copies = copies
         incarnation = DiskLabel(logReplay.notes[NodeNote.label])?.incarnation ?? 0
+        registry = RegistryCopy(notes: logReplay.notes)
         intactSince = stop?.intactSince
         wasClosed = report.hasEverything
     }

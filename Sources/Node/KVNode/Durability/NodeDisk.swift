@@ -1,6 +1,7 @@
 import KVCore
 import KVDiskLog
 import KVMembership
+import KVRegistry
 import KVSharding
 import KVStatus
 import KVWire
@@ -74,11 +75,26 @@ final class NodeDisk: Sendable {
 
     // MARK: Start and stop
 
+    /// Gives the disk a new id if a view shows that a later process has used it than its label names, as after a
+    /// restore from a snapshot. Its copies then prove nothing in a recovery (R10).
+    /// - Returns: whether the disk is that old.
+    func relabelIfRolledBack(_ registry: [RegistryEntry]) -> Bool {
+        guard let log, case let label = log.label, label.incarnation > 0, !log.wasDamagedAtStart else { return false }
+        // A process labels its disk after it has registered, but before it takes part in any shard.
+        let views = registry.filter { $0.key.hasPrefix("shard/") }.compactMap { try? ShardView(json: $0.value) }
+        let replicas = views.flatMap { $0.replicas + $0.former.map(\.replica) }
+        guard replicas.contains(where: { $0.disk == label.id && $0.incarnation > label.incarnation }) else {
+            return false
+        }
+        log.label = DiskLabel(id: node.process, incarnation: label.incarnation)
+        return true
+    }
+
     /// Writes this process's incarnation (its registration number) to the disk, and clears the previous clean-stop
     /// note. Returns false if that fails.
     func claim(incarnation: UInt64) -> Bool {
         guard let log else { return true }
-        log.records.setNote(NodeNote.label, to: DiskLabel(id: log.label.id, incarnation: incarnation).bytes)
+        log.label = DiskLabel(id: log.diskID, incarnation: incarnation)
         log.records.setNote(NodeNote.cleanStop, to: [])
         return log.records.flush(now: node.environment.now.milliseconds)
     }

@@ -30,10 +30,12 @@ final class NodeLog: Sendable {
     }
 
     let records: RecordLog
-    let label: DiskLabel
+    /// Whether the log was damaged when it was read, so that even its notes may be stale.
+    let wasDamagedAtStart: Bool
     let clock: DiskClock
     private let appenders: [LogAppender]
     private let state = Mutex(State())
+    private let currentLabel: Mutex<DiskLabel>
     /// Flushes are numbered from 1.
     private let begun = Atomic<UInt64>(0)
     private let succeeded = Atomic<UInt64>(0)
@@ -54,9 +56,22 @@ final class NodeLog: Sendable {
         appenders = (0..<min(routing.shardCount, Self.maxAppenders)).map { _ in records.makeAppender() }
         clock = DiskClock(records, now: now)
         records.note(routing)
-        label = DiskLabel(records.note(NodeNote.label)) ?? DiskLabel(id: process)
-        records.setNote(NodeNote.label, to: label.bytes)
+        wasDamagedAtStart = records.damage.count > 0
+        let found = DiskLabel(records.note(NodeNote.label)) ?? DiskLabel(id: process)
+        currentLabel = Mutex(found)
+        records.setNote(NodeNote.label, to: found.bytes)
     }
+
+    /// A new label is durable after the next flush.
+    var label: DiskLabel {
+        get { currentLabel.withLock { $0 } }
+        set {
+            currentLabel.withLock { $0 = newValue }
+            records.setNote(NodeNote.label, to: newValue.bytes)
+        }
+    }
+
+    var diskID: UInt64 { label.id }
 
     /// A shard always has the same appender, so its entries stay in order.
     func appender(of shard: Int) -> LogAppender { appenders[shard % appenders.count] }

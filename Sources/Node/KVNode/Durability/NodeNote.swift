@@ -13,6 +13,9 @@ enum NodeNote {
     static let clock = "clock"
     /// The number of shards, and whether keys have hash tags.
     static let routing = "routing"
+    /// See `RegistryCopy`. The prefix is followed by a key of the registry.
+    static let generation = "generation"
+    static let registryPrefix = "registry/"
     /// About how many records each shard has.
     static let recordCounts = "record-counts"
 

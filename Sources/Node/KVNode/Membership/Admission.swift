@@ -1,4 +1,5 @@
 import KVCore
+import KVDiskLog
 package import KVRegistry
 import KVSharding
 package import KVWire
@@ -7,9 +8,16 @@ package import KVWire
 /// to detect that the registry has lost writes (rule R12 of docs/replication.md) or that this node is already running
 /// (R10).
 package struct Admission: Sendable {
+    /// Why a process must not register.
+    package struct Objection: Sendable, Equatable {
+        package let message: String
+        /// Whether the registry is at fault, so that a rebuild would end the objection (R19).
+        package let needsRebuild: Bool
+    }
+
     private let node: String
     private let registry: String
-    private let entries: [RegistryEntry]
+    package let entries: [RegistryEntry]
 
     /// - Parameters:
     ///   - registry: the registry's location.
@@ -21,14 +29,16 @@ package struct Admission: Sendable {
     }
 
     /// Checks a running server's HELLO. Returns why this process must not start, or nil if it may.
-    package func objection(of hello: Hello) -> String? {
+    package func objection(of hello: Hello) -> Objection? {
         let cluster = entries.first { $0.key == "cluster" }.flatMap { try? ClusterIdentity(json: $0.value) }
         guard hello.cluster == cluster?.name else {
             let isLost = cluster == nil && hello.registry == Self.hash(ofRegistry: registry)
             return isLost ? outdated("\(hello.node) runs in cluster \(hello.cluster), which it does not have") : nil
         }
         if hello.node == node {
-            return "node \(node) is running already; stop that process first, or start this one under another name"
+            let message =
+                "node \(node) is running already; stop that process first, or start this one under another name"
+            return Objection(message: message, needsRebuild: false)
         }
         let newest = entries.map(\.revision).max() ?? 0
         guard hello.registryRevision > newest else { return nil }
@@ -36,13 +46,32 @@ package struct Admission: Sendable {
     }
 
     /// Returns an objection if the node's disk was written under a newer registration than the registry has.
-    package func objection(ofDisk incarnation: UInt64) -> String? {
+    package func objection(ofDisk incarnation: UInt64) -> Objection? {
         let registered = entries.first { $0.key == "node/\(node)" }?.revision ?? 0
         return incarnation > registered ? outdated("the data directory of \(node) is newer") : nil
     }
 
-    private func outdated(_ evidence: String) -> String {
-        "the registry \(registry) has lost writes: \(evidence); \(RegistryError.howToRepair)"
+    /// Returns an objection if the registry lacks something of the disk's copy, or was rebuilt without that disk.
+    package func objection(of copy: RegistryCopy) -> Objection? {
+        switch copy.standing(of: entries) {
+        case .sound: nil
+        case .stale: outdated("the data directory of \(node) \(entries.isEmpty ? "has a cluster" : "is newer")")
+        case .rebuiltWithoutNode: Objection(message: Self.leftOut(node), needsRebuild: false)
+        }
+    }
+
+    /// The message for a node that took no part in a rebuild of the registry.
+    package static func leftOut(_ node: String) -> String {
+        "the registry was rebuilt without \(node), so it can only join anew: start it without its records. If it has a "
+            + "data directory, \(LogError.howToBeginAnew)"
+    }
+
+    private func outdated(_ evidence: String) -> Objection {
+        let advice = "if this is the right --registry, \(RegistryError.howToRepair)"
+        return Objection(
+            message: "the registry \(registry) has lost writes: \(evidence); \(advice)",
+            needsRebuild: true
+        )
     }
 
     /// Hashes a registry's location. For etcd it uses only the key prefix, because one etcd cluster has many addresses.

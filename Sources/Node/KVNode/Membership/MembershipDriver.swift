@@ -23,11 +23,14 @@ final class MembershipDriver: Sendable {
         var recovery: RecoverResponse?
     }
 
+    let gate: RegistryGate
     private let node: NodeContext
     private let replicas: LocalReplicas
     private let copies: Copies
     private let aside: AsideWriter
     private let coordinator: Mutex<ReplicationCoordinator>
+    /// Whether the process has had to wait for a stale registry.
+    private let hasRecalledRegistry = Atomic(false)
 
     /// - Parameter intactSince: the registration number since which the node has always shut down cleanly, or nil.
     init(
@@ -35,10 +38,12 @@ final class MembershipDriver: Sendable {
         replicas: LocalReplicas,
         copies: Copies,
         aside: AsideWriter,
+        registry: RegistryCopy,
         intactSince: UInt64?,
         now: MonotonicTime
     ) {
         (self.node, self.replicas, self.copies, self.aside) = (node, replicas, copies, aside)
+        gate = RegistryGate(node, copy: registry)
         coordinator = Mutex(
             ReplicationCoordinator(
                 node: node.name,
@@ -81,10 +86,49 @@ final class MembershipDriver: Sendable {
     // MARK: Inputs
 
     /// Applies entries of the registry: all of them at first, and later the changed ones.
-    func registryChanged(_ entries: [RegistryEntry]) {
+    /// - Returns: false if they are of a generation that this node rejects (R19).
+    @discardableResult
+    func registryChanged(_ entries: [RegistryEntry]) -> Bool {
+        guard gate.admit(entries) else { return false }
+        apply(entries)
+        return true
+    }
+
+    /// Applies the disk's copy of the registry, so that a process which cannot register knows its cluster (R19).
+    func recallRegistry() {
+        hasRecalledRegistry.store(true, ordering: .relaxed)
+        apply(gate.copy.entries)
+    }
+
+    /// Whether the process still waits for a sound registry. It must answer no heartbeat meanwhile: nodes whose
+    /// registry works would take its earlier process for reachable, and never drop it.
+    var waitsForRegistry: Bool { hasRecalledRegistry.load(ordering: .relaxed) && !read { $0.isRegistered } }
+
+    private func apply(_ entries: [RegistryEntry]) {
         node.settings.take(entries)
         step(.level(isDurable: node.settings.durability == .durable))
         step(.registry(entries))
+    }
+
+    /// Sends changes to the registry. The outcomes count only if they pass the gate (R19).
+    func replace(
+        _ changes: [RegistryChange],
+        _ completion: @escaping @Sendable (Result<[RegistryOutcome], RegistryError>) -> Void
+    ) {
+        guard gate.isOpen else {
+            return node.environment.after(milliseconds: 0) { completion(.failure(.awaitsRebuild)) }
+        }
+        node.environment.replace(changes) { [gate] result in
+            let entries = zip(changes, (try? result.get()) ?? []).compactMap { change, outcome in
+                switch outcome {
+                case .written(let revision): RegistryEntry(key: change.key, value: change.value, revision: revision)
+                case .conflict(let entry): entry
+                }
+            }
+            var rejection = RegistryError.awaitsRebuild
+            rejection.isInDoubt = true
+            completion(gate.admit(entries) ? result : .failure(rejection))
+        }
     }
 
     /// Counts the nodes' clocks again.
@@ -103,7 +147,7 @@ final class MembershipDriver: Sendable {
     func take(views: [HeartbeatResponse.ViewEntry]) {
         guard !views.isEmpty, read({ $0.isRegistered }) else { return }
         let shards = views.filter { $0.key.hasPrefix("shard/") }
-        step(.registry(shards.map { RegistryEntry(key: $0.key, value: $0.value, revision: $0.revision) }))
+        if gate.admit(views: shards, isAnswer: false) { step(.registry(shards.map { RegistryEntry($0) })) }
     }
 
     func heartbeat(_ request: HeartbeatRequest) -> HeartbeatResponse {
@@ -143,7 +187,7 @@ final class MembershipDriver: Sendable {
         let (outcome, requests) = coordinator.withLock { coordinator in
             var outcome = Outcome()
             var requests: [ReplicationAction] = []
-            for action in coordinator.step(input, now: now, wall: wall) {
+            for action in coordinator.step(input, now: now, wall: wall, earliestWall: node.clock.earliest(at: now)) {
                 if !perform(action, &outcome) { requests.append(action) }
             }
             return (outcome, requests)
@@ -181,7 +225,11 @@ final class MembershipDriver: Sendable {
         case .askForGrant(let name, let request):
             let sentAt = node.environment.now
             node.environment.send(request, to: name, timeoutMilliseconds: UInt32(node.times.silence)) { result in
-                if case .success(let answer) = result { self.hearClock(answer, from: name, sentAt: sentAt) }
+                if case .success(let answer) = result {
+                    // A node that a rebuild has left out must not take a grant for views that it does not know.
+                    guard self.gate.admit(views: answer.views, isAnswer: true) else { return }
+                    self.hearClock(answer, from: name, sentAt: sentAt)
+                }
                 self.step(.heartbeatEnded(node: name, sentAt: sentAt, result))
             }
         case .askForPositions(node.name, let request): step(.positions(node: node.name, request, positions(request)))
@@ -189,12 +237,11 @@ final class MembershipDriver: Sendable {
             node.environment.send(request, to: other, timeoutMilliseconds: UInt32(node.times.isolation)) { result in
                 self.step(.positions(node: other, request, try? result.get()))
             }
-        case .replace(let changes): node.environment.replace(changes) { self.step(.replaced($0)) }
+        case .replace(let changes): replace(changes) { self.step(.replaced($0)) }
         case .readRegistry:
             let askedAt = node.environment.now
             node.environment.readRegistry {
-                self.registryChanged($0)
-                self.step(.registryAnswered(askedAt: askedAt))
+                if self.registryChanged($0) { self.step(.registryAnswered(askedAt: askedAt)) }
             }
         case .findEnded(let processes):
             node.environment.findEnded(processes) { ended in

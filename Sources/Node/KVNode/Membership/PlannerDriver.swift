@@ -34,7 +34,7 @@ struct PlannerDriver: Sendable {
         if round.planner.memory == nil, round.planner.map != nil, copies || round.needsSizes { return measure(round) }
         guard let map = plan.map, round.mayWrite else { return end() }
         let change = RegistryChange(key: "map", expected: round.epoch, value: Array(map.json().utf8))
-        node.environment.replace([change]) { [self] result in
+        membership.replace([change]) { [self] result in
             // Apply the map locally only if this node's write won. After a conflict, wait for the registry to deliver
             // the winning map, because a new policy may come with it.
             if case .written(let revision)? = try? result.get().first {
@@ -65,7 +65,7 @@ struct PlannerDriver: Sendable {
         _ completion: @escaping @Sendable ([GetStatusResponse]) -> Void
     ) {
         let others = conditions.filter { $0.key != node.name && $0.value.answers }.keys.sorted()
-        let survey = Survey(awaited: others.count + 1)
+        let survey = Survey<GetStatusResponse>(awaited: others.count + 1)
         @Sendable func take(_ status: GetStatusResponse?) {
             if let statuses = survey.take(status) { completion(statuses) }
         }
@@ -75,22 +75,6 @@ struct PlannerDriver: Sendable {
             }
         }
         take(reporter.status(now: node.environment.now))
-    }
-}
-
-/// Collects the responses of several nodes.
-private final class Survey: Sendable {
-    private let state: Mutex<(awaited: Int, statuses: [GetStatusResponse])>
-
-    init(awaited: Int) { state = Mutex((awaited, [])) }
-
-    /// Records one node's response, or nil for a failure. Returns all responses once no node is outstanding.
-    func take(_ status: GetStatusResponse?) -> [GetStatusResponse]? {
-        state.withLock { state in
-            if let status { state.statuses.append(status) }
-            state.awaited -= 1
-            return state.awaited == 0 ? state.statuses : nil
-        }
     }
 }
 

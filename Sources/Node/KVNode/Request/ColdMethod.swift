@@ -121,6 +121,16 @@ struct ColdMethod: Sendable {
             handler.node.environment.forecast(request, at: handler.node, reply(to: frame, handler))
             return nil
         },
+        "kv.AdminService.RebuildRegistry": ColdMethod(.medium) { (handler, frame, now, output) throws(RPCError) in
+            let request = try RebuildRegistryRequest(decoding: frame.payload)
+            handler.node.rebuilder.rebuild(request, reply(to: frame, handler))
+            return nil
+        },
+        "kv.PeerService.GetRegistryCopy": ColdMethod { (handler, frame, now, output) throws(RPCError) in
+            let request = try GetRegistryCopyRequest(decoding: frame.payload)
+            handler.node.rebuilder.report(request, reply(to: frame, handler))
+            return nil
+        },
         "kv.Kv.Authenticate": ColdMethod { (handler, frame, now, output) throws(RPCError) in
             try handler.access.authenticate(AuthenticateRequest(decoding: frame.payload), on: frame.connection)
             handler.loop.frames.response(frame.requestID, AuthenticateResponse(), to: output)
@@ -132,8 +142,11 @@ struct ColdMethod: Sendable {
             handler.loop.frames.response(frame.requestID, response, to: output)
             return nil
         },
-        "kv.PeerService.Heartbeat": unary(.medium) { (handler, request: HeartbeatRequest, now) in
-            handler.node.membership.heartbeat(request)
+        "kv.PeerService.Heartbeat": unary(.medium) { (handler, request: HeartbeatRequest, now) throws(RPCError) in
+            guard !handler.node.membership.waitsForRegistry else {
+                throw RPCError(.unavailable, "\(handler.node.name) waits for its registry", reason: .notReady)
+            }
+            return handler.node.membership.heartbeat(request)
         },
         "kv.PeerService.GetPositions": unary(.medium) { (handler, request: GetPositionsRequest, now) in
             handler.node.membership.positions(request)

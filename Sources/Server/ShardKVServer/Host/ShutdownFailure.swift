@@ -1,3 +1,4 @@
+import KVNode
 import KVSharding
 
 /// The server has shut down, but some of its records were neither written to disk nor handed over.
@@ -5,10 +6,12 @@ package enum ShutdownFailure: Error, CustomStringConvertible {
     case diskLacksRecords(reason: String)
     /// The server has no disk, and no other node has these shards.
     case lastCopyLost(shards: [Int])
+    /// The registry was rebuilt without this node.
+    case leftOut(node: String)
 
     package var exitCode: Int32 {
         switch self {
-        case .diskLacksRecords: 2
+        case .diskLacksRecords, .leftOut: 2
         case .lastCopyLost: 3
         }
     }
@@ -19,6 +22,7 @@ package enum ShutdownFailure: Error, CustomStringConvertible {
             "the disk lacks records: \(reason); repair it, and stop no other node until this one runs again"
         case .lastCopyLost(let shards):
             "the records of \(shards.listedShards) are lost: this process had their last copy, and no --data-dir"
+        case .leftOut(let node): Admission.leftOut(node)
         }
     }
 }

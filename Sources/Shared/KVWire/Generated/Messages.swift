@@ -4087,6 +4087,108 @@ package struct RaiseVersionsResponse: GeneratedMessage, Hashable {
     }
 }
 
+/// Rebuilds a lost or stale registry from the copies that the nodes keep. The recipient asks all nodes, and writes to
+/// its own registry. The call fails with ALREADY_EXISTS if the recipient finds that sound, and with FAILED_PRECONDITION
+/// if `without` does not name exactly the silent nodes. It may take 40 s, and may be retried after any failure.
+package struct RebuildRegistryRequest: GeneratedMessage, Hashable {
+    /// The nodes that are switched off. They can only join anew.
+    package var without: [String]
+    /// If false, the request is a dry run.
+    package var isConfirmed: Bool
+
+    package init(
+        without: [String] = [],
+        isConfirmed: Bool = false
+    ) {
+        self.without = without
+        self.isConfirmed = isConfirmed
+    }
+
+    package init(_ message: Kv__RebuildRegistryRequest) {
+        self.without = UnsafeBufferPointer(start: message.without, count: message.n_without).map { String(cString: $0!) }
+        self.isConfirmed = message.confirmed != 0
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 10
+        count += 7 * self.without.count
+        for element in self.without { count += element.utf8.count }
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__RebuildRegistryRequest {
+        var message = Kv__RebuildRegistryRequest()
+        kv__rebuild_registry_request__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__RebuildRegistryRequest {
+        var message = Self.blank
+        message.n_without = self.without.count
+        message.without = arena.list(self.without) { element, arena in arena.text(element) }
+        message.confirmed = self.isConfirmed ? 1 : 0
+        return message
+    }
+}
+
+package struct RebuildRegistryResponse: GeneratedMessage, Hashable {
+    /// The registry's location.
+    package var registry: String
+    /// The nodes that have answered.
+    package var nodes: [String]
+    /// The shards that may have acknowledged writes without those nodes. Each will report a possible loss.
+    package var doubtfulShards: [Int]
+
+    package init(
+        registry: String = "",
+        nodes: [String] = [],
+        doubtfulShards: [Int] = []
+    ) {
+        self.registry = registry
+        self.nodes = nodes
+        self.doubtfulShards = doubtfulShards
+    }
+
+    package init(_ message: Kv__RebuildRegistryResponse) {
+        self.registry = String(cString: message.registry!)
+        self.nodes = UnsafeBufferPointer(start: message.nodes, count: message.n_nodes).map { String(cString: $0!) }
+        self.doubtfulShards = UnsafeBufferPointer(start: message.doubtful_shards, count: message.n_doubtful_shards).map { Int(clamping: $0) }
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 21
+        count += self.registry.utf8.count
+        count += 7 * self.nodes.count
+        for element in self.nodes { count += element.utf8.count }
+        count += 12 * self.doubtfulShards.count
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__RebuildRegistryResponse {
+        var message = Kv__RebuildRegistryResponse()
+        kv__rebuild_registry_response__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__RebuildRegistryResponse {
+        var message = Self.blank
+        message.registry = arena.text(self.registry)
+        message.n_nodes = self.nodes.count
+        message.nodes = arena.list(self.nodes) { element, arena in arena.text(element) }
+        message.n_doubtful_shards = self.doubtfulShards.count
+        message.doubtful_shards = arena.list(self.doubtfulShards) { element, arena in Int32(clamping: element) }
+        return message
+    }
+}
+
 /// The proofs are HMAC-SHA-256 with the cluster's secret, over the words "client" or "server", both challenges, the
 /// cluster, the node and the process of the caller.
 package struct IntroduceRequest: GeneratedMessage, Hashable {
@@ -5178,5 +5280,109 @@ extension GetCommitsResponse {
             message.version = self.version.rawValue
             return message
         }
+    }
+}
+
+/// Asks for the newest entries of the registry that a node has seen, in order to rebuild it.
+package struct GetRegistryCopyRequest: GeneratedMessage, Hashable {
+    /// If set, the node first rejects all earlier generations of the registry, and flushes that to its disk.
+    package var generation: UInt64
+
+    package init(
+        generation: UInt64 = 0
+    ) {
+        self.generation = generation
+    }
+
+    package init(_ message: Kv__GetRegistryCopyRequest) {
+        self.generation = message.generation
+    }
+
+    package var maxEncodedBytes: Int {
+        10
+    }
+
+    @inline(__always)
+    static var blank: Kv__GetRegistryCopyRequest {
+        var message = Kv__GetRegistryCopyRequest()
+        kv__get_registry_copy_request__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__GetRegistryCopyRequest {
+        var message = Self.blank
+        message.generation = self.generation
+        return message
+    }
+}
+
+package struct GetRegistryCopyResponse: GeneratedMessage, Hashable {
+    package var entries: [HeartbeatResponse.ViewEntry]
+    /// The only generation of the registry that the node accepts.
+    package var generation: UInt64
+    /// The process has registered. Otherwise its entries come from its disk.
+    package var isRegistered: Bool
+    /// The id of the node's data directory, or 0 if it has none or that is damaged.
+    package var disk: UInt64
+    /// The node has just read its registry, which has all of these entries, or lacks some. Neither is set if the registry
+    /// has not answered, or the request has a generation.
+    package var findsRegistrySound: Bool
+    package var findsRegistryStale: Bool
+
+    package init(
+        entries: [HeartbeatResponse.ViewEntry] = [],
+        generation: UInt64 = 0,
+        isRegistered: Bool = false,
+        disk: UInt64 = 0,
+        findsRegistrySound: Bool = false,
+        findsRegistryStale: Bool = false
+    ) {
+        self.entries = entries
+        self.generation = generation
+        self.isRegistered = isRegistered
+        self.disk = disk
+        self.findsRegistrySound = findsRegistrySound
+        self.findsRegistryStale = findsRegistryStale
+    }
+
+    package init(_ message: Kv__GetRegistryCopyResponse) {
+        self.entries = UnsafeBufferPointer(start: message.entries, count: message.n_entries).map { HeartbeatResponse.ViewEntry($0!.pointee) }
+        self.generation = message.generation
+        self.isRegistered = message.is_registered != 0
+        self.disk = message.disk
+        self.findsRegistrySound = message.finds_registry_sound != 0
+        self.findsRegistryStale = message.finds_registry_stale != 0
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 36
+        count += 7 * self.entries.count
+        for element in self.entries { count += element.maxEncodedBytes }
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__GetRegistryCopyResponse {
+        var message = Kv__GetRegistryCopyResponse()
+        kv__get_registry_copy_response__init(&message)
+        return message
+    }
+
+    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    func cMessage(in arena: inout Arena) -> Kv__GetRegistryCopyResponse {
+        var message = Self.blank
+        message.n_entries = self.entries.count
+        message.entries = arena.list(self.entries) { element, arena in element.stored(in: &arena) }
+        message.generation = self.generation
+        message.is_registered = self.isRegistered ? 1 : 0
+        message.disk = self.disk
+        message.finds_registry_sound = self.findsRegistrySound ? 1 : 0
+        message.finds_registry_stale = self.findsRegistryStale ? 1 : 0
+        return message
     }
 }

@@ -48,6 +48,8 @@ extension Method {
     @inlinable public static var changePolicy: Method { Method(rawValue: 0x0014) }
     /// `kv.AdminService.GetPlan`.
     @inlinable public static var getPlan: Method { Method(rawValue: 0x0015) }
+    /// `kv.AdminService.RebuildRegistry`.
+    @inlinable public static var rebuildRegistry: Method { Method(rawValue: 0x0018) }
     /// `kv.PeerService.Introduce`.
     @inlinable public static var introduce: Method { Method(rawValue: 0x0100) }
     /// `kv.PeerService.Heartbeat`.
@@ -62,6 +64,8 @@ extension Method {
     @inlinable public static var getCommits: Method { Method(rawValue: 0x0106) }
     /// `kv.PeerService.ReportFlushes`.
     @inlinable public static var reportFlushes: Method { Method(rawValue: 0x0110) }
+    /// `kv.PeerService.GetRegistryCopy`.
+    @inlinable public static var getRegistryCopy: Method { Method(rawValue: 0x0111) }
 
     /// Every method with its full name, in the order of their numbers.
     package static let all: [(method: Method, name: String)] = [
@@ -88,6 +92,7 @@ extension Method {
         (.getPlan, "kv.AdminService.GetPlan"),
         (.run, "kv.Kv.Run"),
         (.replicate, "kv.Kv.Replicate"),
+        (.rebuildRegistry, "kv.AdminService.RebuildRegistry"),
         (.introduce, "kv.PeerService.Introduce"),
         (.heartbeat, "kv.PeerService.Heartbeat"),
         (.store, "kv.PeerService.Store"),
@@ -95,6 +100,7 @@ extension Method {
         (.getPositions, "kv.PeerService.GetPositions"),
         (.getCommits, "kv.PeerService.GetCommits"),
         (.reportFlushes, "kv.PeerService.ReportFlushes"),
+        (.getRegistryCopy, "kv.PeerService.GetRegistryCopy"),
     ]
 }
 
@@ -213,6 +219,11 @@ extension GetPlanRequest: RequestMessage {
     package static var method: Method { .getPlan }
 }
 
+extension RebuildRegistryRequest: RequestMessage {
+    package typealias Response = RebuildRegistryResponse
+    package static var method: Method { .rebuildRegistry }
+}
+
 extension IntroduceRequest: RequestMessage {
     package typealias Response = IntroduceResponse
     package static var method: Method { .introduce }
@@ -246,4 +257,9 @@ extension GetCommitsRequest: RequestMessage {
 extension ReportFlushesRequest: RequestMessage {
     package typealias Response = ReportFlushesResponse
     package static var method: Method { .reportFlushes }
+}
+
+extension GetRegistryCopyRequest: RequestMessage {
+    package typealias Response = GetRegistryCopyResponse
+    package static var method: Method { .getRegistryCopy }
 }

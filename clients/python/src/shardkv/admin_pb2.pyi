@@ -344,6 +344,24 @@ class RaiseVersionsResponse(_message.Message):
     __slots__ = []
     def __init__(self) -> None: ...
 
+class RebuildRegistryRequest(_message.Message):
+    __slots__ = ["confirmed", "without"]
+    CONFIRMED_FIELD_NUMBER: _ClassVar[int]
+    WITHOUT_FIELD_NUMBER: _ClassVar[int]
+    confirmed: bool
+    without: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, without: _Optional[_Iterable[str]] = ..., confirmed: bool = ...) -> None: ...
+
+class RebuildRegistryResponse(_message.Message):
+    __slots__ = ["doubtful_shards", "nodes", "registry"]
+    DOUBTFUL_SHARDS_FIELD_NUMBER: _ClassVar[int]
+    NODES_FIELD_NUMBER: _ClassVar[int]
+    REGISTRY_FIELD_NUMBER: _ClassVar[int]
+    doubtful_shards: _containers.RepeatedScalarFieldContainer[int]
+    nodes: _containers.RepeatedScalarFieldContainer[str]
+    registry: str
+    def __init__(self, registry: _Optional[str] = ..., nodes: _Optional[_Iterable[str]] = ..., doubtful_shards: _Optional[_Iterable[int]] = ...) -> None: ...
+
 class RecoverRequest(_message.Message):
     __slots__ = ["acknowledged_view", "confirmed", "node", "shard", "without", "without_disks"]
     ACKNOWLEDGED_VIEW_FIELD_NUMBER: _ClassVar[int]

@@ -99,6 +99,28 @@ class GetPositionsResponse(_message.Message):
     positions: _containers.RepeatedCompositeFieldContainer[GetPositionsResponse.Position]
     def __init__(self, incarnation: _Optional[int] = ..., intact_since: _Optional[int] = ..., positions: _Optional[_Iterable[_Union[GetPositionsResponse.Position, _Mapping]]] = ...) -> None: ...
 
+class GetRegistryCopyRequest(_message.Message):
+    __slots__ = ["generation"]
+    GENERATION_FIELD_NUMBER: _ClassVar[int]
+    generation: int
+    def __init__(self, generation: _Optional[int] = ...) -> None: ...
+
+class GetRegistryCopyResponse(_message.Message):
+    __slots__ = ["disk", "entries", "finds_registry_sound", "finds_registry_stale", "generation", "is_registered"]
+    DISK_FIELD_NUMBER: _ClassVar[int]
+    ENTRIES_FIELD_NUMBER: _ClassVar[int]
+    FINDS_REGISTRY_SOUND_FIELD_NUMBER: _ClassVar[int]
+    FINDS_REGISTRY_STALE_FIELD_NUMBER: _ClassVar[int]
+    GENERATION_FIELD_NUMBER: _ClassVar[int]
+    IS_REGISTERED_FIELD_NUMBER: _ClassVar[int]
+    disk: int
+    entries: _containers.RepeatedCompositeFieldContainer[RegistryEntry]
+    finds_registry_sound: bool
+    finds_registry_stale: bool
+    generation: int
+    is_registered: bool
+    def __init__(self, entries: _Optional[_Iterable[_Union[RegistryEntry, _Mapping]]] = ..., generation: _Optional[int] = ..., is_registered: bool = ..., disk: _Optional[int] = ..., finds_registry_sound: bool = ..., finds_registry_stale: bool = ...) -> None: ...
+
 class HeartbeatRequest(_message.Message):
     __slots__ = ["frequent", "incarnation", "known_change", "known_process", "node", "padding", "process", "wall_ms"]
     FREQUENT_FIELD_NUMBER: _ClassVar[int]
