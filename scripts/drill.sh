@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # The drill: loads the reference cluster, and puts it through crashes, power cuts, slow, damaged and lost disks, wrong
-# clocks, a rolling restart, a lost machine, an exchange of all machines, restores and an export, while hundreds of
-# clients work. It fails if an acknowledged write, or a value that was read, is missing.
+# clocks, a rolling restart, lost machines, a lost etcd, an exchange of all machines, restores and an export, while
+# hundreds of clients work. It fails if an acknowledged write, or a value that was read, is missing.
 #
 #   scripts/drill.sh [--small] [--size 2GiB] [--threads N] [--result docs/results/drill.md]
 #

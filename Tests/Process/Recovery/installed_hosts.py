@@ -28,6 +28,7 @@ STAND_INS = {
         start() { touch "$state.start"; while [ -e "$state.start" ]; do sleep 0.05; done; }
         case $1 in
         enable) [ -e "$state.pid" ] || start ;;
+        disable) rm -f "$state.pid" ;;
         restart) start ;;
         is-active) [ -e "$state.pid" ] ;;
         show) cat "$state.pid" 2>/dev/null || echo 0 ;;
@@ -43,6 +44,7 @@ class Site(Resources):
         super().__init__()
         network = f"127.{random.randrange(2, 250)}.{random.randrange(250)}"
         self.hosts = [f"{network}.{number}" for number in (1, 2, 3)]
+        self.spare_hosts = [f"{network}.{number}" for number in (4, 5)]
         self.url = "shardkv://" + ",".join(f"{host}:9000" for host in self.hosts)
         self.starts: list[str] = []
         """The units in the order of their starts, such as shardkv@n1 or shardkv-etcd."""
@@ -77,6 +79,12 @@ class Site(Resources):
         access = ["--url", self.url, "--tls-ca", own / "ca.pem", "--token-file", own / f"{token}.token"]
         return call(server_program(), *words, *access, "--timeout", "30s").strip()
 
+    def switch_off(self, host: str) -> None:
+        (self.folder / host / "unreachable").touch()
+        for (place, _), process in self._processes.items():
+            if place == host:
+                process.kill()
+
     def replace_program(self) -> None:
         """Puts another file in the program's place on all hosts, as an upgrade of the package does."""
         self._program.unlink()
@@ -87,7 +95,7 @@ class Site(Resources):
         self._program.symlink_to(server_program())
         installer = (ROOT / "packaging/shardkv-install").read_text().replace("/usr/bin/etcd", str(etcd_program()))
         scripts = {self.folder / "bin" / name: f"#!/bin/sh\n{text}\n" for name, text in STAND_INS.items()}
-        for host in self.hosts:
+        for host in self.hosts + self.spare_hosts:
             for part in ("etc", "run/systemd/system", "var/lib/shardkv", "var/lib/shardkv-etcd"):
                 (self.folder / host / part).mkdir(parents=True)
             moved = self._moved(installer, host).replace("PATH=/usr/bin:", f"PATH={self._program.parent}:")

@@ -151,3 +151,21 @@ def test_a_rotation_replaces_all_that_a_host_knew() -> None:
         intruder = ["--node", "n9", "--data-dir", site.folder / "n9", "--cluster-secret-file", leaked / "secret"]
         with pytest.raises(HarnessError, match="has another secret"):
             call(server_program(), "server", *registry, *intruder, timeout=60)
+
+
+@pytest.mark.long
+def test_the_manual_repairs_the_loss_of_two_hosts() -> None:
+    with Site() as site:
+        site.run("set", "order", "paid")
+        for old, new in zip(site.hosts[:2], site.spare_hosts, strict=True):
+            site.switch_off(old)
+            site.setup("replace", old, new)
+        with pytest.raises(HarnessError, match="start an empty one"):
+            site.run("registry", "rebuild", "--without", "n1", "--without", "n2", "--yes")
+        site.setup("replace-etcd")
+        site.install()
+        assert "may have taken writes" in site.run("registry", "rebuild", "--without", "n1", "--without", "n2", "--yes")
+        site.install()
+        site.run("recover", "--acknowledge", "--yes")
+        assert site.run("get", "order", token="app") == "paid"
+        assert site.run("status").startswith("ready")

@@ -151,6 +151,12 @@ extension SimulatedCluster {
     /// The machine gets another disk, with nothing on it.
     package func replaceDisk(_ name: String) { disks[name] = nil }
 
+    /// Takes a snapshot of what the machine's disk has flushed.
+    /// - Returns: a function that restores the snapshot. The machine's process must have ended by then.
+    package func snapshotDisk(of name: String) -> () -> Void {
+        { [self, snapshot = disk(name).flushedCopy()] in disks[name] = snapshot }
+    }
+
     /// Flips a bit of a value that is on the machine's disk.
     package func damage(_ value: String, on name: String) throws {
         let disk = disk(name)

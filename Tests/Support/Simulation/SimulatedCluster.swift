@@ -4,6 +4,7 @@ package import KVMembership
 package import KVNode
 internal import KVRegistry
 package import KVSharding
+internal import KVStatus
 internal import KVStorage
 internal import KVWire
 internal import SimulatedDisk
@@ -350,9 +351,14 @@ package final class SimulatedCluster: @unchecked Sendable {
     private func register(_ name: String, _ process: SimulatedProcess) {
         after(UInt64.random(in: registry.delayMilliseconds, using: &random)) { [self] in
             guard processes[name] === process else { return }
-            if registry.isAway(for: name, process.number) || !isAdmitted(name) {
+            let standing = process.node.registryCopy.standing(of: registry.foundEntries)
+            let isStale = registry.wreck != nil || standing == .stale && !ablations.contains(.admission)
+            if registry.isAway(for: name, process.number) || isStale || !isAdmitted(name) {
+                if isStale, !exchange(&process.hasRecalledRegistry, with: true) { process.node.recallRegistry() }
                 return after(100) { self.register(name, process) }
             }
+            if standing == .rebuiltWithoutNode, !ablations.contains(.generation) { return refuse(name) }
+            if let problem = process.node.checkDiskAge(against: registry.foundEntries) { log(problem.summary) }
             let key = "node/\(name)"
             let current = registry.table.entries(since: 0).first { $0.key == key }
             let registration = NodeRegistration(
@@ -414,6 +420,7 @@ package final class SimulatedCluster: @unchecked Sendable {
         after(UInt64.random(in: 45...55, using: &random)) { [self] in
             guard lives(process) else { return }
             if process.isHung { return tick(name, process) }
+            if process.node.isLeftOut, processes[name] === process { return refuse(name) }
             process.whenAwake { [self] in
                 process.node.tick()
                 process.node.runHousekeeping()

@@ -99,6 +99,30 @@ final class SimulatedEnvironment: NodeEnvironment, StreamObserver, @unchecked Se
         }
     }
 
+    func inspectRegistry(_ completion: @escaping @Sendable (Result<[RegistryEntry], RegistryError>) -> Void) {
+        let cluster = cluster
+        cluster.after(delay()) { [self] in
+            let result: Result<[RegistryEntry], RegistryError> =
+                cluster.registry.isUnreachable(from: name)
+                ? .failure(RegistryError(.unavailable, "it can't be reached")) : .success(cluster.registry.foundEntries)
+            cluster.after(delay()) { self.then { completion(result) } }
+        }
+    }
+
+    func installRegistry(
+        _ entries: [RegistryEntry],
+        generation: UInt64,
+        _ completion: @escaping @Sendable (RegistryError?) -> Void
+    ) {
+        let cluster = cluster
+        cluster.after(delay()) { [self] in
+            let error =
+                cluster.registry.isUnreachable(from: name) || cluster.registry.lost != nil
+                ? RegistryError(.unavailable, "it can't be reached") : cluster.install(entries, generation: generation)
+            cluster.after(delay()) { self.then { completion(error) } }
+        }
+    }
+
     func findEnded(_ processes: [UInt64], _ completion: @escaping @Sendable (Set<UInt64>) -> Void) {
         let ended = cluster.findEnded(processes)
         cluster.after(1) { self.then { completion(ended) } }

@@ -22,6 +22,8 @@ package final class SimulatedProcess {
     var nextStall: UInt64 = 0
     /// The revision of the registry up to which it has been told of changes.
     var toldRevision: UInt64 = 0
+    /// It has had to wait for a stale registry, and has applied its disk's copy meanwhile.
+    var hasRecalledRegistry = false
     /// It was told to end, and hands over its shards.
     var isEnding = false
     private var backlog: [() -> Void] = []

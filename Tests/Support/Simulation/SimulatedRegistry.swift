@@ -16,7 +16,19 @@ package struct SimulatedRegistry {
     /// While the registry holds a backup: what it held before, and the processes that remember that.
     var lost: (table: RegistryTable, witnesses: Set<UInt64>)?
 
+    /// What is left of a registry whose newest state is lost for good, until it is rebuilt.
+    struct Wreck {
+        let table: RegistryTable
+        /// Running nodes still reach the old registry, as when lost members of etcd come back.
+        let isOldOneReachable: Bool
+    }
+
+    var wreck: Wreck?
+
     package init() {}
+
+    /// The entries that a process finds when it opens the registry.
+    var foundEntries: [RegistryEntry] { (wreck?.table ?? table).entries(since: 0) }
 
     mutating func heal() {
         delayMilliseconds = 1...5
@@ -25,8 +37,12 @@ package struct SimulatedRegistry {
         failsAtNextChange = false
     }
 
+    func isUnreachable(from node: String) -> Bool {
+        cutOff?.contains(node) ?? true || brokenLinks[node, default: 0] > 0
+    }
+
     /// A process refuses to use a registry that is older than what it has seen.
     func isAway(for node: String, _ process: UInt64) -> Bool {
-        cutOff?.contains(node) ?? true || brokenLinks[node, default: 0] > 0 || lost?.witnesses.contains(process) == true
+        isUnreachable(from: node) || lost?.witnesses.contains(process) == true || wreck?.isOldOneReachable == false
     }
 }

@@ -22,8 +22,8 @@ struct StoredData {
         now: MonotonicTime
     ) throws {
         var configuration = RecordLog.Configuration()
-        // A history fills several.
-        configuration.segmentBytes = 16 << 10
+        // A history fills several. Each begins with the node's copy of the registry.
+        configuration.segmentBytes = 16 << 10 + (2 + cluster.shardCount) * 768
         configuration.frameBytes = 1 << 10
         if let bufferBytes { configuration.maxBufferedBytes = bufferBytes }
         let logReplay = try LogReplay(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shutil
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Any
@@ -52,6 +53,24 @@ class Etcd(Resources):
     def kill(self, *names: str) -> None:
         for name in names:
             self.processes[name].kill()
+
+    def take_snapshot(self) -> None:
+        """Copies the data of all members, which are down meanwhile."""
+        self.kill(*self.names)
+        for name in self.names:
+            shutil.copytree(self._folder / f"etcd-{name}", self._folder / f"snapshot-{name}")
+        self.start(*self.names)
+        eventually("etcd has a leader", self.leader)
+
+    def lose_data(self, *, restores_snapshot: bool = False) -> None:
+        """All members come back empty, or with the data of `take_snapshot`."""
+        self.kill(*self.names)
+        for name in self.names:
+            shutil.rmtree(self._folder / f"etcd-{name}")
+            if restores_snapshot:
+                (self._folder / f"snapshot-{name}").rename(self._folder / f"etcd-{name}")
+        self.start(*self.names)
+        eventually("etcd has a leader", self.leader)
 
     def leader(self, among: Iterable[str] = ()) -> str | None:
         """The member that says that it leads."""

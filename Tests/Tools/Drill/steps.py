@@ -6,6 +6,7 @@ cluster is ready again, pauses the load, and checks the data. A step's docstring
 
 from __future__ import annotations
 
+import json
 import signal
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -169,6 +170,59 @@ def replace_a_machine(drill: Drill) -> None:
     cluster.run("node", "remove", "n2")
 
 
+def lose_etcd(drill: Drill) -> None:
+    """etcd comes back empty"""
+    assert drill.cluster.etcd
+    drill.cluster.etcd.lose_data()
+    drill.run_load()
+    drill.cluster.run("registry", "rebuild", "--yes")
+
+
+def roll_etcd_back(drill: Drill) -> None:
+    """etcd comes back from an old snapshot, and a node restarts beside it"""
+    cluster = drill.cluster
+    assert cluster.etcd
+    cluster.etcd.take_snapshot()
+    cluster.stop("n1")
+    cluster.start("n1")
+    drill.wait_until_loaded(cluster.nodes["n1"])
+    drill.wait_ready()
+    cluster.etcd.lose_data(restores_snapshot=True)
+    drill.run_load()
+    cluster.kill("n3")
+    cluster.start("n3")
+    drill.wait_until_loaded(cluster.nodes["n3"])
+    drill.wait_for_problem("registry_fails", "n3")
+    cluster.run("registry", "rebuild", "--yes")
+
+
+def lose_two_hosts(drill: Drill) -> None:
+    """two hosts are lost for good with their members of etcd, while the third keeps running"""
+    cluster, lost = drill.cluster, [name for name in drill.cluster.nodes if name != "n3"]
+    assert cluster.etcd
+    cluster.kill(*lost)
+    cluster.etcd.kill("e1", "e2")
+    for name in lost:
+        del cluster.nodes[name]
+    drill.run_load()
+    # The new hosts and the third one found an empty etcd.
+    cluster.etcd.lose_data()
+    cluster.run("registry", "rebuild", *(f"--without={name}" for name in lost), "--yes")
+    for name in ("n5", "n6"):
+        cluster.add_node(name)
+        cluster.start(name)
+        drill.wait_until_loaded(cluster.nodes[name])
+
+    def has_new_nodes() -> bool:
+        return {"n5", "n6"} <= json.loads(cluster.run("shardmap", "get"))["nodes"].keys()
+
+    eventually("the map has the new nodes", has_new_nodes, drill.options.wait_seconds, pause=0.5)
+    cluster.run("node", "remove", *lost)
+    drill.wait_ready()
+    # The survivor cannot know that the others acknowledged nothing without it. The ledger does, and checks that.
+    cluster.run("recover", "--acknowledge", "--yes")
+
+
 def exchange_all_machines(drill: Drill) -> None:
     """new machines take the places of all old ones, in turn, by `/readyz` and SIGTERM alone"""
     cluster = drill.cluster
@@ -197,6 +251,7 @@ def restore(drill: Drill) -> None:
         drill.check(second, as_of=drill.backup_began_at, is_complete=True)
 
 
+DISASTERS: list[Step] = [lose_etcd, roll_etcd_back, lose_two_hosts]
 UNDER_LOAD: list[Step] = [
     kill_one,
     kill_all,
@@ -209,12 +264,13 @@ UNDER_LOAD: list[Step] = [
     let_a_clock_jump,
     fail_a_disk,
     replace_a_machine,
+    *DISASTERS,
     exchange_all_machines,
     restore_a_prefix,
     export_into_valkey,
     back_up,
 ]
-ONLY_IN_FULL: list[Step] = [cut_power, slow_a_disk, let_a_clock_jump, restore_a_prefix, export_into_valkey]
+ONLY_IN_FULL: list[Step] = [cut_power, slow_a_disk, let_a_clock_jump, *DISASTERS, restore_a_prefix, export_into_valkey]
 """The small drill meets the three faults as parts of other steps. Tests of their own cover the others."""
 SMALL: list[Step] = [step for step in UNDER_LOAD if step not in ONLY_IN_FULL]
 WITHOUT_DISKS: list[Step] = [exchange_all_machines, back_up]

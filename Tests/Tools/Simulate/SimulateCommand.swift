@@ -33,6 +33,9 @@ struct SimulateCommand: AsyncParsableCommand {
     @Option(help: "A fault to leave out, to find those that a violation needs.")
     var without: [Fault] = []
 
+    @Option(help: "Skip the seeds that do not draw this fault.")
+    var with: [Fault] = []
+
     @Option(help: "Every history has a planned cluster of so many nodes.")
     var plannedNodes: Int?
 
@@ -58,10 +61,11 @@ struct SimulateCommand: AsyncParsableCommand {
     func run() async throws {
         if eachRule { return try await leaveOutEachRule() }
         FileHandle.standardOutput.write(Data("seeds from \(seed)\n".utf8))
-        var totals = Totals()
+        var (totals, lastSeed) = (Totals(), seed)
         var firstBad: (seed: UInt64, events: [String])?
         await forEachHistory(without: Set(unsafeOff)) { report in
             totals.add(report)
+            lastSeed = max(lastSeed, report.scenario.seed)
             if report.findings.isEmpty { return true }
             // Not buffered, so that a long run shows it at once.
             FileHandle.standardOutput.write(Data("\(problems(of: report))\n".utf8))
@@ -71,7 +75,7 @@ struct SimulateCommand: AsyncParsableCommand {
             return true
         }
         if verbose { print((firstBad?.events ?? totals.story).joined(separator: "\n")) }
-        let seeds = "\(seed)…\(seed &+ UInt64(totals.histories - 1))"
+        let seeds = "\(seed)…\(lastSeed)"
         print((["seeds \(seeds)"] + totals.lines).joined(separator: "\n"))
         if let result {
             let page = ResultPage(
@@ -120,10 +124,13 @@ struct SimulateCommand: AsyncParsableCommand {
     ) async {
         let end = minutes.map { ContinuousClock.now + .seconds(60 * $0) }
         await withTaskGroup(of: SimulatedHistory.Report.self) { group in
+            var started = 0
             for index in 0..<maxHistories {
-                if index >= jobs, let report = await group.next(), !take(report) { return }
-                if let end, index > 0, .now >= end { break }
                 var scenario = Scenario(seed: seed &+ UInt64(index), plannedNodes: plannedNodes)
+                guard with.allSatisfy(scenario.faults.contains) else { continue }
+                if started >= jobs, let report = await group.next(), !take(report) { return }
+                if let end, started > 0, .now >= end { break }
+                started += 1
                 scenario.ablations = rules
                 for fault in without { scenario.pauses[fault] = nil }
                 group.addTask { [scenario, verbose] in Self.run(scenario, isLogging: verbose) }

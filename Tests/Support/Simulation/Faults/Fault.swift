@@ -64,6 +64,8 @@ package enum Fault: String, Sendable, CaseIterable {
     case stranger
     /// A token for another prefix uses the call ids and the keys of the other callers.
     case hostileToken
+    /// The registry comes back empty, or from an old backup, and an operator rebuilds it.
+    case lostRegistry
 
     /// How far the faults of one history go. It chooses their targets; `FaultLedger` decides which promises apply.
     package enum Reach: Sendable, Comparable {
@@ -79,7 +81,7 @@ package enum Fault: String, Sendable, CaseIterable {
         switch self {
         case .levelChange, .hastyRecover, .advisedRecover: .everything
         case .killOfAll, .suspension, .littleMemory, .partition, .badNetwork, .registryOutage, .restoredRegistry,
-            .secondProcess:
+            .secondProcess, .lostRegistry:
             .oneDisk
         default: .oneNode
         }
@@ -88,7 +90,7 @@ package enum Fault: String, Sendable, CaseIterable {
     var needsDisks: Bool {
         switch self {
         case .powerCut, .lostHost, .writeErrors, .readErrors, .fullDisk, .slowFlushes, .stalledFlushes, .flippedBit,
-            .replacedDisk, .narrowDisk, .missingVolume, .levelChange:
+            .replacedDisk, .narrowDisk, .missingVolume, .levelChange, .lostRegistry:
             true
         default: false
         }

@@ -98,6 +98,7 @@ final class Faults {
         case .clockSkew: machines.skewClocks()
 
         case .restoredRegistry: person.restoreRegistry()
+        case .lostRegistry: person.rebuilder.loseRegistry()
         case .mapChange: person.changePlacement()
         case .levelChange: person.changeLevel()
         case .secondProcess: person.startTwice()

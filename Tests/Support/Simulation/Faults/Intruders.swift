@@ -19,6 +19,7 @@ final class Intruders {
     func callAsServer() {
         let sender = SimulatedCluster.strangers.randomElement(using: &schedule.random)!
         expectRefusal(of: GetPositionsRequest(), from: sender)
+        expectRefusal(of: GetRegistryCopyRequest(generation: 1), from: sender)
     }
 
     /// The hostile token learns of other callers' writes as they are sent.

@@ -13,14 +13,18 @@ final class SimulatedOperator {
     private let checkers: Checkers
     /// Its series of maps grows.
     private var scenario: Scenario
+    let rebuilder: SimulatedRebuilder
+    private var lastOwnRepair: UInt64 = 0
+
     /// When it last had to repair something.
-    private(set) var lastRepair: UInt64 = 0
+    var lastRepair: UInt64 { max(lastOwnRepair, rebuilder.lastBusy) }
 
     private var cluster: SimulatedCluster { schedule.cluster }
     private var lease: Int { schedule.lease }
 
     init(_ schedule: FaultSchedule, _ checkers: Checkers) {
         (self.schedule, self.checkers, scenario) = (schedule, checkers, schedule.scenario)
+        rebuilder = SimulatedRebuilder(schedule)
     }
 
     /// Starts the first nodes, and waits for the first map.
@@ -93,7 +97,9 @@ final class SimulatedOperator {
     func restoreRegistry() {
         let backup = cluster.registry.table
         schedule.later(1...4 * lease) { [self] in
-            if cluster.restoreRegistry(backup) { schedule.hold([.cluster], mend: cluster.repairRegistry) }
+            // A registry whose newest state is lost cannot get it back.
+            guard !rebuilder.isBusy, cluster.restoreRegistry(backup) else { return }
+            schedule.hold([.cluster], mend: cluster.repairRegistry)
         }
     }
 
@@ -118,7 +124,7 @@ final class SimulatedOperator {
             cluster.log("\(name) gets a new disk")
             cluster.replaceDisk(name)
             cluster.start(name)
-            lastRepair = cluster.now
+            lastOwnRepair = cluster.now
         }
         if cluster.now >= lastRepair + 3 * scenario.leaseMilliseconds { followAdvice() }
     }
@@ -151,7 +157,7 @@ final class SimulatedOperator {
             .answer(request, connection: 1 << 62, from: cluster.identity, timeoutMilliseconds: 1000) { [self] result in
                 guard let response = try? result.get(), response.applies else { return }
                 cluster.log("recover shard \(shard) on \(name): \(response.text)")
-                lastRepair = cluster.now
+                lastOwnRepair = cluster.now
                 if schedule.isStopped { checkers[shard].noteWaitForOperator() }
                 checkers[shard].giveUp(node.isEmpty ? Array(cluster.unmounted.keys) : [node])
             }

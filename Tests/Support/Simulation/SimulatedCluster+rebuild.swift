@@ -1,0 +1,69 @@
+internal import KVNode
+package import KVRegistry
+internal import KVSharding
+package import KVWire
+
+/// A registry that is lost for good, and its rebuild (R19).
+extension SimulatedCluster {
+    /// - Parameters:
+    ///   - remains: what is found in the registry's place: nothing, or an old backup.
+    ///   - isOldOneReachable: the running nodes may go on using the old registry until it is rebuilt.
+    package func loseRegistry(leaving remains: RegistryTable = RegistryTable(), isOldOneReachable: Bool = false) {
+        log("the registry is lost; revision \(remains.revision) is left")
+        registry.wreck = SimulatedRegistry.Wreck(table: remains, isOldOneReachable: isOldOneReachable)
+    }
+
+    /// Sends what `shardkv registry rebuild --yes` sends.
+    package func rebuildRegistry(
+        at name: String,
+        without lost: [String] = [],
+        _ completion: @escaping (Result<RebuildRegistryResponse, RPCError>) -> Void
+    ) {
+        let request = RebuildRegistryRequest(without: lost, isConfirmed: true)
+        processes[name]?.answer(request, connection: 1 << 62, from: identity, timeoutMilliseconds: 0) { [self] result in
+            log("rebuild at \(name) without \(lost): \(result)")
+            completion(result)
+        }
+    }
+
+    /// Whether the registry is lost, or a node waits for a rebuild that was interrupted.
+    var needsRebuild: Bool {
+        let entries = registry.foundEntries
+        return registry.wreck != nil
+            || processes.values.contains { $0.node.registryCopy.standing(of: entries) == .stale }
+    }
+
+    /// Puts a new generation of the registry in force.
+    func install(_ entries: [RegistryEntry], generation: UInt64) -> RegistryError? {
+        guard generation > RegistryGeneration.of(registry.table.revision) else {
+            return RegistryError(.unavailable, "another rebuild has written to the registry")
+        }
+        log("the registry has generation \(generation)")
+        let wishedPolicy = policy
+        for entry in entries { acceptLoss(in: entry) }
+        (registry.table, registry.wreck) = (RegistryTable(), nil)
+        registry.table.apply(RegistrySnapshot(entries: [], revision: RegistryGeneration.base(of: generation)))
+        _ = replace(entries.map { RegistryChange(key: $0.key, expected: 0, value: $0.value) })
+        // The operator repeats the changes that no node had seen.
+        if let wishedPolicy, wishedPolicy != policy { setPolicy(wishedPolicy) }
+        if let levelChange, levelChange.knownAt == nil { setDurability(levelChange.level) }
+        return nil
+    }
+
+    /// The operator has confirmed a possible loss in the shards whose rebuilt views name members without their disks.
+    private func acceptLoss(in entry: RegistryEntry) {
+        guard entry.key.hasPrefix("shard/"), let shard = Int(entry.key.dropFirst(6)),
+            let lost = try? ShardView(json: entry.value).members.filter({ !$0.hasDisk }), !lost.isEmpty
+        else { return }
+        checkers?[shard].giveUp(lost.map(\.node))
+    }
+
+    /// Ends a process that a rebuild has left out. In a random history its operator lets it join anew.
+    func refuse(_ name: String) {
+        log("\(name) was left out of a rebuild")
+        crash(name)
+        guard checkers != nil else { return }
+        replaceDisk(name)
+        after(100) { self.startIfDown(name) }
+    }
+}
