@@ -128,6 +128,13 @@ extension ShardMap {
     package var replicaSpread: Int { spread(of: shards.flatMap(members)) }
     package var primarySpread: Int { spread(of: shards.map { members(of: $0)[0] }) }
 
+    /// The most other nodes with which one node shares shards.
+    package var mostPartners: Int {
+        var partners: [String: Set<String>] = [:]
+        for list in shards.map(members) { for name in list { partners[name, default: []].formUnion(list) } }
+        return partners.values.map { $0.count - 1 }.max() ?? 0
+    }
+
     private func spread(of names: [String]) -> Int {
         let counts = names.reduce(into: nodes.mapValues { _ in 0 }) { $0[$1]! += 1 }.values
         return counts.max()! - counts.min()!

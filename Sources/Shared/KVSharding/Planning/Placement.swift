@@ -3,7 +3,10 @@
 /// Every operation is deterministic. Nodes are balanced by replica count while they have free memory, and by bytes once
 /// a node is nearly full.
 ///
-/// A shard's *list* is the nodes assigned to it. A *target* is a node that may receive replicas.
+/// A shard's *list* is the nodes assigned to it. A *target* is a node that may receive replicas. The shards form a
+/// ring, and an *arc* is a range of consecutive shards on one node. As far as possible each node has one arc. It then
+/// shares shards with only about two nodes for each other replica, its *partners*. So batches of writes stay whole, and
+/// few sets of nodes hold all replicas of a shard (Cidon et al., "Copysets", USENIX ATC 2013).
 struct Placement {
     struct Node {
         var zone: String
@@ -55,6 +58,12 @@ struct Placement {
         /// fit.
         func limit(replicas: Int) -> Int { limits[replicas] }
 
+        /// Returns each group's nodes, and the most replicas that they may hold of shards with these replica counts.
+        func capacities(replicas: [Int]) -> [(nodes: [Int], replicas: Int)] {
+            let capacity = replicas.reduce(0) { $0 + limits[$1] }
+            return Dictionary(grouping: numbers.indices) { numbers[$0] }.values.map { ($0, capacity) }
+        }
+
         func count(like node: Int, in list: [Int]) -> Int {
             var count = 0
             for other in list where numbers[other] == numbers[node] { count += 1 }
@@ -84,14 +93,25 @@ struct Placement {
     /// The nodes that were rejected for some replica because they lack the memory.
     private(set) var fullNodes: Set<Int> = []
 
-    private let shardBytes: [Int]
-    private let zones: Groups
-    private let hosts: Groups
+    /// For each shard, the number of the last move that changed it, or 0. Moves that are carried out in this order keep
+    /// the arcs whole.
+    private(set) var moveNumbers: [Int]
+
+    let zones: Groups
+    let hosts: Groups
     /// Whether every shard needs exactly one replica in each zone. Balancing can then move replicas only within a zone.
-    private let isTight: Bool
+    let isTight: Bool
     /// The shards of each node, and their count.
-    private var held: [[Int]]
-    private var loads: [Int]
+    private(set) var held: [[Int]]
+    private(set) var loads: [Int]
+
+    private let shardBytes: [Int]
+    private let meanShardBytes: Int
+    /// The replicas of a target, if all had equally many.
+    private let meanLoad: Int
+    /// The first and last shards of each node's arcs.
+    private var arcEnds: [Set<Int>]
+    private var moveCount = 0
 
     /// - Parameter shardBytes: the size of each shard, or nil if the sizes are unknown.
     init(nodes: [Node], lists: [[Int]], replicas: [Int], shardBytes: [Int]? = nil) {
@@ -109,9 +129,54 @@ struct Placement {
         var held = [[Int]](repeating: [], count: nodes.count)
         for (shard, list) in lists.enumerated() { for node in list { held[node].append(shard) } }
         (self.held, loads) = (held, held.map(\.count))
+        meanShardBytes = self.shardBytes.reduce(0, +) / max(1, lists.count)
+        meanLoad = replicas.reduce(0, +) / max(1, nodes.count(where: \.isTarget))
+        moveNumbers = Array(repeating: 0, count: lists.count)
+        arcEnds = []
+        arcEnds = nodes.indices.map { node in Set(held[node].filter { isEnd($0, of: node) }) }
     }
 
     var targets: [Int] { nodes.indices.filter { nodes[$0].isTarget } }
+
+    /// Whether the zones may let a replica move between two nodes.
+    func mayExchange(_ node: Int, _ other: Int) -> Bool { !isTight || zones.numbers[node] == zones.numbers[other] }
+
+    // MARK: Arcs
+
+    /// The shards before and after a shard on the ring.
+    func neighbors(of shard: Int) -> [Int] { [(shard + lists.count - 1) % lists.count, (shard + 1) % lists.count] }
+
+    /// Whether a shard is the first or the last of one of a node's arcs.
+    func isEnd(_ shard: Int, of node: Int) -> Bool {
+        lists[shard].contains(node) && neighbors(of: shard).contains { !lists[$0].contains(node) }
+    }
+
+    func ends(of node: Int) -> [Int] { arcEnds[node].sorted() }
+
+    /// All shards in the order of the ring, beginning with one that is not inside a range of shards that pass `test`.
+    func ring(keepingTogether test: (Int) -> Bool) -> [Int] {
+        let start = lists.indices.first { !test($0) } ?? 0
+        return Array(start..<lists.count) + (0..<start)
+    }
+
+    /// Fills empty lists. It winds the targets' shares around the ring, once for each replica, and keeps the nodes of a
+    /// zone or a host together so that their arcs do not overlap (McNaughton's wrap-around rule).
+    mutating func layOut() {
+        let shares = Shares(self).exact
+        let order = targets.sorted {
+            (zones.numbers[$0], hosts.numbers[$0], $0) < (zones.numbers[$1], hosts.numbers[$1], $1)
+        }
+        let slots = (0..<(replicas.max() ?? 0)).flatMap { turn in lists.indices.filter { replicas[$0] > turn } }
+        var (start, sum) = (0, Shares.roundingError)
+        for node in order {
+            sum += shares[node]
+            let end = min(slots.count, Int(sum))
+            for shard in slots[start..<end] where fits(node, shard, for: nil, .zonesAndHosts) {
+                move(shard, from: nil, to: node)
+            }
+            start = end
+        }
+    }
 
     // MARK: Single replicas
 
@@ -135,6 +200,13 @@ struct Placement {
             loads[new] += 1
             nodes[new].usedBytes += shardBytes[shard]
         }
+        for node in [old, new].compactMap(\.self) {
+            for near in neighbors(of: shard) + [shard] {
+                if isEnd(near, of: node) { arcEnds[node].insert(near) } else { arcEnds[node].remove(near) }
+            }
+        }
+        moveCount += 1
+        moveNumbers[shard] = moveCount
         if movesEachShardOnce { isMovable[shard] = false }
     }
 
@@ -152,7 +224,7 @@ struct Placement {
         return nodes[node].holds(bytes, percent: fill)
     }
 
-    /// Assigns a replica to the eligible node that has the fewest replicas.
+    /// Assigns a replica to the eligible node with the fewest replicas. It prefers nodes that get no second arc by it.
     /// - Parameters:
     ///   - spreads: the constraints to try, in order.
     ///   - isRescue: whether the move is urgent, so that it may use a reserve node and a higher memory threshold.
@@ -164,39 +236,23 @@ struct Placement {
         isRescue: Bool = false,
         where isAllowed: (Int) -> Bool = { _ in true }
     ) -> Bool {
-        let count = nodes.count
+        // A neighbor may take a whole arc for now, because `Balancer` passes the surplus on.
+        let most = old == nil ? meanLoad : 3 * meanLoad + 2
+        let adjacent = neighbors(of: shard).flatMap { lists[$0] }.filter { loads[$0] < most }
+        let fill = isRescue ? Planner.Fill.rescue : Planner.Fill.limit
         for spread in spreads {
-            let closed = spread == .none ? [] : closedZones(shard, for: old)
-            var (best, least) = (-1, Int.max)
-            var node = Self.scatter(shard, lists[shard].count, below: count)
-            for _ in 0..<count {
-                if loads[node] < least, nodes[node].isTarget || isRescue && nodes[node].isReserve,
-                    !closed.contains(zones.numbers[node]), isAllowed(node),
-                    fits(node, shard, for: old, spread, fill: isRescue ? Planner.Fill.rescue : Planner.Fill.limit)
-                {
-                    (best, least) = (node, loads[node])
+            for candidates in [adjacent + nodes.indices.filter { loads[$0] == 0 }, Array(nodes.indices)] {
+                var best: Int?
+                for node in candidates where best.map({ loads[node] < loads[$0] }) ?? true {
+                    guard nodes[node].isTarget || isRescue && nodes[node].isReserve, isAllowed(node) else { continue }
+                    if fits(node, shard, for: old, spread, fill: fill) { best = node }
                 }
-                node = node + 1 == count ? 0 : node + 1
+                guard let best else { continue }
+                move(shard, from: old, to: best)
+                return true
             }
-            guard best >= 0 else { continue }
-            move(shard, from: old, to: best)
-            return true
         }
         return false
-    }
-
-    /// The zones that already hold their limit of this shard's replicas. This cheap test rules out most nodes of a
-    /// large cluster.
-    private func closedZones(_ shard: Int, for old: Int?) -> [Int] {
-        lists[shard].filter { !zones.admit($0, to: lists[shard], for: old, replicas: replicas[shard]) }
-            .map { zones.numbers[$0] }
-    }
-
-    /// Returns a deterministic pseudo-random index at which to start a search. Breaking ties this way makes a node
-    /// share its shards with many different nodes.
-    private static func scatter(_ first: Int, _ second: Int, below limit: Int) -> Int {
-        var random = SeededRandom(seed: UInt64(first) << 20 ^ UInt64(second))
-        return Int(random.next() % UInt64(max(1, limit)))
     }
 
     /// Returns the node that should give up its replica of the shard. It prefers the shard's most crowded zone, then
@@ -239,6 +295,25 @@ struct Placement {
 
     // MARK: Memory
 
+    /// Whether a node is at most `fill` percent full.
+    func hasRoom(_ node: Int, fill: Int) -> Bool { nodes[node].holds(nodes[node].usedBytes, percent: fill) }
+
+    /// Adds to `fullNodes` the targets that have fewer replicas than the mean, and no room for one more of average
+    /// size.
+    mutating func noteFullNodes() {
+        for node in targets where loads[node] < meanLoad {
+            let bytes = nodes[node].usedBytes + meanShardBytes
+            if !nodes[node].holds(bytes, percent: Planner.Fill.limit) { fullNodes.insert(node) }
+        }
+    }
+
+    /// The most replicas that balancing may give a node, if its further shards are of average size.
+    func capacity(of node: Int) -> Int {
+        guard nodes[node].limitBytes > 0, meanShardBytes > 0 else { return lists.count }
+        let free = nodes[node].limitBytes / 100 * Planner.Fill.balance - nodes[node].usedBytes
+        return min(lists.count, loads[node] + max(0, free) / meanShardBytes)
+    }
+
     /// Moves the largest shards of nodes that are nearly full to the emptiest nodes that have room for them.
     mutating func relieveFullNodes() {
         func keeps(_ node: Int, percent: Int) -> Bool {
@@ -263,57 +338,6 @@ struct Placement {
                 move(shard, from: giver, to: taker)
             }
         }
-    }
-
-    // MARK: Balance
-
-    /// Moves replicas while the replica counts of two nodes differ by two or more. Each move lowers the sum of the
-    /// squared counts, so the loop terminates.
-    /// - Parameters:
-    ///   - takers: the nodes that may receive replicas, or nil for all targets.
-    ///   - copies: whether existing replicas may move. If false, only replicas that are not yet copied move.
-    mutating func balance(towards takers: [Int]? = nil, copies: Bool) {
-        let givers = targets
-        var hasMoved = true
-        while hasMoved {
-            hasMoved = false
-            var open = takers ?? givers
-            // For each receiving node, marks the nodes that have no replica that it could take.
-            var refusals = [[Bool]](repeating: [], count: nodes.count)
-            while let place = open.indices.min(by: { loads[open[$0]] < loads[open[$1]] }) {
-                let taker = open[place]
-                if refusals[taker].isEmpty { refusals[taker] = Array(repeating: false, count: nodes.count) }
-                var best: (giver: Int, shard: Int)?
-                var most = loads[taker] + 1
-                for giver in givers where loads[giver] > most && !refusals[taker][giver] {
-                    if let shard = offer(of: giver, to: taker, copies: copies) {
-                        (best, most) = ((giver, shard), loads[giver])
-                    } else {
-                        refusals[taker][giver] = true
-                    }
-                }
-                if let best {
-                    move(best.shard, from: best.giver, to: taker)
-                    hasMoved = true
-                } else {
-                    open.remove(at: place)
-                }
-            }
-        }
-    }
-
-    private mutating func offer(of giver: Int, to taker: Int, copies: Bool) -> Int? {
-        guard zones.numbers[giver] == zones.numbers[taker] || !isTight else { return nil }
-        let shards = held[giver]
-        let start = Self.scatter(giver, shards.count, below: shards.count)
-        for index in shards.indices {
-            let shard = shards[(start + index) % shards.count]
-            guard copies && isMovable[shard] || !original[shard].contains(giver) else { continue }
-            if nodes[taker].isTarget, fits(taker, shard, for: giver, .zonesAndHosts, fill: Planner.Fill.balance) {
-                return shard
-            }
-        }
-        return nil
     }
 
     // MARK: Primaries

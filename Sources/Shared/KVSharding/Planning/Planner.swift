@@ -221,6 +221,7 @@ private struct Round {
         let used = Set(placement.lists.joined()).filter { !placement.nodes[$0].isLeaving }.sorted()
         let silent = used.filter { !conditions[$0].answers }
         let isBraking = silent.count { !input.stopped.contains(names[$0]) } > max(1, used.count / 4)
+        if input.map == nil, members.allSatisfy(\.isEmpty) { placement.layOut() }
         var stuck = repair(isBraking: isBraking)
         keepMinimums()
         if isBraking {
@@ -230,7 +231,7 @@ private struct Round {
             placement.relieveFullNodes()
         }
         let hasMoved = placement.lists != placement.original
-        if hasMoved { placement.balance(copies: false) }
+        if hasMoved { Balancer.level(&placement) }
         // Do not rebalance while a node may still come back, so that a restart moves no shards.
         let awaited = isBraking ? [] : silent.filter { !isDead[$0] }
         let returned = names.indices.filter { conditions[$0] == .returned && !placement.nodes[$0].isLeaving }
@@ -238,7 +239,7 @@ private struct Round {
         if input.map == nil {
             placement.spreadPrimaries()
         } else if !hasMoved, !isBraking, awaited.isEmpty, !isUnsettled {
-            placement.balance(copies: true)
+            Balancer.balance(&placement)
             if placement.lists == placement.original, !isCopying { placement.spreadPrimaries() }
         }
         if !awaited.isEmpty { reasons.append(reason(awaiting: awaited)) }
@@ -269,8 +270,10 @@ private struct Round {
 
     private var isCopying: Bool { names.indices.contains { incoming[$0] > 0 && conditions[$0].answers } }
 
-    /// All shards, ordered by ascending number of live members.
-    private var byUrgency: [Int] { live.indices.sorted { (live[$0].count, $0) < (live[$1].count, $1) } }
+    /// All shards, ordered by ascending number of live members, and then along the ring.
+    private var byUrgency: [Int] {
+        placement.ring { live[$0].count < placement.original[$0].count }.sorted { live[$0].count < live[$1].count }
+    }
 
     /// Replaces the nodes that will not become members, and gives each shard the policy's number of nodes.
     /// - Returns: the shards for which no node was found.
@@ -344,8 +347,12 @@ private struct Round {
     /// - Returns: the shards for which no node was found.
     private mutating func emptyAndSpread() -> [Int] {
         var (stuck, waiting): ([Int], [Int]) = ([], [])
-        for (shard, list) in placement.original.enumerated() where !list.isEmpty && list == placement.lists[shard] {
-            let leaving = list.first { placement.nodes[$0].isLeaving || conditions[$0] == .diskFailed }
+        let leavers = placement.original.map { list in
+            list.first { placement.nodes[$0].isLeaving || conditions[$0] == .diskFailed }
+        }
+        for shard in placement.ring(keepingTogether: { leavers[$0] != nil }) {
+            let (list, leaving) = (placement.original[shard], leavers[shard])
+            guard !list.isEmpty, list == placement.lists[shard] else { continue }
             let isTooLong = list.count > input.policy.replicas
             if !placement.isMovable[shard] {
                 if leaving != nil || isTooLong || placement.crowdsZone(shard) { waiting.append(shard + 1) }
@@ -358,7 +365,7 @@ private struct Round {
                 if list == placement.lists[shard], placement.crowdsZone(shard) { stuck.append(shard) }
             }
         }
-        if !waiting.isEmpty { reasons.append(.notWhole(shards: waiting)) }
+        if !waiting.isEmpty { reasons.append(.notWhole(shards: waiting.sorted())) }
         return stuck
     }
 
@@ -370,7 +377,9 @@ private struct Round {
         var plan = Plan(reasons: reasons)
         var lists = placement.lists
         let isBusy = incoming.map { $0 > Planner.incomingMax / 2 }
-        for shard in byUrgency where lists[shard] != placement.original[shard] {
+        let order = lists.indices.filter { lists[$0] != placement.original[$0] }
+            .sorted { (live[$0].count, placement.moveNumbers[$0]) < (live[$1].count, placement.moveNumbers[$1]) }
+        for shard in order {
             let before = placement.original[shard]
             var gone = before.filter { !lists[shard].contains($0) }[...]
             for new in lists[shard] where !before.contains(new) {

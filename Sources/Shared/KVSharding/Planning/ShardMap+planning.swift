@@ -16,38 +16,42 @@ extension ShardMap {
         let grown = try with(new, at: address, zone: zone)
         let names = grown.nodeNames
         let (giver, taker) = (names.firstIndex(of: old)!, names.firstIndex(of: new)!)
-        var placement = grown.placement(leaving: old)
+        var placement = grown.placement(leaving: old, joining: new)
         for shard in shards(of: old) { placement.move(shard - 1, from: giver, to: taker) }
         let exchanged = placement.lists
         placement.spreadAll()
-        if placement.lists != exchanged { placement.balance(towards: [taker], copies: true) }
+        if placement.lists != exchanged { Balancer.balance(&placement) }
         return try next(placement, of: grown)
     }
 
-    /// Gives a new node its share of the shards, taken from the nodes that have the most.
+    /// Gives a new node its share of the shards, where the nodes have the most.
     package func adding(_ node: String, at address: NodeAddress, zone: String? = nil) throws(ShardMapError) -> ShardMap
     {
         let grown = try with(node, at: address, zone: zone)
-        var placement = grown.placement()
+        var placement = grown.placement(joining: node)
         placement.spreadAll()
-        placement.balance(towards: [grown.nodeNames.firstIndex(of: node)!], copies: true)
+        Balancer.balance(&placement)
         return try next(placement, of: grown)
     }
 
-    /// Moves a node's shards to the nodes that have the fewest. A shard that is already on all other nodes loses a
+    /// Moves a node's shards to other nodes, and balances those. A shard that is already on all other nodes loses a
     /// replica.
     package func emptying(_ node: String) throws(ShardMapError) -> ShardMap {
         try requireNode(node)
         var placement = placement(leaving: node)
         let old = nodeNames.firstIndex(of: node)!
-        for shard in shards(of: node) where !placement.place(shard - 1, for: old, [.zonesAndHosts, .zones, .none]) {
-            guard members(of: shard).count > 1 else {
-                throw ShardMapError(place: "shards.\"\(shard)\"", message: "no other node can host it: add one first")
+        let isHeld = placement.lists.map { $0.contains(old) }
+        for shard in placement.ring(keepingTogether: { isHeld[$0] }) where isHeld[shard] {
+            if placement.place(shard, for: old, [.zonesAndHosts, .zones, .none]) { continue }
+            guard placement.lists[shard].count > 1 else {
+                let place = "shards.\"\(shard + 1)\""
+                throw ShardMapError(place: place, message: "no other node can host it: add one first")
             }
-            placement.move(shard - 1, from: old, to: nil)
+            placement.move(shard, from: old, to: nil)
         }
         placement.spreadAll()
-        placement.balance(copies: false)
+        Balancer.level(&placement)
+        Balancer.balance(&placement)
         return try next(placement, of: self)
     }
 
@@ -98,15 +102,17 @@ extension ShardMap {
     private var lists: [[String]] { shards.map(members) }
 
     /// Returns the map as a `Placement`, whose node numbers are indices into `nodeNames`.
-    func placement(leaving: String? = nil) -> Placement {
+    /// - Parameter joining: a new node. Other nodes without shards then get none, because they may have been emptied.
+    func placement(leaving: String? = nil, joining: String? = nil) -> Placement {
         let names = nodeNames
         let numbers = Dictionary(uniqueKeysWithValues: zip(names, 0...))
         let lists = lists.map { $0.map { numbers[$0]! } }
+        let used = Set(self.lists.joined())
         let nodes = names.map {
             Placement.Node(
                 zone: zone(of: $0)!,
                 host: self.nodes[$0]!.host,
-                isTarget: $0 != leaving,
+                isTarget: $0 != leaving && (joining == nil || $0 == joining || used.contains($0)),
                 isLeaving: $0 == leaving
             )
         }

@@ -89,10 +89,13 @@ package struct ShardMapGenerator: Sendable {
 
     private static func plan(_ nodes: [Placement.Node], _ counts: [Int]) -> [[Int]] {
         var placement = Placement(nodes: nodes, lists: counts.map { _ in [] }, replicas: counts)
+        placement.layOut()
         for (shard, count) in counts.enumerated() {
-            for _ in 0..<count { _ = placement.place(shard, for: nil, [.zonesAndHosts, .zones, .none]) }
+            for _ in placement.lists[shard].count..<count {
+                _ = placement.place(shard, for: nil, [.zonesAndHosts, .zones, .none])
+            }
         }
-        placement.balance(copies: false)
+        Balancer.level(&placement)
         placement.spreadPrimaries()
         return placement.lists
     }
