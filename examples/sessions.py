@@ -9,7 +9,7 @@ from wsgiref.simple_server import make_server
 
 from shardkv import Client, Do, If, Options
 
-IDLE = timedelta(minutes=30)
+IDLE, SLACK = timedelta(minutes=30), timedelta(minutes=3)
 client = Client(options=Options(timeout=10))
 
 
@@ -17,12 +17,12 @@ def log_in(user: str) -> str:
     session, key = secrets.token_urlsafe(), f"generation:{user}"
     first = [Do.set(key, secrets.token_hex(8)), Do.get(key)]
     generation = client.transact([If.absent(key)], then=first, otherwise=[Do.get(key)]).results[-1].decode()
-    client.set(f"session:{session}", f"{generation} {user}", ttl=IDLE)
+    client.set(f"session:{session}", f"{generation} {user}", ttl=IDLE + SLACK)
     return session
 
 
 def user_of(session: str) -> str | None:
-    record = client.get_and_touch(f"session:{session}", IDLE)
+    record = client.get_and_touch(f"session:{session}", IDLE, slack=SLACK)
     if record is None:
         return None
     generation, user = record.decode().split(" ", 1)

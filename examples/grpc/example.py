@@ -12,10 +12,10 @@ if len(sys.argv) < 2:
     sys.exit("give the gRPC addresses of some nodes, such as 127.0.0.1:9200 127.0.0.1:9201")
 cluster = Cluster(sys.argv[1:])
 
-# A session expires half an hour after its last use. One Touch reads and extends it.
+# A session expires 30 to 33 minutes after its last use. One Touch reads it, and extends it if that is due.
 session = f"session:{secrets.token_hex(16)}".encode()
 cluster.call("Set", kv.SetRequest(key=session, value=b"ada", ttl_ms=1_800_000))
-answer = cluster.call("Touch", kv.TouchRequest(key=session, ttl_ms=1_800_000, with_value=True))
+answer = cluster.call("Touch", kv.TouchRequest(key=session, ttl_ms=1_800_000, slack_ms=180_000, with_value=True))
 print("session:", answer.value.decode() if answer.was_found else "expired")
 
 print("visits:", cluster.call("Increment", kv.IncrementRequest(key=b"visits", amount=1)).counter)

@@ -2619,7 +2619,7 @@ const ProtobufCMessageDescriptor kv__increment_request__descriptor =
   (ProtobufCMessageInit) kv__increment_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__touch_request__field_descriptors[8] =
+static const ProtobufCFieldDescriptor kv__touch_request__field_descriptors[9] =
 {
   {
     "key",
@@ -2717,6 +2717,18 @@ static const ProtobufCFieldDescriptor kv__touch_request__field_descriptors[8] =
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "slack_ms",
+    10,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_INT64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__TouchRequest, slack_ms),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__touch_request__field_indices_by_name[] = {
   4,   /* field[4] = call */
@@ -2724,6 +2736,7 @@ static const unsigned kv__touch_request__field_indices_by_name[] = {
   0,   /* field[0] = key */
   7,   /* field[7] = persist */
   6,   /* field[6] = request_id */
+  8,   /* field[8] = slack_ms */
   2,   /* field[2] = ttl_ms */
   3,   /* field[3] = view */
   1,   /* field[1] = with_value */
@@ -2732,7 +2745,7 @@ static const ProtobufCIntRange kv__touch_request__number_ranges[2 + 1] =
 {
   { 1, 0 },
   { 7, 5 },
-  { 0, 8 }
+  { 0, 9 }
 };
 const ProtobufCMessageDescriptor kv__touch_request__descriptor =
 {
@@ -2742,7 +2755,7 @@ const ProtobufCMessageDescriptor kv__touch_request__descriptor =
   "Kv__TouchRequest",
   "kv",
   sizeof(Kv__TouchRequest),
-  8,
+  9,
   kv__touch_request__field_descriptors,
   kv__touch_request__field_indices_by_name,
   2,  kv__touch_request__number_ranges,

@@ -99,7 +99,7 @@ extension ClusterClient {
         let plan = WritePlan(
             request,
             calls: calls,
-            replicates: replicatesWrites,
+            replicates: replicatesWrites && !request.isUsuallyRead,
             deadline: saturatingSum(hold?.end ?? began, timeoutMilliseconds),
             attemptMilliseconds: attemptMilliseconds,
             hold: hold

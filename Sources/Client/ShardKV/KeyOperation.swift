@@ -11,8 +11,8 @@ public struct KeyOperation: Hashable, Sendable {
         case delete
         /// Adds to a counter, unless the sum would pass the limit. `ttl` applies only to a new counter.
         case increment(by: Int64, limit: Int64?, ttl: Duration?)
-        /// Gives a value a new time to live.
-        case touch(ttl: Duration?)
+        /// Gives a value a new time to live. With `slack` above zero, it only ensures that at least `ttl` remains.
+        case touch(ttl: Duration?, slack: Duration = .zero)
     }
 
     /// The key: 1 byte to 64 KiB.
@@ -65,13 +65,18 @@ public struct KeyOperation: Hashable, Sendable {
     }
 
     /// Gives a key's value a new time to live. It does nothing if the key has no value.
+    ///
+    /// ``KeyValueStore/touch(_:ttl:slack:if:timeout:)`` explains `slack`. In a transaction the value always gets a new
+    /// version.
     public static func touch(
         _ key: some ByteRepresentable,
         ttl: Duration?,
+        slack: Duration = .zero,
         if condition: WriteOptions.Condition = .none,
         returnsValue: Bool = false
     ) -> KeyOperation {
-        KeyOperation(key: key.bytes, action: .touch(ttl: ttl), condition: condition, returnsValue: returnsValue)
+        let action = Action.touch(ttl: ttl, slack: slack)
+        return KeyOperation(key: key.bytes, action: action, condition: condition, returnsValue: returnsValue)
     }
 
     /// A set without a condition or a result, which the client may therefore send to all replicas at once.
@@ -89,7 +94,9 @@ extension KeyOperation {
             throw ShardKVError(.invalidArgument, "a get is an operation only in a transaction; call get(_:) instead")
         case .get where condition != .none, .increment where condition != .none:
             throw ShardKVError(.invalidArgument, "a get or an increment takes no condition; use a transaction's checks")
-        case .set(_, let ttl, _), .increment(_, _, let ttl), .touch(let ttl): try Self.check(ttl: ttl)
+        case .touch(let ttl, let slack) where slack < .zero || slack > .zero && ttl == nil:
+            throw ShardKVError(.invalidArgument, "a slack must not be negative, and needs a TTL")
+        case .set(_, let ttl, _), .increment(_, _, let ttl), .touch(let ttl, _): try Self.check(ttl: ttl)
         case .get, .delete: break
         }
     }

@@ -132,31 +132,37 @@ extension KeyValueStore {
     }
 
     /// Gives a key's value a new time to live, and so a new version. It never restores a deleted or expired key.
+    ///
+    /// With a `slack` above zero, the value lives for at least `ttl`, and its life is never shortened. While that much
+    /// remains, the call is a read: it waits for no disk, and the version stays. Otherwise the value gets
+    /// `ttl + slack`. A tenth of `ttl` suits sessions. Do not use it for locks.
     /// - Returns: false if the key has no value, or the condition did not hold.
-    /// - Throws: the same errors as `set`.
+    /// - Throws: INVALID_ARGUMENT if `slack` is negative, or has no `ttl`; otherwise the same errors as `set`.
     @discardableResult
     public func touch(
         _ key: some ByteRepresentable,
         ttl: Duration?,
+        slack: Duration = .zero,
         if condition: WriteOptions.Condition = .none,
         timeout: Duration? = nil
     ) async throws(ShardKVError) -> Bool {
-        let result = try await perform(.touch(key, ttl: ttl, if: condition), timeout)
+        let result = try await perform(.touch(key, ttl: ttl, slack: slack, if: condition), timeout)
         return result.wasFound && !result.isRefused
     }
 
-    /// Returns a key's value, and gives it a new time to live.
+    /// Returns a key's value, and gives it a new time to live, as ``touch(_:ttl:slack:if:timeout:)`` does.
     /// ```swift
-    /// // A sliding session: it ends 30 minutes after its last use, and a logout is final.
-    /// guard let session = try await store.getAndTouch(id, ttl: .seconds(1800)) else { return login() }
+    /// // A sliding session: it ends 30 to 33 minutes after its last use, and a logout is final.
+    /// let session = try await store.getAndTouch(id, ttl: .seconds(1800), slack: .seconds(180))
     /// ```
     /// - Throws: RESOURCE_EXHAUSTED if the value has more than 1 MiB; otherwise the same errors as `set`.
     public func getAndTouch(
         _ key: some ByteRepresentable,
         ttl: Duration?,
+        slack: Duration = .zero,
         timeout: Duration? = nil
     ) async throws(ShardKVError) -> [UInt8]? {
-        try await perform(.touch(key, ttl: ttl, returnsValue: true), timeout).value
+        try await perform(.touch(key, ttl: ttl, slack: slack, returnsValue: true), timeout).value
     }
 
     /// `getAndTouch` for text, `Data`, or a type of your own.
@@ -166,9 +172,10 @@ extension KeyValueStore {
         _ key: some ByteRepresentable,
         as type: Value.Type,
         ttl: Duration?,
+        slack: Duration = .zero,
         timeout: Duration? = nil
     ) async throws(ShardKVError) -> Value? {
-        try Value.decode(await getAndTouch(key, ttl: ttl, timeout: timeout))
+        try Value.decode(await getAndTouch(key, ttl: ttl, slack: slack, timeout: timeout))
     }
 
     /// Adds to a counter: a whole number of 64 bits in decimal text. A key without a value counts as 0.

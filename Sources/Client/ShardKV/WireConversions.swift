@@ -70,9 +70,10 @@ extension KeyOperation {
             var increment = IncrementRequest(key: key, amount: amount, ttlMilliseconds: ttl.onWire, limit: limit)
             increment.zeroAllowed = amount == 0
             return .increment(increment)
-        case .touch(let ttl):
+        case .touch(let ttl, let slack):
             var touch = TouchRequest(key: key, ttlMilliseconds: ttl.onWire, condition: condition)
             (touch.withValue, touch.persist) = (returnsValue, ttl.onWire == 0)
+            touch.slackMilliseconds = slack.signedMilliseconds
             return .touch(touch)
         }
     }

@@ -44,7 +44,9 @@ struct MemoryContents {
         }
     }
 
-    mutating func perform(_ operation: KeyOperation) throws(ShardKVError) -> KeyOperation.Outcome {
+    mutating func perform(_ operation: KeyOperation, isInTransaction: Bool = false) throws(ShardKVError)
+        -> KeyOperation.Outcome
+    {
         let (key, old) = (operation.key, entry(operation.key))
         var result = KeyOperation.Outcome(wasFound: old != nil, value: operation.returnsValue ? old?.value : nil)
         result.isRefused = !holds(operation.condition, for: key)
@@ -55,7 +57,10 @@ struct MemoryContents {
             if !result.isRefused { put(key, value, ttl: keepsTTL && old != nil ? old?.ttl : ttl) }
         case .delete:
             if !result.isRefused, old != nil { put(key, nil, ttl: nil) }
-        case .touch(let ttl):
+        case .touch(let ttl?, let slack) where slack > .zero:
+            guard !result.isRefused, let old, isInTransaction || old.ttl ?? ttl < ttl else { break }
+            put(key, old.value, ttl: old.ttl.map { max($0, ttl + slack) })
+        case .touch(let ttl, _):
             if !result.isRefused, let old { put(key, old.value, ttl: ttl) }
         case .increment(let amount, let limit, let ttl):
             guard let number = old == nil ? 0 : String(bytes: old!.value).flatMap({ Int64($0) }) else {
@@ -86,7 +91,7 @@ struct MemoryContents {
             // All writes of a transaction get the same version.
             let written = changed.newestVersion
             changed.newestVersion = newestVersion
-            results.append(try changed.perform(operation))
+            results.append(try changed.perform(operation, isInTransaction: true))
             changed.newestVersion = max(written, changed.newestVersion)
         }
         self = changed

@@ -16,7 +16,7 @@ struct GetCommand: AsyncParsableCommand {
               shardkv get picture > picture.png
               shardkv get greeting --node n2
               shardkv get greeting --show-ttl --show-version
-              shardkv get session:17 --touch 30m
+              shardkv get session:17 --touch 30m --slack 3m
             """
     )
 
@@ -38,12 +38,17 @@ struct GetCommand: AsyncParsableCommand {
     @Option(help: ArgumentHelp("Also give the value a new TTL: 250ms, 60s, 7d; or none.", valueName: "ttl"))
     var touch: TTLArgument?
 
+    @OptionGroup var slack: SlackOption
+
     @OptionGroup var json: JSONOption
 
     @OptionGroup var options: ClientOptions
 
     func validate() throws {
         if touch != nil, stale { throw ValidationError("Give either --touch or --stale") }
+        guard slack.duration != .zero else { return }
+        if touch == nil { throw ValidationError("--slack needs --touch") }
+        if showTtl { throw ValidationError("Give either --slack or --show-ttl: such a Touch does not report the TTL") }
     }
 
     func run() async throws {
@@ -66,7 +71,9 @@ struct GetCommand: AsyncParsableCommand {
 
     private func entry(of key: [UInt8], _ access: KeyValueAccess) async throws(ShardKVError) -> Entry? {
         guard let touch else { return try await access.getEntry(key) }
-        let result = try await access.perform(.touch(key, ttl: touch.duration, returnsValue: true))
+        let operation = KeyOperation.touch(key, ttl: touch.duration, slack: slack.duration, returnsValue: true)
+        let result = try await access.perform(operation)
+        // With a slack, this is the least that remains.
         return result.value.map { Entry(value: $0, ttl: touch.duration, version: result.version ?? 0) }
     }
 }

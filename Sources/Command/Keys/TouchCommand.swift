@@ -10,7 +10,7 @@ struct TouchCommand: AsyncParsableCommand {
             does not hold.
 
             EXAMPLES
-              shardkv touch session:17 30m
+              shardkv touch session:17 30m --slack 3m
               shardkv touch greeting --ttl none
             """
     )
@@ -28,6 +28,8 @@ struct TouchCommand: AsyncParsableCommand {
     )
     var ttlOption: TTLArgument?
 
+    @OptionGroup var slack: SlackOption
+
     @OptionGroup var conditions: ConditionOptions
 
     @OptionGroup var json: JSONOption
@@ -42,10 +44,23 @@ struct TouchCommand: AsyncParsableCommand {
 
     func run() async throws {
         let duration = (ttl ?? ttlOption)?.duration
-        let touch = KeyOperation.touch(RawArgument.bytes(of: key), ttl: duration, if: conditions.condition)
+        let key = RawArgument.bytes(of: key)
+        let touch = KeyOperation.touch(key, ttl: duration, slack: slack.duration, if: conditions.condition)
         let result = try await options.withAccess { try await $0.perform(touch) }
         try json.print(KeyDocument(touch, result))
         if result.isRefused { throw CommandFailure.conditionFailed }
         if !result.wasFound { throw CommandFailure("nothing has changed: the key has no value", exitCode: 1) }
     }
+}
+
+struct SlackOption: ParsableArguments {
+    @Option(
+        help: ArgumentHelp(
+            "Write nothing while at least the TTL remains, and otherwise renew to the TTL plus this. Not for locks.",
+            valueName: "duration"
+        )
+    )
+    var slack: TTLArgument?
+
+    var duration: Duration { slack?.duration ?? .zero }
 }

@@ -113,6 +113,8 @@ package enum Ablation: String, Sendable, CaseIterable {
     /// S6: a primary without a lease answers reads without committing an empty entry to confirm that it is still the
     /// primary.
     case emptyEntry = "empty-entry"
+    /// S6: a Touch with slack relies on a deadline that an earlier primary has set.
+    case ownDeadline = "own-deadline"
     /// S7: a new primary accepts writes before it has collected the other replicas' entries.
     case gather
     /// S8: a joining replica does not skip ahead when its primary's committed version is beyond its own last entry.

@@ -12,18 +12,25 @@ package protocol MutationRequest: RequestMessage where Response == MutationRespo
     var call: CallID { get set }
     /// The textual id that applications send instead of `call`.
     var requestID: String { get }
+    /// Whether the primary usually answers without an entry, so that no other replica could send a receipt.
+    var isUsuallyRead: Bool { get }
 }
 
 extension MutationRequest {
     /// The id that the caller set in `requestID` or `call`, or `.none` if the request has no valid id.
     package var callerID: CallID { requestID.isEmpty ? call : CallID(requestID: requestID) ?? .none }
+
+    package var isUsuallyRead: Bool { false }
 }
 
 extension SetRequest: MutationRequest {}
 extension DeleteRequest: MutationRequest {}
 extension IncrementRequest: MutationRequest {}
-extension TouchRequest: MutationRequest {}
 extension LockRequest: MutationRequest {}
+
+extension TouchRequest: MutationRequest {
+    package var isUsuallyRead: Bool { slackMilliseconds > 0 }
+}
 
 extension RunRequest: MutationRequest {
     /// The routing key: the hash tag that starts the keys of all records in the request's Redis partition.

@@ -25,7 +25,7 @@ extension ProcessTests {
                 ("watch {t}a --existing --count 1", 0, "set {t}a abc\n"), ("delete --prefix {t}", 2, ""),
                 ("get {t}n", 0, "-5"), ("delete --prefix {t} --yes", 0, ""), ("keys", 0, "n\n"),
                 ("keys --prefix n", 0, "n\n"), ("keys --prefix x", 0, ""), ("touch n --ttl 10m", 0, ""),
-                ("touch n --ttl none", 0, ""), ("ttl n", 0, "none\n"),
+                ("touch n --ttl none", 0, ""), ("touch n 1m --slack 6s", 0, ""), ("ttl n", 0, "none\n"),
             ]
             for step in steps {
                 let result = try await start(step.command.split(separator: " ").map(String.init), cluster).finish()
@@ -35,7 +35,8 @@ extension ProcessTests {
                 )
             }
             let lines = [
-                ("incr n limit 2", "(refused)"), ("gettouch n none", "2"), ("ttl n", "none"), ("touch x 1s", "(nil)"),
+                ("incr n limit 2", "(refused)"), ("gettouch n none", "2"), ("gettouch n 1m slack 6s", "2"),
+                ("ttl n", "none"), ("touch x 1s", "(nil)"),
                 ("transact if n value 2 then getset n 3 and incr n", "then 2 4"), ("add m 1", "OK"), ("keys", "m n"),
                 ("getdelete n", "4"), ("delete n if present", "(refused)"),
             ]

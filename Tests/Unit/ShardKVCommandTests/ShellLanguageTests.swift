@@ -108,6 +108,7 @@ private func text(_ bytes: [UInt8]) -> String { String(decoding: bytes, as: UTF8
             ("getset k v", .set("k", "v", returnsValue: true)), ("delete k", .delete("k")),
             ("getdelete k if version 7", .delete("k", if: .version(7), returnsValue: true)),
             ("touch k none if present", .touch("k", ttl: nil, if: .present)),
+            ("touch k 2m slack 9s if present", .touch("k", ttl: .seconds(120), slack: .seconds(9), if: .present)),
             ("gettouch k 2m", .touch("k", ttl: .seconds(120), returnsValue: true)),
         ]
         for (line, operation) in reads + writes.map({ ($0, Self.write($1)) }) {

@@ -62,6 +62,13 @@ def test_times_to_live(client: Client) -> None:
     assert client.touch("session", None) and ttl_of(client, "session") is None
 
 
+def test_slack(client: Client) -> None:
+    client.set("sliding", "a", ttl=600)
+    assert client.get_and_touch("sliding", 60, slack=6) == b"a" and (ttl_of(client, "sliding") or 0) > 66
+    assert client.touch("sliding", 3600, slack=timedelta(hours=1)) and (ttl_of(client, "sliding") or 0) > 3600
+    assert not client.touch("no session", 60, slack=6)
+
+
 def test_counters(client: Client) -> None:
     with ThreadPoolExecutor(8) as pool:
         sums = list(pool.map(lambda _: client.increment("count", ttl=600), range(40)))

@@ -157,7 +157,7 @@ def compound_frames():
     yield response("increment: refused", method, {"condition_failed": True, "was_found": True, "counter": MAX_I64})
     method = "kv.Kv.Touch"
     touch = {"key": "61", "with_value": True, "ttl_ms": "60000", "condition": {"value": "62"}}
-    yield request("touch: every field", method, {**touch, **named})
+    yield request("touch: every field", method, {**touch, "slack_ms": "6000", **named})
     yield response("touch: done", method, {"version": VERSION, "was_found": True, "value": "62"})
     method = "kv.Kv.Transact"
     checks = [{"key": "61", "condition": condition} for condition in CONDITIONS.values()]

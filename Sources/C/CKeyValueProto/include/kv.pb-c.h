@@ -470,10 +470,17 @@ struct  Kv__TouchRequest
    * The key never expires. ttl_ms must be 0.
    */
   protobuf_c_boolean persist;
+  /*
+   * For sessions: if above 0, the key lives for at least ttl_ms, and its life is never shortened. While that much
+   * remains, the call is a read: it waits for no disk, and the key keeps its version. Otherwise the key gets
+   * ttl_ms + slack_ms. A transaction always writes, and so does a key's first Touch after its shard's view has changed.
+   * Do not use it for locks: a dead owner's lock would last longer.
+   */
+  int64_t slack_ms;
 };
 #define KV__TOUCH_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__touch_request__descriptor) \
-    , {0,NULL}, 0, 0, 0, NULL, NULL, (char *)protobuf_c_empty_string, 0 }
+    , {0,NULL}, 0, 0, 0, NULL, NULL, (char *)protobuf_c_empty_string, 0, 0 }
 
 
 struct  Kv__TransactRequest__Check

@@ -50,7 +50,8 @@ struct ShellWords {
         case "set", "getset":
             operation = .set(try next(), try next(), ttl: optionalTTL()?.duration, keepsTTL: take("keep-ttl"))
         case "delete", "getdelete": operation = .delete(try next())
-        case "touch", "gettouch": operation = .touch(try next(), ttl: try ttl())
+        case "touch", "gettouch":
+            operation = .touch(try next(), ttl: try ttl(), slack: take("slack") ? try ttl() ?? .zero : .zero)
         case "incr": return try increment()
         default: throw unknown(command)
         }

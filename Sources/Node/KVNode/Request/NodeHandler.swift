@@ -132,6 +132,8 @@ package final class NodeHandler: RequestHandler {
         switch commands[index] {
         case .get(let get, let target): refusal = reads.read(get, at: target, exchange)
         case .write(.lock(let lock, _), let target): refusal = locks.lock(lock, at: target, exchange)
+        case .write(.touch(let touch), let target) where touch.pointee.slack_ms > 0:
+            refusal = writes.touch(touch, at: target.place, of: target.shard, exchange)
         case .write(let mutation, let target):
             refusal = writes.write(mutation, at: target.place, of: target.shard, exchange)
         case .replicate(let mutation, let shard):

@@ -20,6 +20,7 @@ enum Refusal: Error {
         case emptyCondition = "the condition is empty: set absent, present, a version above 0, or a value"
         case lockWithoutOwnerOrEnd = "a lock needs an owner that is not empty, and a time to live above 0"
         case touchWithoutTimeToLive = "a Touch needs either ttl_ms above 0, or persist for a key that never expires"
+        case slackWithoutTimeToLive = "slack_ms must not be negative, and needs ttl_ms instead of persist"
         case incrementWithoutAmount = "the amount is 0 or missing: set it, or set zero_allowed"
         case emptyTransaction = "the transaction has no check and no operation"
         case longTransaction = "too many checks or operations (limit 128 for each list): split the transaction"

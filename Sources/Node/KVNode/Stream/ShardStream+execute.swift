@@ -161,6 +161,10 @@ extension ShardStream {
         return .refused(refusal)
     }
 
+    /// The time for the id of a call that this node names.
+    @inline(__always)
+    func newCallTime(now: MonotonicTime) -> UInt64 { max(settings.wall(at: now).milliseconds, calls.floor &+ 1) }
+
     /// Returns why this replica cannot accept the call now, or nil if it can.
     @inline(__always)
     func refusal(of write: Write, _ context: StreamContext) -> Refusal? {
@@ -222,6 +226,39 @@ extension ShardStream {
         guard let record = stripe.find(key, hash: place.hash), record.kind == .live else { return (.none, false) }
         return TimeToLive.isExpired(deadline: record.expiresAt, now: now.milliseconds)
             ? (.none, true) : (record.version, false)
+    }
+
+    /// Answers a Touch with slack without an entry, if the key lives long enough (S6). The caller must have a lease.
+    /// - Returns: the version whose commit the reply must wait for, or nil if the Touch must be executed as a write.
+    func read(
+        _ touch: UnsafePointer<Kv__TouchRequest>,
+        at place: KeyPlace,
+        as write: Write,
+        _ context: StreamContext,
+        reply: Reply
+    ) -> Version? {
+        guard role.isPrimary, let store else { return nil }
+        // An earlier attempt may have written, and then its result counts (S5).
+        if !write.isNamedHere {
+            guard case .new = calls.find(write.call, digest: write.digest) else { return nil }
+        }
+        return withUnsafeTemporaryAllocation(byteCount: Draft.scratchBytes(steps: 2), alignment: 8) { scratch in
+            var draft = Draft(
+                version: .none,
+                store: store,
+                firstPlace: place,
+                steps: 1,
+                scratch: scratch.baseAddress.unsafelyUnwrapped,
+                now: context.now
+            )
+            let response = draft.allocate(Kv__WriteResponse.self, count: 1)
+            let view = keeps(.ownDeadline) ? view : nil
+            guard let version = draft.read(touch.pointee, at: place, view: view, response) else { return nil }
+            let bytes = draft.maxBytes(of: response)
+            guard isReadable(version) || settings.budget.admits(shardBytes: write.heldBytes + bytes) else { return nil }
+            reply.send(response, maxBytes: bytes)
+            return version
+        }
     }
 
     // MARK: Reads of several keys

@@ -180,6 +180,14 @@ struct Draft {
         (item.pointee.version, item.pointee.isWritten) = (version, true)
     }
 
+    /// Like `renew`, but keeps a later deadline. So an attempt that arrives after its retry was answered as a read,
+    /// which leaves no result in the call table, cannot end a value early.
+    func extend(_ item: UnsafeMutablePointer<Item>, toAtLeast ttlMilliseconds: Int64) {
+        let old = item.pointee.deadline
+        renew(item, ttlMilliseconds: ttlMilliseconds)
+        if old == 0 || old > item.pointee.deadline { item.pointee.deadline = old }
+    }
+
     func delete(_ item: UnsafeMutablePointer<Item>) {
         let old = item.pointee
         item.pointee = Item(key: old.key, place: old.place, storedBytes: old.storedBytes)

@@ -93,6 +93,9 @@ enum Mutation {
     /// The maximum number of checks and operations that the request runs.
     var steps: Int { if case .transact(let request) = self { request.pointee.steps } else { 1 } }
 
+    /// Whether this is a Touch with slack, which usually makes no entry.
+    var hasSlack: Bool { if case .touch(let request) = self { request.pointee.slack_ms > 0 } else { false } }
+
     /// Whether every key in the request passes `test`, including those in the branch of a transaction that will not
     /// run.
     func allKeys(satisfy test: (UnsafeRawBufferPointer) -> Bool) -> Bool {
@@ -111,6 +114,9 @@ enum Mutation {
         case .touch(let it):
             try rules.check(key, ttlMilliseconds: it.pointee.ttl_ms, it.pointee.condition)
             if (it.pointee.ttl_ms == 0) == (it.pointee.persist == 0) { throw .invalid(.touchWithoutTimeToLive) }
+            if it.pointee.slack_ms < 0 || it.pointee.slack_ms > 0 && it.pointee.persist != 0 {
+                throw .invalid(.slackWithoutTimeToLive)
+            }
         case .transact(let it): try it.pointee.check(rules)
         case .lock(let it, _):
             try rules.check(key, value: it.pointee.owner.len, ttlMilliseconds: it.pointee.ttl_ms)
@@ -217,8 +223,31 @@ extension Draft {
         guard try begin(item, if: request.condition, withValue: request.with_value != 0, response),
             item.pointee.hasValue
         else { return }
-        renew(item, ttlMilliseconds: request.ttl_ms)
+        if request.slack_ms > 0 {
+            let (sum, overflows) = request.ttl_ms.addingReportingOverflow(request.slack_ms)
+            extend(item, toAtLeast: overflows ? .max : sum)
+        } else {
+            renew(item, ttlMilliseconds: request.ttl_ms)
+        }
         response.pointee.version = version.rawValue
+    }
+
+    /// Answers a Touch with slack like a read, if it has nothing to write.
+    /// - Parameter view: the view of which this replica is the primary, or nil to trust the deadlines of any view.
+    /// - Returns: the version of the record that the answer shows, or nil if the Touch must be executed as a write.
+    mutating func read(_ request: Kv__TouchRequest, at place: KeyPlace, view: UInt64?, _ response: Response) -> Version?
+    {
+        kv__write_response__init(response)
+        let (item, recordVersion) = add(request.key.view, at: place)
+        guard !item.pointee.isWritten,
+            let holds = try? begin(item, if: request.condition, withValue: request.with_value != 0, response)
+        else { return nil }
+        response.pointee.version = item.pointee.version.rawValue
+        guard holds, item.pointee.hasValue, item.pointee.deadline != 0 else { return recordVersion }
+        // No replica's deadline is earlier than that of the primary which set it (S1). A deadline that has come from an
+        // earlier primary may be later here than elsewhere, so a failover could cut it short.
+        let isOwn = view == nil || recordVersion.view == view
+        return isOwn && ttlMillisecondsRemaining(of: item) >= request.ttl_ms ? recordVersion : nil
     }
 
     fileprivate mutating func increment(_ request: Kv__IncrementRequest, _ response: Response) throws(Refusal) {

@@ -41,7 +41,8 @@ final class ReceiptService {
     func receive(_ mutation: Mutation, of shard: Int, _ exchange: Exchange) {
         let call = exchange.request.pointee.owned(mutation.options.call)
         let copy = Copy(call: call, digest: RequestDigest(mutation, call: call), view: mutation.options.view)
-        let mayWait = count < Self.maxWaiters && waiters[shard]?.count ?? 0 < Self.maxWaitersOfShard
+        let hasRoom = count < Self.maxWaiters && waiters[shard]?.count ?? 0 < Self.maxWaitersOfShard
+        let mayWait = hasRoom && !mutation.hasSlack
         if let receipt = loop.withStream(shard, { answer(to: copy, in: &$0, mayWait: mayWait) }) {
             return loop.frames.response(exchange.id, receipt, to: exchange.output)
         }

@@ -42,6 +42,7 @@ struct RequestDigest: BitwiseCopyable {
         case .touch(let it):
             add(kind: 4, it.pointee.key, it.pointee.with_value)
             add(it.pointee.ttl_ms)
+            add(it.pointee.slack_ms)
             add(it.pointee.condition)
         case .lock(let it, _):
             add(kind: 5, it.pointee.key)

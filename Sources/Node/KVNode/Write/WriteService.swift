@@ -39,8 +39,7 @@ final class WriteService {
                 responder.heldBytes(of: shard, .write)
                 + (write.isNamedHere ? exchange.request.pointee.payload.count : 0)
             if write.isNamedHere {
-                let began = max(stream.settings.wall(at: context.now).milliseconds, stream.calls.floor &+ 1)
-                write.call = responder.nameCall(of: shard, .write, began: began)
+                write.call = responder.nameCall(of: shard, .write, began: stream.newCallTime(now: context.now))
             }
             write.diskRefusal = diskRefusal(in: stream)
             let end = stream.tail.end
@@ -83,6 +82,44 @@ final class WriteService {
             )
             return nil
         }
+    }
+
+    /// Answers a Touch with slack like a read if it can (S6), and otherwise like any write.
+    @inline(never)
+    func touch(_ touch: UnsafePointer<Kv__TouchRequest>, at place: KeyPlace, of shard: Int, _ exchange: Exchange)
+        -> Refusal?
+    {
+        let (mutation, request, start) = (Mutation.touch(touch), exchange.request.pointee, exchange.output.count)
+        let options = mutation.options
+        var attempt = Write(call: request.owned(options.call), isNamedHere: !options.hasID)
+        if options.hasID { attempt.digest = RequestDigest(mutation, call: attempt.call) }
+        attempt.heldBytes = responder.heldBytes(of: shard, .read) + request.payload.count
+        var hold: Hold?
+        let isAnswered = loop.withStream(shard) { stream in
+            let reply = Reply(frames: frames, output: exchange.output, requestID: exchange.id)
+            guard loop.table.hasLease(shard, now: exchange.now),
+                let version = stream.read(touch, at: place, as: attempt, StreamContext(now: exchange.now), reply: reply)
+            else { return false }
+            if stream.keeps(.holdRead) { hold = stream.hold(until: version, .read, for: loop.loopBit) }
+            // An id lets this node retry the call at the next primary, if its replica is dropped during the hold.
+            if hold != nil, attempt.isNamedHere {
+                attempt.call = responder.nameCall(of: shard, .read, began: stream.newCallTime(now: exchange.now))
+            }
+            return true
+        }
+        guard isAnswered else { return write(mutation, at: place, of: shard, exchange) }
+        guard let hold else { return nil }
+        loop.look(at: shard)
+        responder.hold(
+            request,
+            key: mutation.key,
+            from: start,
+            in: exchange.output,
+            until: hold,
+            named: attempt.isNamedHere ? attempt.call : .none,
+            now: exchange.now
+        )
+        return nil
     }
 
     /// Why the disks cannot take a write now, or nil if they can. One disk that lags refuses nothing.

@@ -646,6 +646,11 @@ package struct TouchRequest: GeneratedMessage, Hashable {
     package var requestID: String
     /// The key never expires. ttl_ms must be 0.
     package var persist: Bool
+    /// For sessions: if above 0, the key lives for at least ttl_ms, and its life is never shortened. While that much
+    /// remains, the call is a read: it waits for no disk, and the key keeps its version. Otherwise the key gets
+    /// ttl_ms + slack_ms. A transaction always writes, and so does a key's first Touch after its shard's view has changed.
+    /// Do not use it for locks: a dead owner's lock would last longer.
+    package var slackMilliseconds: Int64
 
     package init(
         key: [UInt8] = [],
@@ -655,7 +660,8 @@ package struct TouchRequest: GeneratedMessage, Hashable {
         call: CallID = .none,
         condition: WriteCondition? = nil,
         requestID: String = "",
-        persist: Bool = false
+        persist: Bool = false,
+        slackMilliseconds: Int64 = 0
     ) {
         self.key = key
         self.withValue = withValue
@@ -665,6 +671,7 @@ package struct TouchRequest: GeneratedMessage, Hashable {
         self.condition = condition
         self.requestID = requestID
         self.persist = persist
+        self.slackMilliseconds = slackMilliseconds
     }
 
     package init(_ message: Kv__TouchRequest) {
@@ -676,10 +683,11 @@ package struct TouchRequest: GeneratedMessage, Hashable {
         self.condition = message.condition == nil ? nil : WriteCondition(message.condition!.pointee)
         self.requestID = String(cString: message.request_id!)
         self.persist = message.persist != 0
+        self.slackMilliseconds = message.slack_ms
     }
 
     package var maxEncodedBytes: Int {
-        var count = 56
+        var count = 68
         count += self.key.count
         count += self.call.maxEncodedBytes
         count += self.condition?.maxEncodedBytes ?? 0
@@ -707,6 +715,7 @@ package struct TouchRequest: GeneratedMessage, Hashable {
         message.condition = self.condition?.stored(in: &arena)
         message.request_id = arena.text(self.requestID)
         message.persist = self.persist ? 1 : 0
+        message.slack_ms = self.slackMilliseconds
         return message
     }
 }

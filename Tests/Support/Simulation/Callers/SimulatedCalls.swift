@@ -55,6 +55,8 @@ final class SimulatedCalls {
     private var sessionDoubts: [CallHistory.Doubt] = []
     private var lastSeen: [UInt8] = []
     private var counter: Int64 = 0
+    /// The session that several callers renew with slack, and the answered Touch that promises it the longest life.
+    private var sliding: (key: [UInt8], promise: Span?)?
     /// The keys that a scan must show, and when their Sets began.
     private var lastingKeys: [(key: [UInt8], begin: UInt64)] = []
 
@@ -82,7 +84,9 @@ final class SimulatedCalls {
                 loop(transfer)
                 loop { self.random.chance(0.3) ? self.audit($0) : self.transfer($0) }
             case .oldValues: for _ in 1...2 { loop(swap) }
-            case .sessions: loop(session)
+            case .sessions:
+                loop(session)
+                for _ in 1...3 { loop(slide) }
             case .lock: for _ in 1...3 { loop { self.lock(ticket: 0, $0) } }
             case .scan: loop(scan)
             case .watch: break
@@ -283,7 +287,11 @@ final class SimulatedCalls {
             operations.append(operation)
         }
         let condition = expected.map(WriteCondition.value)
-        if isTouch { return write(TouchRequest(key: key, withValue: true, ttlMilliseconds: Self.longLife), ended) }
+        if isTouch {
+            var touch = TouchRequest(key: key, withValue: true, ttlMilliseconds: Self.longLife)
+            touch.slackMilliseconds = random.chance(0.5) ? Self.longLife : 0
+            return write(touch, ended)
+        }
         guard let value else { return write(DeleteRequest(key: key, condition: condition, withOldValue: true), ended) }
         write(SetRequest(key: key, value: value, condition: condition, withOldValue: true), ended)
     }
@@ -315,6 +323,37 @@ final class SimulatedCalls {
                     }
                 }
             }
+        }
+    }
+
+    /// Renews a shared session with slack, often just before it may end. It must outlive each answered Touch by the
+    /// TTL.
+    private func slide(_ done: @escaping () -> Void) {
+        let (life, slack) = (Int64(scenario.leaseMilliseconds) * 3, Int64(random.number(1...1000)))
+        guard let (key, promise) = sliding else {
+            let key = newName("sliding")
+            return write(SetRequest(key: key, value: newSession(), ttlMilliseconds: life)) { [self] end, _ in
+                if case .done = end, sliding == nil { sliding = (key, nil) }
+                done()
+            }
+        }
+        var touch = TouchRequest(key: key, withValue: random.chance(0.5), ttlMilliseconds: life)
+        touch.slackMilliseconds = slack
+        write(touch) { [self] end, span in
+            guard case .done(let response) = end else { return done() }
+            if !response.wasFound {
+                if let promise, span.end < promise.end {
+                    sessionDoubts.append(.init("a session with slack has ended early", Span(promise.begin, span.end)))
+                }
+                if sliding?.key == key { sliding = nil }
+                return done()
+            }
+            // Clocks drift by 4 % of the longest life, and count whole milliseconds.
+            let until = span.begin + UInt64(life * 1000 - (life + 1000) * 40 - 5000)
+            if let current = sliding, current.key == key, until > current.promise?.end ?? 0 {
+                sliding = (key, Span(current.promise?.begin ?? span.begin, until))
+            }
+            cluster.after(random.chance(0.3) ? UInt64(life * 9 / 10) : 0, done)
         }
     }
 

@@ -121,6 +121,14 @@ def ttl_ms(ttl: object) -> int:
     return MAX_TTL_MS if milliseconds >= MAX_TTL_MS else max(1, math.ceil(round(milliseconds, 3)))
 
 
+def slack_ms(slack: object, ttl: object) -> int:
+    """Converts the slack of a Touch to milliseconds, rounded up."""
+    seconds = _seconds("slack", slack)
+    if seconds < 0 or (seconds > 0 and ttl is None):
+        raise InvalidArgumentError("a slack must not be negative, and needs a TTL")
+    return ttl_ms(seconds) if seconds else 0
+
+
 def integer(what: str, value: object) -> int:
     """A whole number of 64 bits."""
     if isinstance(value, bool) or not isinstance(value, SupportsIndex):

@@ -155,6 +155,7 @@ class Calls:
         key: Key,
         ttl: Duration | None,
         *,
+        slack: Duration = 0,
         if_version: int | Omitted = OMITTED,
         if_value: Value | Omitted = OMITTED,
         timeout: Duration | None = None,
@@ -163,13 +164,19 @@ class Calls:
 
         A `ttl` of None removes the expiry. It never revives a key.
 
+        With a `slack` above 0, the value lives for at least `ttl`, and its life is never shortened. While that much
+        remains, the call is a read: it waits for no disk, and the version stays. Otherwise the value gets
+        `ttl + slack`. A tenth of `ttl` suits sessions. Do not use it for locks.
+
         Returns whether it did. It is False if the key has no value, or the condition failed.
         """
-        return await self._do(Do.touch(key, ttl, if_version=if_version, if_value=if_value), timeout)
+        return await self._do(Do.touch(key, ttl, slack=slack, if_version=if_version, if_value=if_value), timeout)
 
-    async def get_and_touch(self, key: Key, ttl: Duration | None, *, timeout: Duration | None = None) -> bytes | None:
+    async def get_and_touch(
+        self, key: Key, ttl: Duration | None, *, slack: Duration = 0, timeout: Duration | None = None
+    ) -> bytes | None:
         """Does what `touch` does. Returns the value, of at most 1 MiB, or None if there is none."""
-        request = Do.touch(key, ttl).request
+        request = Do.touch(key, ttl, slack=slack).request
         request.with_value = True
         return await self._do(Operation(request, value_in), timeout)
 

@@ -397,12 +397,13 @@ class ShardCopy(_message.Message):
     def __init__(self, part: _Optional[_Union[ShardCopy.Part, str]] = ..., view: _Optional[int] = ..., since: _Optional[int] = ..., buckets: _Optional[bytes] = ...) -> None: ...
 
 class TouchRequest(_message.Message):
-    __slots__ = ["call", "condition", "key", "persist", "request_id", "ttl_ms", "view", "with_value"]
+    __slots__ = ["call", "condition", "key", "persist", "request_id", "slack_ms", "ttl_ms", "view", "with_value"]
     CALL_FIELD_NUMBER: _ClassVar[int]
     CONDITION_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
     PERSIST_FIELD_NUMBER: _ClassVar[int]
     REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
+    SLACK_MS_FIELD_NUMBER: _ClassVar[int]
     TTL_MS_FIELD_NUMBER: _ClassVar[int]
     VIEW_FIELD_NUMBER: _ClassVar[int]
     WITH_VALUE_FIELD_NUMBER: _ClassVar[int]
@@ -411,10 +412,11 @@ class TouchRequest(_message.Message):
     key: bytes
     persist: bool
     request_id: str
+    slack_ms: int
     ttl_ms: int
     view: int
     with_value: bool
-    def __init__(self, key: _Optional[bytes] = ..., with_value: bool = ..., ttl_ms: _Optional[int] = ..., view: _Optional[int] = ..., call: _Optional[_Union[CallId, _Mapping]] = ..., condition: _Optional[_Union[Condition, _Mapping]] = ..., request_id: _Optional[str] = ..., persist: bool = ...) -> None: ...
+    def __init__(self, key: _Optional[bytes] = ..., with_value: bool = ..., ttl_ms: _Optional[int] = ..., view: _Optional[int] = ..., call: _Optional[_Union[CallId, _Mapping]] = ..., condition: _Optional[_Union[Condition, _Mapping]] = ..., request_id: _Optional[str] = ..., persist: bool = ..., slack_ms: _Optional[int] = ...) -> None: ...
 
 class TransactRequest(_message.Message):
     __slots__ = ["call", "checks", "otherwise", "request_id", "then", "view"]

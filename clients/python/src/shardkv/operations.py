@@ -126,11 +126,17 @@ class Do:
 
     @staticmethod
     def touch(
-        key: Key, ttl: Duration | None, *, if_version: int | Omitted = OMITTED, if_value: Value | Omitted = OMITTED
+        key: Key,
+        ttl: Duration | None,
+        *,
+        slack: Duration = 0,
+        if_version: int | Omitted = OMITTED,
+        if_value: Value | Omitted = OMITTED,
     ) -> Operation[bool]:
         condition = _condition(if_version, if_value)
         name, ttl_ms = arguments.key(key), arguments.ttl_ms(ttl)
         request = kv_pb2.TouchRequest(key=name, ttl_ms=ttl_ms, persist=ttl_ms == 0, condition=condition)
+        request.slack_ms = arguments.slack_ms(slack, ttl)
         return Operation(request, _has_changed_a_value)
 
     @staticmethod

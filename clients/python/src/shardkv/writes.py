@@ -54,6 +54,9 @@ class RunningWrite(RunningCall[kv_pb2.WriteResponse]):
         self._request = request
         self._series = series
         self._method = METHODS[type(request)]
+        # A Touch with slack is usually a read, of which the followers learn nothing.
+        has_slack = isinstance(request, kv_pb2.TouchRequest) and request.slack_ms > 0
+        self._replicates = link.cluster.options.replicate and not hold and not has_slack
         self._is_in_doubt = False
         """An attempt ended without a clear answer: the write may have happened."""
         self._direct: list[Attempt] = []
@@ -124,7 +127,7 @@ class RunningWrite(RunningCall[kv_pb2.WriteResponse]):
     def _ask(self, node: str, incarnation: int) -> None:
         payload = self._payload(self._route.view)
         self._note(self._send(node, self._method, payload, self._max_wait), incarnation)
-        if self._cluster.options.replicate and len(self._attempts) == 1 and self._route.has_view and not self._hold:
+        if self._replicates and len(self._attempts) == 1 and self._route.has_view:
             timeout = self._deadline - monotonic()
             self._receipts = Receipts(self._link, self._route, self._method, payload, timeout, self.waiter)
 
