@@ -279,7 +279,6 @@ static void test_text_protocols(void) {
     EXPECT(drip_text(resp, "+OK\r\n").kind == REPLY_DONE);
     EXPECT(drip_text(resp, ":1\r\n").kind == REPLY_DONE);
     EXPECT(drip_text(resp, ":0\r\n").kind == REPLY_MISSING);
-    EXPECT(drip_text(resp, "*2\r\n:1\r\n:2\r\n").kind == REPLY_DONE);
     EXPECT(drip_text(resp, "-ERR no\r\n").kind == REPLY_ERROR);
     value = drip_text(memcached, "VA 5\r\na\r\nbc\r\n");
     EXPECT(value.kind == REPLY_VALUE && value.count == 5 && memcmp(value.bytes, "a\r\nbc", 5) == 0);

@@ -60,11 +60,15 @@ class Bar(NamedTuple):
 
 def panels(title: str, groups: Mapping[str, list[Bar]], note: str) -> str:
     """Groups of bars under headings. The bars of a group share one linear scale from zero, and ShardKV's are blue."""
-    left, width, top = 260, 260, 30
+    left, width, top = 225, 200, 30
     drawn = [f'<g font-size="14">{text(12, 22, "start", title)}</g>']
     for heading, bars in groups.items():
         drawn += [f'<g font-weight="bold">{text(12, top + 22, "start", heading)}</g>']
         top += 30
+        if not bars:
+            drawn += [text(12, top + 12, "start", "not measured", "#555")]
+            top += 18
+            continue
         scale = width / (max(bar.value for bar in bars) or 1)
         drawn += [line(left, top - 2, left, top + 18 * len(bars) - 1, 'stroke="#888"')]
         for bar in bars:

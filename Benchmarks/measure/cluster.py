@@ -187,12 +187,18 @@ class Cluster:
 
 
 class ReferenceCluster(harness.Cluster):
-    """The harness's default cluster. Its nodes share one core, and the other arguments are the harness's."""
+    """The harness's default cluster. Its nodes share one core, and n1 runs under the command `wrapper`.
 
-    def __init__(self, nodes: int = 3, **departures: Any) -> None:
+    The other arguments are the harness's.
+    """
+
+    def __init__(self, nodes: int = 3, wrapper: Sequence[object] = (), **departures: Any) -> None:
         cores, load_cores = cores_for(1)
-        super().__init__(nodes, **departures, program=shardkv(), cores=cores)
+        super().__init__(nodes, **departures, program=shardkv(), cores=cores, start=False)
         with self.starting():
+            self.nodes["n1"].program = [*wrapper, *self.nodes["n1"].program]
+            self.start()
+            self.wait_ready()
             self.processes = [node.process for node in self.nodes.values()]
             for process in [*self.processes, *self.etcd.processes.values()]:
                 prefer(process.id)

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Generator, Iterator
+from collections.abc import Generator, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from harness import Etcd, Process, call, etcd_program, eventually
+from harness import Etcd, Process, call, etcd_program, eventually, fetch
 from processes import cores_for, prefer
 from programs import VERSIONS, MeasureError, messages
 
@@ -46,10 +46,17 @@ def transactions(key: bytes, value: bytes) -> Generator[bytes, bytes, None]:
 
 
 @contextmanager
-def etcd(folder: str) -> Iterator[tuple[list[Process], int]]:
-    """Three members, and the leader's port."""
+def etcd(folder: str, wrapper: Sequence[object] = ()) -> Iterator[tuple[list[Process], int]]:
+    """Three members, and the leader's port. One follower runs under the command `wrapper`."""
     VERSIONS["etcd"] = call(etcd_program(), "--version").partition("\n")[0]
     with Etcd(3, folder=Path(folder), cores=cores_for(1)[0]) as members:
+        if wrapper:
+            first = eventually("etcd has a leader", members.leader)
+            follower = next(name for name in members.names if name != first)
+            members.kill(follower)
+            members.wrappers[follower] = wrapper
+            members.start(follower)
+            eventually("etcd's follower is back", lambda: fetch(f"http://{members.addresses[follower]}/health"))
         for process in members.processes.values():
             prefer(process.id)
         leader = members.addresses[eventually("etcd has a leader", members.leader)]

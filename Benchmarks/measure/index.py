@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 
 from chart import Bar, panels
+from figures.reference import DEFAULT, EQUAL, SLOW_MILLISECONDS
 from harness.results import PAGES, RESULTS, link, read_section
-from programs import MeasureError
 from report import markdown
 from tables import number, rows
 from targets import TARGETS, Target
@@ -58,35 +58,47 @@ def page() -> str:
     return "\n".join(lines)
 
 
+def loss_bars() -> list[Bar]:
+    """Each store's lost writes, and the kinds of fault in which it lost them."""
+    found, bars = rows(read_section("failovers")), []
+    for total in (row for row in found if row["fault"] == "all"):
+        own = [row for row in found if row["servers"] == total["servers"] and row is not total]
+        kinds = " and ".join(f"{row['fault']}s" for row in own if number(row["lost writes"]))
+        caption = f"{total['lost writes']} of {total['acknowledged writes']}" + (f", all in {kinds}" if kinds else "")
+        label = "Valkey, default replication" if total["servers"] == "Valkey" else total["servers"]
+        bars.append(Bar(label, number(caption), caption))
+    return bars
+
+
+def reference_bars(load: str, columns: list[str], unit: str = "ms") -> list[Bar]:
+    """A bar for each store under one load of `reference`: the sum of some columns, which are in µs."""
+    labels = {EQUAL: "Valkey, fsync always and WAIT 2", DEFAULT: "Valkey, default replication"}
+    bars = []
+    for row in rows(read_section("reference"), f"^{load} "):
+        value = sum(number(row[column] or "0") for column in columns)
+        caption = f"{value / 1000:.2f} ms" if unit == "ms" else f"{value:,.0f} µs"
+        bars.append(Bar(labels.get(row["servers"], row["servers"]), value, caption))
+    return bars
+
+
 def chart() -> str:
-    """The panel of lost writes is left out until they have been measured."""
-    setups = {
-        "ShardKV, default: waits for 3 disks": "all disks before.*ShardKV",
-        "Valkey with AOF: waits for no replica": "within a second.*does not wait",
-        "ShardKV, told not to wait for disks": "within a second.*ShardKV",
-        "Valkey, told to wait for 3 disks": "all disks before.*Valkey",
-    }
-    median, tail, cpu, lost = [], [], [], []
-    for label, pattern in setups.items():
-        found = rows(read_section("reference"), pattern)
-        if not found:
-            raise MeasureError("the chart needs all parts of the command `reference`; save it without --only")
-        for bars, columns in ((median, ["p50, µs"]), (tail, ["p99, µs"]), (cpu, ["CPU of a call, µs", "etcd, µs"])):
-            value = sum(number(found[0][column] or "0") for column in columns) / 1000
-            bars.append(Bar(label, value, f"{value:.2f} ms"))
-    faults = ""
-    for row, label in zip(rows(read_section("failovers"), "^all "), setups):
-        faults, writes = row["faults"], f"{row['lost writes']} of {row['acknowledged writes']}"
-        lost.append(Bar(label, number(writes), writes))
+    faults, median = rows(read_section("failovers"), "^all ")[0]["faults"], ["p50, µs"]
     groups = {
-        f"Acknowledged writes lost in {faults} crashes, hangs and partitions of the primary": lost,
-        "Latency of a typical call (median)": median,
-        "Latency of a slow call (99th percentile)": tail,
-        "CPU time per call, on all servers together (ShardKV's includes etcd)": cpu,
+        f"Acknowledged writes lost in {faults} kills, hangs and partitions of the primary": loss_bars(),
+        "Median latency of 2,000 calls a second for sessions, counters and locks": reference_bars(
+            "the application, 2,000", median
+        ),
+        "Median latency of a Set, with 1 caller": reference_bars("1 caller", median),
+        f"The same with 8 callers, while one disk takes {SLOW_MILLISECONDS} ms for a flush": reference_bars(
+            "one slow disk,", median
+        ),
+        "CPU time of a Set on all servers together, with 64 callers": reference_bars(
+            "64 callers", ["CPU of a call, µs", "registry, µs"], unit="µs"
+        ),
     }
-    title = "ShardKV and Valkey, each on three nodes with disks. Shorter bars are better."
-    note = "Latency and CPU: 2,000 calls a second for sessions, counters and locks, with TLS, all on one machine."
-    return panels(title, {heading: bars for heading, bars in groups.items() if bars}, note)
+    title = "ShardKV, Valkey and etcd, each on three nodes with disks. Shorter bars are better."
+    note = "All on one machine. By default Valkey answers before a replica or a disk has the write; the others do not."
+    return panels(title, groups, note)
 
 
 def write() -> None:

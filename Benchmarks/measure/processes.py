@@ -30,6 +30,17 @@ def cores_for(threads: int) -> tuple[Sequence[int], Sequence[int]]:
     return (cores[:threads], cores[threads : threads + 1]) if len(cores) > threads else ([], [])
 
 
+def with_slow_disk(milliseconds: int) -> list[object]:
+    """A command under which each flush of a program takes so much longer. The program keeps its process id.
+
+    A preloaded library would not reach etcd, which uses no C library. The seccomp filter leaves other calls alone.
+    """
+    harness.install("strace:strace")
+    calls = "fsync,fdatasync"
+    delay = [f"--trace={calls}", f"--inject={calls}:delay_exit={milliseconds}ms"]
+    return ["strace", "--daemonize", "--follow-forks", "--seccomp-bpf", "--output=/dev/null", *delay]
+
+
 def free_threads(process: int, but: str) -> None:
     """Lets the threads of a process run on any core, except those of one name."""
     for name in Path(f"/proc/{process}/task").glob("*/comm"):

@@ -25,7 +25,12 @@ TARGETS = {
         Target("Acknowledged writes lost in failovers", "^all .*ShardKV", "lost writes", 0),
         Target("Locks with two owners", "^all .*ShardKV", "with two owners", 0),
     ],
-    "reference": [Target("CPU of durable Sets by 8 callers / Valkey's", "8 callers", f"CPU, {RATIO}", 1.25)],
+    "reference": [
+        Target("CPU of durable Sets by 8 callers / Valkey's", "^8 callers.*always", "CPU, ShardKV / it", 1.25),
+        Target("Median latency of a lone Set / the best peer's", "^1 caller.*(always|etcd)", "p50, ShardKV / it", 1.1),
+        Target("CPU of the application with / without a slack", "closed loop.*without", "CPU, ShardKV / it", 0.7),
+        Target("Its median latency with / without a slack", "calls a second.*without", "p50, ShardKV / it", 0.3),
+    ],
     "redis-cpu": [
         Target(f"Redis port, CPU / Valkey's: {name}", f"^{re.escape(name)} ", RATIO, load.target)
         for name, load in REDIS_LOADS.items()
@@ -61,17 +66,6 @@ TARGETS = {
         Target("CPU of one node / Valkey's, 16 × 16", "^valkey", "P=16", 0.7),
         Target("CPU of one node / Valkey's, 16 × 64", "^valkey", "P=64", 0.55),
         Target("CPU of one node / an echo server's, 16 × 1", "^echo", "P=1", 1.1),
-    ],
-    "instructions": [
-        Target(f"Instructions: {call}", f"^{call}, as clients", "instructions", 10_000 if "Lock" in call else 7000)
-        for call in (
-            "Set with its version",
-            "Set if absent",
-            "get-and-touch",
-            "Delete",
-            "Increment",
-            "Lock and release",
-        )
     ],
     "overload": [
         Target("Overload by one token: shards that dropped a node", "", "shards that dropped a running node", 0),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import socket
+from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 
@@ -28,8 +29,13 @@ def ask(server: Server, *words: object) -> str:
 class Valkeys(Resources):
     """Starts them, and waits until they serve. No replica is dropped for falling behind, and no AOF is rewritten."""
 
-    def __init__(self, primaries: int = 1, appendfsync: str | None = None, tls: bool = False) -> None:
-        """Without `appendfsync` there is no AOF. `tls` is for the load, and for all traffic between the servers."""
+    def __init__(
+        self, primaries: int = 1, appendfsync: str | None = None, tls: bool = False, wrapper: Sequence[object] = ()
+    ) -> None:
+        """Without `appendfsync` there is no AOF. `tls` is for the load, and for all traffic between the servers.
+
+        One replica runs under the command `wrapper`.
+        """
         super().__init__()
         options: dict[str, object] = {"repl_diskless_sync_delay": 0, "repl_diskless_load": "swapdb"}
         options |= {"client_output_buffer_limit": "replica 0 0 0", "auto_aof_rewrite_percentage": 0}
@@ -46,7 +52,7 @@ class Valkeys(Resources):
             for number in range(3 * primaries):
                 own = {"dir": folder / str(number), "cluster_port": free_port(), "tls_port": free_port() if tls else 0}
                 own["dir"].mkdir()
-                servers.append(self._start(options | own))
+                servers.append(self._start(options | own, wrapper if number == primaries else ()))
                 ports.append(own["tls_port"] or servers[-1].port)
                 buses.append(own["cluster_port"])
             self._primaries, self.processes = servers[:primaries], [server.process for server in servers]
@@ -60,11 +66,12 @@ class Valkeys(Resources):
                     ask(replica, "REPLICAOF 127.0.0.1", ports[0])
             self.wait_for_replicas()
 
-    def _start(self, options: dict[str, object]) -> Server:
+    def _start(self, options: dict[str, object], wrapper: Sequence[object]) -> Server:
         """`serving` would wait for a Get, which a node of a Cluster refuses until the slots are assigned."""
         port, (cores, load_cores) = free_port(), cores_for(1)
         protocol, command = command_of("valkey", port, threads=1)
-        server = Server(self.enter_context(Process(*command, *flags(options), cores=cores)), protocol, port, load_cores)
+        process = self.enter_context(Process(*wrapper, *command, *flags(options), cores=cores))
+        server = Server(process, protocol, port, load_cores)
         eventually("Valkey answers", lambda: not server.process.is_running or ask(server, "PING"))
         if not server.process.is_running:
             raise MeasureError(f"Valkey does not start: {server.process.output}{server.process.errors}")

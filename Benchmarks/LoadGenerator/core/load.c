@@ -361,7 +361,7 @@ Load *load_open(const Options *options) {
         .random = mix(~random),
         .context = { .pattern = pattern, .ttl_milliseconds = options->ttl_milliseconds,
                      .ttl_spread_milliseconds = options->ttl_spread_milliseconds, .view = options->view,
-                     .wait = options->wait },
+                     .slack_milliseconds = options->slack_milliseconds, .wait = options->wait },
         .keys = key_chooser(options->distribution, options->keys, options->first, options->stride, random),
         .epoll = epoll_create1(EPOLL_CLOEXEC),
     };

@@ -6,7 +6,7 @@
 #include <string.h>
 
 static const char usage[] =
-    "usage: load-generator COMMAND --protocol kv|resp|memcached|echo --port N [options]\n"
+    "usage: load-generator COMMAND --protocol kv|resp|memcached|etcd|echo --port N [options]\n"
     "\n"
     "commands\n"
     "  run        closed loop: each connection sends --depth requests, waits for the replies, repeats;\n"
@@ -28,7 +28,8 @@ static const char usage[] =
     "  --increment: all requests add 1 to a counter (kv, resp)\n"
     "  --application                    60 % get-and-touch, 20 % Sets, 10 % increments, 10 % locks. A client that\n"
     "                                   holds a lock releases it with its next request. Needs --ttl-ms (kv, resp)\n"
-    "  --wait none|replicas|disks       each write is followed by WAIT 2, or by WAITAOF 1 2 (resp)\n"
+    "  --wait none|replicas             each write is followed by WAIT 2 (resp)\n"
+    "  --slack-ms N [0]                 of each Touch; a Set adds it to its TTL (kv)\n"
     "  --keys N [100000]                --distribution uniform|zipf|sequential [uniform]\n"
     "  --first N [0]                    --stride N [1]: of sequential keys\n"
     "  --value-bytes N or MIN-MAX [32]  --size-salt N [0]: another one gives each key another size\n"
@@ -76,7 +77,7 @@ enum {
     OPTION_STRIDE, OPTION_DISTRIBUTION, OPTION_VALUE_BYTES, OPTION_SIZE_SALT, OPTION_CONNECTIONS, OPTION_DEPTH,
     OPTION_RATE, OPTION_SECONDS, OPTION_WARMUP, OPTION_REQUESTS, OPTION_TTL, OPTION_TTL_SPREAD, OPTION_VIEW, OPTION_SEED,
     OPTION_TIME_LIMIT, OPTION_SHARDS, OPTION_PRIMARIES, OPTION_REPLICAS, OPTION_TLS, OPTION_INCREMENT, OPTION_HELP,
-    OPTION_TOKEN, OPTION_APPLICATION, OPTION_WAIT, OPTION_REPEAT,
+    OPTION_TOKEN, OPTION_APPLICATION, OPTION_WAIT, OPTION_REPEAT, OPTION_SLACK,
 };
 
 static const struct option long_options[] = {
@@ -108,6 +109,7 @@ static const struct option long_options[] = {
     { "requests", required_argument, NULL, OPTION_REQUESTS },
     { "ttl-ms", required_argument, NULL, OPTION_TTL },
     { "ttl-spread-ms", required_argument, NULL, OPTION_TTL_SPREAD },
+    { "slack-ms", required_argument, NULL, OPTION_SLACK },
     { "view", required_argument, NULL, OPTION_VIEW },
     { "seed", required_argument, NULL, OPTION_SEED },
     { "time-limit", required_argument, NULL, OPTION_TIME_LIMIT },
@@ -127,7 +129,7 @@ static uint8_t node_at(Options *options, const char *text) {
 
 static void apply(Options *options, int option, char *value, uint64_t *salt) {
     static const char *const distributions[] = { "uniform", "zipf", "sequential" };
-    static const char *const waits[] = { "none", "replicas", "disks" };
+    static const char *const waits[] = { "none", "replicas" };
     const double many = 4294967295;
     switch (option) {
     case OPTION_PROTOCOL:
@@ -154,7 +156,7 @@ static void apply(Options *options, int option, char *value, uint64_t *salt) {
     case OPTION_TOKEN: options->token = value; break;
     case OPTION_INCREMENT: options->increments = true; break;
     case OPTION_APPLICATION: options->is_application = true; break;
-    case OPTION_WAIT: options->wait = (Wait)index_of(value, waits, 3); break;
+    case OPTION_WAIT: options->wait = (Wait)index_of(value, waits, 2); break;
     case OPTION_REPEAT: options->repeats = true; break;
     case OPTION_PID:
         for (char *pid; (pid = strsep(&value, ",")) != NULL;) {
@@ -177,6 +179,7 @@ static void apply(Options *options, int option, char *value, uint64_t *salt) {
     case OPTION_REQUESTS: options->requests = whole(value, 1, 1e15); break;
     case OPTION_TTL: options->ttl_milliseconds = whole(value, 0, 1e13); break;
     case OPTION_TTL_SPREAD: options->ttl_spread_milliseconds = whole(value, 0, 1e13); break;
+    case OPTION_SLACK: options->slack_milliseconds = whole(value, 0, 1e13); break;
     case OPTION_VIEW: options->view = whole(value, 0, 1e15); break;
     case OPTION_SEED: options->seed = whole(value, 0, 1e15); break;
     case OPTION_TIME_LIMIT: options->time_limit = (int)whole(value, 1, 1 << 20); break;
@@ -205,6 +208,14 @@ Options options_parse(int count, char **arguments) {
     bool has_all_operations = options.protocol == &protocol_kv || options.protocol == &protocol_resp;
     if ((options.increments || options.is_application) && !has_all_operations) {
         fail("--increment and --application need", "--protocol kv or resp");
+    }
+    if (options.slack_milliseconds > 0 && options.ttl_milliseconds == 0) fail("--slack-ms needs", "--ttl-ms");
+    bool only_sets = options.get_percent == 0 && !options.is_application && !options.increments;
+    if (options.protocol == &protocol_etcd && (options.command != COMMAND_RUN || !only_sets)) {
+        fail("--protocol etcd only puts, and needs", "run --get-percent 0");
+    }
+    if (options.protocol == &protocol_etcd && options.value_sizes.max > 8192) {
+        fail("at most 8192 for etcd", "--value-bytes");
     }
     if (options.is_application && options.ttl_milliseconds == 0) fail("--application needs", "--ttl-ms");
     if (options.wait != WAIT_NONE && options.protocol != &protocol_resp) fail("--wait needs", "--protocol resp");

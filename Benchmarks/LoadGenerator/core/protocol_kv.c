@@ -60,7 +60,8 @@ static size_t finish_frame(uint8_t *bytes, const uint8_t *end, uint32_t method, 
 
 /// Fields 3 to 5, which Set, Increment, Touch and Lock have in common.
 static uint8_t *append_write(uint8_t *bytes, const RequestContext *context, const Request *request) {
-    bytes = append_varint(bytes, 3, ttl_milliseconds(context, request->key));
+    uint64_t slack = request->operation == OPERATION_SET ? context->slack_milliseconds : 0;
+    bytes = append_varint(bytes, 3, ttl_milliseconds(context, request->key) + slack);
     return append_call(append_fixed64(bytes, 4, context->view), 5, &request->call);
 }
 
@@ -87,6 +88,7 @@ static size_t encode(RequestContext *context, const Request *request, uint8_t *b
     case OPERATION_TOUCH:
         method = METHOD_TOUCH;
         end = append_write(append_varint(end, 2, true), context, request);
+        end = append_varint(end, 10, context->slack_milliseconds);
         break;
     case OPERATION_LOCK:
         method = METHOD_LOCK;

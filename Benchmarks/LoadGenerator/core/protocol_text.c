@@ -93,7 +93,6 @@ static size_t encode_resp(RequestContext *context, const Request *request, uint8
     }
     // Without a timeout, any reply but an error says that all have the write.
     if (context->wait == WAIT_REPLICAS) end = append(end, "*3\r\n$4\r\nWAIT\r\n$1\r\n2\r\n$1\r\n0\r\n");
-    if (context->wait == WAIT_DISKS) end = append(end, "*4\r\n$7\r\nWAITAOF\r\n$1\r\n1\r\n$1\r\n2\r\n$1\r\n0\r\n");
     return (size_t)(end - bytes);
 }
 
@@ -106,13 +105,6 @@ static ptrdiff_t decode_resp(const uint8_t *bytes, size_t count, Reply *reply) {
     ptrdiff_t line = line_length(bytes, count);
     if (line < 0) return 0;
     *reply = (Reply){ .kind = REPLY_ERROR, .bytes = bytes, .count = (size_t)line };
-    if (line_starts(bytes, line, "*2")) {
-        // WAITAOF has counted the primary's disk and those of two replicas.
-        static const char all[] = "*2\r\n:1\r\n:2\r\n";
-        if (count < strlen(all)) return 0;
-        reply->kind = REPLY_DONE;
-        return memcmp(bytes, all, strlen(all)) == 0 ? (ptrdiff_t)strlen(all) : -1;
-    }
     if (line_starts(bytes, line, "$-1")) reply->kind = REPLY_MISSING;
     else if (bytes[0] == '$') return decode_value(bytes, count, line, 1, reply);
     else if (line_starts(bytes, line, "+OK")) reply->kind = REPLY_DONE;
@@ -157,7 +149,7 @@ const Protocol protocol_resp = { .name = "resp", .encode = encode_resp, .decode 
 const Protocol protocol_memcached = { .name = "memcached", .encode = encode_memcached, .decode = decode_memcached };
 
 const Protocol *protocol_named(const char *name) {
-    const Protocol *all[] = { &protocol_kv, &protocol_resp, &protocol_memcached, &protocol_echo };
+    const Protocol *all[] = { &protocol_kv, &protocol_resp, &protocol_memcached, &protocol_etcd, &protocol_echo };
     for (size_t index = 0; index < sizeof all / sizeof *all; index++) {
         if (strcmp(all[index]->name, name) == 0) return all[index];
     }

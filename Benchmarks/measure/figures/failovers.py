@@ -2,11 +2,12 @@
 
 The reference cluster (disks, etcd, TLS and tokens) runs beside a Valkey primary with two replicas and three Sentinels.
 Each server has its own network namespace. Valkey has an AOF, no TLS, and `down-after-milliseconds 2000`. Its
-replication is asynchronous, as by default; `WAIT` and `min-replicas-to-write` would reduce its losses. With a
-timeout of 1000 ms, Sentinel also tried to replace healthy primaries, so about a second of its pause is our setting.
+replication is asynchronous, as by default. A second Valkey has `min-replicas-to-write 1` and `min-replicas-max-lag 1`,
+so a primary that is cut off soon refuses writes. With a timeout of 1000 ms, Sentinel also tried to replace healthy
+primaries, so about a second of its pause is our setting.
 
-Both primaries suffer the same fault at the same time: a kill, a hang, or a partition from all other servers while the
-clients still reach them. A fault lasts until both sides have a new primary, and at least for `--seconds`, which is 5 by
+All primaries suffer the same fault at the same time: a kill, a hang, or a partition from all other servers while the
+clients still reach them. A fault lasts until all stores have a new primary, and at least for `--seconds`, which is 5 by
 default. Valkey's old primary is then demoted at once, which is sooner than Sentinel would do it.
 
 The program has two threads that write new keys, and two that compete for redis-py's lock with a TTL of 1 s. One thread
@@ -45,6 +46,8 @@ PORT = 6379
 class ShardKV(Cluster):
     """The reference cluster. Its nodes answer as Sentinels."""
 
+    label = "ShardKV"
+
     def __init__(self, network: Network, shards: int) -> None:
         super().__init__(redis=True, network=network, program=shardkv(), policy={"shards": shards})
         self.sentinels = [(node.host, node.redis_port) for node in self.nodes.values()]
@@ -63,22 +66,25 @@ class ShardKV(Cluster):
 class Valkey(Resources):
     """A primary, two replicas and three Sentinels, with the methods of `ShardKV` that a fault needs."""
 
-    def __init__(self, network: Network) -> None:
+    def __init__(self, network: Network, needs_replica: bool) -> None:
         super().__init__()
+        self.label = "Valkey, min-replicas-to-write" if needs_replica else "Valkey"
+        self._options = {"min_replicas_to_write": 1, "min_replicas_max_lag": 1} if needs_replica else {}
+        prefix = "m" if needs_replica else ""
         self._network, self._processes, self.client_options = network, {}, {}
         with self.starting():
             self._folder = self.folder_or_temporary(None)
-            self._hosts = {name: network.add_host(name) for name in ("v1", "v2", "v3")}
-            self._primary, self.sentinels = "v1", []
+            self._hosts = {prefix + name: network.add_host(prefix + name) for name in ("v1", "v2", "v3")}
+            self._primary, self.sentinels = f"{prefix}v1", []
             for name in self._hosts:
                 self.start(name)
-                self.rejoin(name, "v1")
+                self.rejoin(name, self._primary)
             eventually("Valkey's replicas are online", self._has_replicas)
-            for name in ("s1", "s2", "s3"):
+            for name in (f"{prefix}s{number}" for number in (1, 2, 3)):
                 self.sentinels.append((network.add_host(name), PORT))
                 configuration = self._folder / f"{name}.conf"
                 configuration.write_text(
-                    f"sentinel monitor mymaster {self._hosts['v1']} {PORT} 2\n"
+                    f"sentinel monitor mymaster {self._hosts[self._primary]} {PORT} 2\n"
                     "sentinel down-after-milliseconds mymaster 2000\nsentinel failover-timeout mymaster 3000\n"
                 )
                 self._run(name, configuration, "--sentinel")
@@ -91,7 +97,7 @@ class Valkey(Resources):
         self._processes[name] = self.enter_context(process)
 
     def start(self, name: str) -> None:
-        self._run(name, *flags({"appendonly": "yes", "save": "", "repl_diskless_sync_delay": 0}))
+        self._run(name, *flags({"appendonly": "yes", "save": "", "repl_diskless_sync_delay": 0, **self._options}))
 
     def kill(self, name: str) -> None:
         self._processes[name].kill()
@@ -207,7 +213,7 @@ def summary(observed: Result, periods: Sequence[Period]) -> dict[str, object]:
 
 def settle(stores: Sequence[ShardKV | Valkey]) -> None:
     for store in stores:
-        eventually(f"{type(store).__name__} has all its replicas", store.is_settled, pause=0.3)
+        eventually(f"{store.label} has all its replicas", store.is_settled, pause=0.3)
 
 
 def fail_over(stores: Sequence[ShardKV | Valkey], network: Network, kind: str, seconds: float) -> None:
@@ -236,17 +242,18 @@ def measure(report: Report, options: Namespace, parts: dict[str, object]) -> Non
         fetch()
     with (
         Network() as network,
-        Valkey(network) as theirs,
+        Valkey(network, needs_replica=False) as theirs,
+        Valkey(network, needs_replica=True) as guarded,
         ShardKV(network, options.shards) as ours,
         ExitStack() as stack,
     ):
-        stores, programs, periods = [ours, theirs], {}, []
+        stores, programs, periods = [ours, theirs, guarded], {}, []
         settle(stores)
         start = time.monotonic()
         for store in stores:
             settings = json.dumps({"sentinels": store.sentinels, "options": store.client_options})
             program = caller("sentinel_client", settings, packages=(redis_py_folder(),))
-            programs[type(store).__name__] = stack.enter_context(program)
+            programs[store.label] = stack.enter_context(program)
         eventually("the programs have started", lambda: all(program.errors for program in programs.values()))
         for kind in islice(cycle(parts), options.faults):
             for program in programs.values():

@@ -24,6 +24,8 @@ class Etcd(Resources):
         self.addresses: dict[str, str] = {}
         """The HOST:PORT at which each member serves clients."""
         self.processes: dict[str, Process] = {}
+        self.wrappers: dict[str, Sequence[object]] = {}
+        """A command under which a member runs from its next start on."""
         self._peers: dict[str, str] = {}
         self._network, self._cores = network, cores
         with self.starting():
@@ -46,7 +48,8 @@ class Etcd(Resources):
             options["initial_cluster"] = ",".join(map("=".join, self._peers.items()))
             options |= dict.fromkeys(["listen_client_urls", "advertise_client_urls"], f"http://{self.addresses[name]}")
             options |= dict.fromkeys(["listen_peer_urls", "initial_advertise_peer_urls"], self._peers[name])
-            command = [*(self._network.on(name) if self._network else []), etcd_program(), *flags(options)]
+            wrappers = [*(self._network.on(name) if self._network else []), *self.wrappers.get(name, [])]
+            command = [*wrappers, etcd_program(), *flags(options)]
             process = Process(*command, log=self._folder / f"{name}.log", cores=self._cores)
             self.processes[name] = self.enter_context(process)
 

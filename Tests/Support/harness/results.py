@@ -9,7 +9,10 @@ from .programs import ROOT, call
 
 RESULTS = ROOT / "docs/results"
 PAGES = {
-    "comparison": ("ShardKV compared with Valkey", ["failovers", "reference", "scaling", "redis-cpu", "sessions"]),
+    "comparison": (
+        "ShardKV compared with Valkey and etcd",
+        ["failovers", "reference", "scaling", "redis-cpu", "sessions"],
+    ),
     "redis": ("Redis compatibility", ["redis"]),
     "replication": ("Replication", ["replication", "calls", "copies"]),
     "requests": ("The cost of a request", ["requests", "instructions", "growth", "isolation", "tls", "grpc"]),

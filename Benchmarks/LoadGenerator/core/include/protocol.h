@@ -11,8 +11,8 @@ typedef enum {
     OPERATION_UNLOCK,
 } Operation;
 
-/// The command that follows each write to Valkey: none, WAIT for two replicas, or WAITAOF for all three disks.
-typedef enum { WAIT_NONE, WAIT_REPLICAS, WAIT_DISKS } Wait;
+/// The command that follows each write to Valkey: none, or WAIT for two replicas.
+typedef enum { WAIT_NONE, WAIT_REPLICAS } Wait;
 
 /// Names a write: CallId of kv.proto.
 typedef struct {
@@ -35,6 +35,8 @@ typedef struct {
     uint64_t ttl_milliseconds;
     /// A key lives up to so much longer, each its own time.
     uint64_t ttl_spread_milliseconds;
+    /// The slack of a Touch. A Set adds it to its time to live, as a renewal would.
+    uint64_t slack_milliseconds;
     /// The view that writes name; 0 = none, so that any replica takes them to the primary.
     uint64_t view;
     Wait wait;
@@ -79,7 +81,7 @@ typedef struct {
 
 enum { MAX_REQUEST_OVERHEAD = 256, FRAME_HEADER_BYTES = 16 };
 
-extern const Protocol protocol_kv, protocol_resp, protocol_memcached, protocol_echo;
+extern const Protocol protocol_kv, protocol_resp, protocol_memcached, protocol_etcd, protocol_echo;
 
 /// NULL if there is none of that name.
 const Protocol *protocol_named(const char *name);
