@@ -4,10 +4,10 @@ import Testing
 @testable import ShardKVCommand
 
 struct JSONOptionTests {
-    /// These print progress, a shard map (which is JSON), the shell's replies, or another program's output.
+    /// These print progress, a shard map or records (which are JSON), the shell's replies, or another program's output.
     private static let withoutData: Set = [
         "server", "init", "lock", "shell", "shardmap make", "shardmap get", "shardmap publish", "shardmap replace",
-        "shardmap add", "shardmap remove", "setup",
+        "shardmap add", "shardmap remove", "setup", "export",
     ]
 
     private func check(_ command: any ParsableCommand.Type, path: [String]) {
