@@ -41,6 +41,9 @@ package final class Node: Sendable {
     private let checkpointer: Checkpointer?
     private let damage: DamageWatch
     private let planner: PlannerDriver
+    /// The revision under which this process has registered, or 0.
+    private let claimedIncarnation = Atomic<UInt64>(0)
+    private let registrationIsLost = Atomic(false)
 
     package var name: String { context.name }
     package var process: UInt64 { context.process }
@@ -201,7 +204,16 @@ package final class Node: Sendable {
     // MARK: Membership
 
     /// Applies entries of the registry: all of them at first, and later the changed ones.
-    package func registryChanged(_ entries: [RegistryEntry]) { membership.registryChanged(entries) }
+    package func registryChanged(_ entries: [RegistryEntry]) {
+        guard membership.registryChanged(entries) else { return }
+        let claimed = claimedIncarnation.load(ordering: .relaxed)
+        guard claimed > 0, RegistryGeneration.of(entries) > RegistryGeneration.of(claimed) else { return }
+        if !membership.read({ $0.isRegistered }) { registrationIsLost.store(true, ordering: .relaxed) }
+    }
+
+    /// Whether the registry was lost before this process could read its registration back, so that the rebuilt one
+    /// lacks it. If so, the process must exit, and start again.
+    package var hasLostRegistration: Bool { registrationIsLost.load(ordering: .relaxed) }
 
     /// All that the node has seen of the registry, including what its disk remembers.
     package var registryCopy: RegistryCopy { membership.gate.copy }
@@ -288,7 +300,10 @@ package final class Node: Sendable {
     /// Writes this process's incarnation, the number under which it has registered, to the disk. Call it before
     /// serving: the next process reads that number to tell which process the data came from.
     /// - Returns: false if the disk fails.
-    package func claimDisk(incarnation: UInt64) -> Bool { disk.claim(incarnation: incarnation) }
+    package func claimDisk(incarnation: UInt64) -> Bool {
+        claimedIncarnation.store(incarnation, ordering: .relaxed)
+        return disk.claim(incarnation: incarnation)
+    }
 
     /// Sets the function that wakes the thread which calls `flushLog`.
     package func onWaitingForDisk(_ wakeUp: (@Sendable () -> Void)?) { log?.onWaiting(wakeUp) }

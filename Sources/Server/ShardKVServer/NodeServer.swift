@@ -210,6 +210,7 @@ package final class NodeServer: Sendable {
         node.noteCleanStop()
         try data?.close()
         if node.isLeftOut { throw .leftOut(node: node.name) }
+        if node.hasLostRegistration { throw .registrationLost }
         if data == nil, !lastCopies.isEmpty { throw .lastCopyLost(shards: lastCopies) }
         logger.info("ended")
     }
@@ -244,7 +245,7 @@ package final class NodeServer: Sendable {
     }
 
     private func checkRegistry() async {
-        if node.isLeftOut { dismissals.continuation.yield() }
+        if node.isLeftOut || node.hasLostRegistration { dismissals.continuation.yield() }
         do throws(RegistryError) {
             try await membership.registry.check()
             node.setRegistryFailure(nil)

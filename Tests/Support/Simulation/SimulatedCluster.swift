@@ -421,6 +421,10 @@ package final class SimulatedCluster: @unchecked Sendable {
             guard lives(process) else { return }
             if process.isHung { return tick(name, process) }
             if process.node.isLeftOut, processes[name] === process { return refuse(name) }
+            if process.node.hasLostRegistration, processes[name] === process {
+                crash(name)
+                return start(name)
+            }
             process.whenAwake { [self] in
                 process.node.tick()
                 process.node.runHousekeeping()

@@ -71,6 +71,19 @@ import Testing
         story.waitForMembers(["n2", "n3"])
     }
 
+    /// The registry takes the registration of n1, and is lost before any node has read that.
+    @Test func aProcessWhoseRegistrationIsLostStartsAgain() throws {
+        let story = try story()
+        let (cluster, revision) = (story.cluster, story.cluster.registry.table.revision)
+        cluster.registry.delayMilliseconds = 20...20
+        cluster.crash("n1")
+        cluster.start("n1")
+        #expect(cluster.run(atMost: 100) { cluster.registry.table.revision > revision })
+        cluster.loseRegistry()
+        #expect(rebuild(story) == "done", story.log)
+        settle(story)
+    }
+
     @Test func theDisksAloneAreEnough() throws {
         let story = try story()
         story.cluster.loseRegistry()

@@ -8,10 +8,12 @@ package enum ShutdownFailure: Error, CustomStringConvertible {
     case lastCopyLost(shards: [Int])
     /// The registry was rebuilt without this node.
     case leftOut(node: String)
+    /// The registry was rebuilt without the registration of this process.
+    case registrationLost
 
     package var exitCode: Int32 {
         switch self {
-        case .diskLacksRecords, .leftOut: 2
+        case .diskLacksRecords, .leftOut, .registrationLost: 2
         case .lastCopyLost: 3
         }
     }
@@ -23,6 +25,7 @@ package enum ShutdownFailure: Error, CustomStringConvertible {
         case .lastCopyLost(let shards):
             "the records of \(shards.listedShards) are lost: this process had their last copy, and no --data-dir"
         case .leftOut(let node): Admission.leftOut(node)
+        case .registrationLost: "the registry was rebuilt while this server was starting: start it again"
         }
     }
 }
