@@ -47,6 +47,11 @@ TARGETS = {
         Target("Replicated writes that end on receipts, %", "^5 ms", "ended on receipts, %", 90, is_minimum=True),
         Target("CPU of a write, gRPC / native protocol", "", "CPU, gRPC / own protocol, target 2.5", 2.5),
     ],
+    "nodes": [
+        Target("An idle node of three, % of a core", "^3 ", "an idle node, % of a core", 1),
+        Target("An idle node of nine, % of a core", "^9 ", "an idle node, % of a core", 1.2),
+        Target("Transactions at etcd when a host dies and returns", "", "transactions at etcd", 60),
+    ],
     "calls": [
         Target("CPU of a hot counter / Valkey's", "", RATIO, 1.5),
         Target("Failed increments during failovers", "", "failed calls", 0),

@@ -87,6 +87,7 @@ class Cluster(Resources):
         shard_map: ShardMap | None = None,
         hash_tags: bool = False,
         policy: Mapping[str, object] | None = None,
+        zones: Mapping[str, str] | None = None,
         etcd_members: int = 3,
         disks: bool = True,
         secure: bool = True,
@@ -104,6 +105,7 @@ class Cluster(Resources):
 
         shard_map: the servers follow a map file, with `hash_tags` or without, instead of planning their shards.
         policy: more options of `shardkv init`.
+        zones: of the nodes of a planned cluster.
         etcd_members: with 0 the registry is a directory.
         secure: TLS and tokens.
         admin, grpc, redis: each node listens on such a port.
@@ -140,6 +142,8 @@ class Cluster(Resources):
                 self.environment["SHARDKV_TOKEN"] = self.credentials.token
             for number in range(nodes):
                 self.add_node(f"n{number + 1}")
+            for name, zone in (zones or {}).items():
+                self.nodes[name].options["zone"] = zone
             if shard_map is None:
                 call(self.program, "init", *flags({"registry": self._registry, "nodes": nodes, **(policy or {})}))
             else:

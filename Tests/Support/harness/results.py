@@ -14,7 +14,7 @@ PAGES = {
         ["failovers", "reference", "scaling", "redis-cpu", "sessions"],
     ),
     "redis": ("Redis compatibility", ["redis"]),
-    "replication": ("Replication", ["replication", "calls", "copies"]),
+    "replication": ("Replication", ["replication", "nodes", "calls", "copies"]),
     "requests": ("The cost of a request", ["requests", "instructions", "growth", "isolation", "tls", "grpc"]),
     "storage": ("Memory and disks", ["memory", "expiry", "storage", "durability", "slow-disk"]),
     "clients": ("Clients", ["client", "protection", "overload", "grpc-faults"]),
