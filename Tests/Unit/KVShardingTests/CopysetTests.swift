@@ -23,6 +23,13 @@ import Testing
         #expect(copysets(map).count == nodes / 3 && map.replicaSpread <= 1 && map.primarySpread <= 1)
     }
 
+    /// Keys that differ only in their last byte have shards with close numbers.
+    @Test(arguments: [3, 9]) func similarKeysHaveDifferentPrimaries(nodes: Int) throws {
+        let map = try PlannerModel(nodes: nodes, shards: 256, zones: 0).map
+        let primaries = (0...9).map { map.members(of: map.shard(ofKey: Array("db\($0)".utf8)))[0] }
+        #expect(Set(primaries).count > nodes / 2)
+    }
+
     @Test(arguments: [0, 3]) func aClusterThatGrowsByOneNodeAtATimeKeepsFewPartners(zones: Int) throws {
         var cluster = try PlannerModel(nodes: 3, shards: 256, zones: zones)
         for number in 3..<27 {

@@ -124,7 +124,7 @@ struct Balancer {
     private func shifts(of node: Int, _ direction: Direction) -> [Shift] {
         var shifts: [Shift] = []
         for end in placement.ends(of: node) {
-            for next in placement.neighbors(of: end) where !placement.lists[next].contains(node) {
+            for next in placement.ring.neighbors(of: end) where !placement.lists[next].contains(node) {
                 for other in placement.lists[next] where placement.nodes[other].isTarget {
                     if direction == .giving {
                         shifts.append(Shift(shard: end, giver: node, taker: other))
@@ -141,7 +141,7 @@ struct Balancer {
     private func continues(_ chain: [Shift], at node: Int, with shift: Shift) -> Bool {
         guard let last = chain.last else { return true }
         return !chain.contains { $0.shard == shift.shard }
-            && (placement.loads[node] == 1 || !placement.neighbors(of: last.shard).contains(shift.shard))
+            && (placement.loads[node] == 1 || !placement.ring.neighbors(of: last.shard).contains(shift.shard))
     }
 
     private mutating func fits(_ shift: Shift, fill: Int) -> Bool {

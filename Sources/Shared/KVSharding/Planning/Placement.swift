@@ -4,7 +4,7 @@
 /// a node is nearly full.
 ///
 /// A shard's *list* is the nodes assigned to it. A *target* is a node that may receive replicas. The shards form a
-/// ring, and an *arc* is a range of consecutive shards on one node. As far as possible each node has one arc. It then
+/// `Ring`, and an *arc* is a part of it on one node. As far as possible each node has one arc. It then
 /// shares shards with only about two nodes for each other replica, its *partners*. So batches of writes stay whole, and
 /// few sets of nodes hold all replicas of a shard (Cidon et al., "Copysets", USENIX ATC 2013).
 struct Placement {
@@ -97,6 +97,7 @@ struct Placement {
     /// the arcs whole.
     private(set) var moveNumbers: [Int]
 
+    let ring: Ring
     let zones: Groups
     let hosts: Groups
     /// Whether every shard needs exactly one replica in each zone. Balancing can then move replicas only within a zone.
@@ -120,6 +121,8 @@ struct Placement {
         self.replicas = replicas
         self.shardBytes = shardBytes ?? Array(repeating: 0, count: lists.count)
         original = lists
+        let ring = Ring(shardCount: lists.count)
+        self.ring = ring
         isMovable = Array(repeating: true, count: lists.count)
         let (staying, most) = (nodes.map { !$0.isLeaving }, replicas.max() ?? 0)
         zones = Groups(nodes.map(\.zone), staying: staying, mostReplicas: most)
@@ -127,7 +130,7 @@ struct Placement {
         let zoneCount = Set(nodes.map(\.zone)).count
         isTight = zones.limit(replicas: most) == 1 && replicas.allSatisfy { $0 == zoneCount }
         var held = [[Int]](repeating: [], count: nodes.count)
-        for (shard, list) in lists.enumerated() { for node in list { held[node].append(shard) } }
+        for shard in ring.shards { for node in lists[shard] { held[node].append(shard) } }
         (self.held, loads) = (held, held.map(\.count))
         meanShardBytes = self.shardBytes.reduce(0, +) / max(1, lists.count)
         meanLoad = replicas.reduce(0, +) / max(1, nodes.count(where: \.isTarget))
@@ -143,21 +146,12 @@ struct Placement {
 
     // MARK: Arcs
 
-    /// The shards before and after a shard on the ring.
-    func neighbors(of shard: Int) -> [Int] { [(shard + lists.count - 1) % lists.count, (shard + 1) % lists.count] }
-
     /// Whether a shard is the first or the last of one of a node's arcs.
     func isEnd(_ shard: Int, of node: Int) -> Bool {
-        lists[shard].contains(node) && neighbors(of: shard).contains { !lists[$0].contains(node) }
+        lists[shard].contains(node) && ring.neighbors(of: shard).contains { !lists[$0].contains(node) }
     }
 
-    func ends(of node: Int) -> [Int] { arcEnds[node].sorted() }
-
-    /// All shards in the order of the ring, beginning with one that is not inside a range of shards that pass `test`.
-    func ring(keepingTogether test: (Int) -> Bool) -> [Int] {
-        let start = lists.indices.first { !test($0) } ?? 0
-        return Array(start..<lists.count) + (0..<start)
-    }
+    func ends(of node: Int) -> [Int] { arcEnds[node].sorted { ring.positions[$0] < ring.positions[$1] } }
 
     /// Fills empty lists. It winds the targets' shares around the ring, once for each replica, and keeps the nodes of a
     /// zone or a host together so that their arcs do not overlap (McNaughton's wrap-around rule).
@@ -166,7 +160,7 @@ struct Placement {
         let order = targets.sorted {
             (zones.numbers[$0], hosts.numbers[$0], $0) < (zones.numbers[$1], hosts.numbers[$1], $1)
         }
-        let slots = (0..<(replicas.max() ?? 0)).flatMap { turn in lists.indices.filter { replicas[$0] > turn } }
+        let slots = (0..<(replicas.max() ?? 0)).flatMap { turn in ring.shards.filter { replicas[$0] > turn } }
         var (start, sum) = (0, Shares.roundingError)
         for node in order {
             sum += shares[node]
@@ -201,7 +195,7 @@ struct Placement {
             nodes[new].usedBytes += shardBytes[shard]
         }
         for node in [old, new].compactMap(\.self) {
-            for near in neighbors(of: shard) + [shard] {
+            for near in ring.neighbors(of: shard) + [shard] {
                 if isEnd(near, of: node) { arcEnds[node].insert(near) } else { arcEnds[node].remove(near) }
             }
         }
@@ -238,7 +232,7 @@ struct Placement {
     ) -> Bool {
         // A neighbor may take a whole arc for now, because `Balancer` passes the surplus on.
         let most = old == nil ? meanLoad : 3 * meanLoad + 2
-        let adjacent = neighbors(of: shard).flatMap { lists[$0] }.filter { loads[$0] < most }
+        let adjacent = ring.neighbors(of: shard).flatMap { lists[$0] }.filter { loads[$0] < most }
         let fill = isRescue ? Planner.Fill.rescue : Planner.Fill.limit
         for spread in spreads {
             for candidates in [adjacent + nodes.indices.filter { loads[$0] == 0 }, Array(nodes.indices)] {
@@ -346,7 +340,7 @@ struct Placement {
     /// this.
     mutating func spreadPrimaries() {
         var leads = [[Int]](repeating: [], count: nodes.count)
-        for (shard, list) in lists.enumerated() { if let first = list.first { leads[first].append(shard) } }
+        for shard in ring.shards { if let first = lists[shard].first { leads[first].append(shard) } }
         let targets = targets
         var hasChanged = true
         while hasChanged {

@@ -272,7 +272,9 @@ private struct Round {
 
     /// All shards, ordered by ascending number of live members, and then along the ring.
     private var byUrgency: [Int] {
-        placement.ring { live[$0].count < placement.original[$0].count }.sorted { live[$0].count < live[$1].count }
+        placement.ring.shards { live[$0].count < placement.original[$0].count }.sorted {
+            live[$0].count < live[$1].count
+        }
     }
 
     /// Replaces the nodes that will not become members, and gives each shard the policy's number of nodes.
@@ -350,7 +352,7 @@ private struct Round {
         let leavers = placement.original.map { list in
             list.first { placement.nodes[$0].isLeaving || conditions[$0] == .diskFailed }
         }
-        for shard in placement.ring(keepingTogether: { leavers[$0] != nil }) {
+        for shard in placement.ring.shards(keepingTogether: { leavers[$0] != nil }) {
             let (list, leaving) = (placement.original[shard], leavers[shard])
             guard !list.isEmpty, list == placement.lists[shard] else { continue }
             let isTooLong = list.count > input.policy.replicas

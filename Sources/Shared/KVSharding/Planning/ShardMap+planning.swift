@@ -41,7 +41,7 @@ extension ShardMap {
         var placement = placement(leaving: node)
         let old = nodeNames.firstIndex(of: node)!
         let isHeld = placement.lists.map { $0.contains(old) }
-        for shard in placement.ring(keepingTogether: { isHeld[$0] }) where isHeld[shard] {
+        for shard in placement.ring.shards(keepingTogether: { isHeld[$0] }) where isHeld[shard] {
             if placement.place(shard, for: old, [.zonesAndHosts, .zones, .none]) { continue }
             guard placement.lists[shard].count > 1 else {
                 let place = "shards.\"\(shard + 1)\""
@@ -149,5 +149,5 @@ extension ShardMap {
 }
 
 extension Placement {
-    fileprivate mutating func spreadAll() { for shard in lists.indices { spread(shard) } }
+    fileprivate mutating func spreadAll() { for shard in ring.shards { spread(shard) } }
 }
