@@ -37,7 +37,7 @@ struct LinkMonitor: Sendable {
         /// The nodes to which a request has failed in the last three leases, or that took longer to answer a heartbeat
         /// than the stall of a healthy node explains.
         var late: [String] = []
-        /// The nodes that answer much more slowly than the others.
+        /// The partners that answer much more slowly than the other nodes.
         var slow: [String] = []
     }
 
@@ -221,7 +221,7 @@ struct LinkMonitor: Sendable {
             } else {
                 links[index].downSince = nil
                 if now < links[index].lateUntil { row.late.append(name) }
-                if now < links[index].slowUntil { row.slow.append(name) }
+                if links[index].isPartner, now < links[index].slowUntil { row.slow.append(name) }
             }
             if isAnswering(links[index]), !disabled.contains(.rows) { rows.append((name, links[index].row)) }
         }
@@ -371,7 +371,7 @@ struct LinkMonitor: Sendable {
     mutating func storeTimedOut(_ node: String) {
         let index = add(node)
         // If only large packets are lost, small Stores may succeed between the timeouts. Padded heartbeats never do.
-        padsUntil = now + times.isolation
+        if links[index].downSince == nil { padsUntil = now + times.isolation }
         var since = now.earlier(by: times.silence)
         if let earlier = links[index].unansweredStores, clock.running(since: earlier.upperBound) < 2 * times.lease {
             since = earlier.lowerBound

@@ -117,6 +117,18 @@ import Testing
         #expect(exchangeHeartbeats(4000)["n3"] == 2)
     }
 
+    /// No write of n1 waits for a node that shares no shard with it.
+    @Test(arguments: [true, false]) mutating func onlyAPartnerCountsAsSlow(isPartner: Bool) {
+        for _ in 0..<30 {
+            known.pass(50, heard: ["n2": []], partners: isPartner ? ["n2", "n3"] : ["n2"])
+            var answer = HeartbeatResponse(process: 3)
+            answer.flushMilliseconds = 100
+            let now = known.now
+            _ = known.links.heartbeatAnswered("n3", sentAt: now, answer)
+        }
+        #expect(known.links.row.slow == (isPartner ? ["n3"] : []))
+    }
+
     @Test mutating func aRowCountsWhileItsNodeAnswers() {
         known.pass(50, heard: ["n2": ["n3"], "n3": []])
         #expect(known.links.matrix.down == [.init("n3", "n2")])
