@@ -14,7 +14,7 @@ cluster = Cluster(sys.argv[1:])
 
 # A session expires 30 to 33 minutes after its last use. One Touch reads it, and extends it if that is due.
 session = f"session:{secrets.token_hex(16)}".encode()
-cluster.call("Set", kv.SetRequest(key=session, value=b"ada", ttl_ms=1_800_000))
+cluster.call("Set", kv.SetRequest(key=session, value=b"ada", ttl_ms=1_980_000))
 answer = cluster.call("Touch", kv.TouchRequest(key=session, ttl_ms=1_800_000, slack_ms=180_000, with_value=True))
 print("session:", answer.value.decode() if answer.was_found else "expired")
 

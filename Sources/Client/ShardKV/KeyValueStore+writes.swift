@@ -134,7 +134,7 @@ extension KeyValueStore {
     /// Gives a key's value a new time to live, and so a new version. It never restores a deleted or expired key.
     ///
     /// With a `slack` above zero, the value lives for at least `ttl`, and its life is never shortened. While that much
-    /// remains, the call is a read: it waits for no disk, and the version stays. Otherwise the value gets
+    /// remains, the call is usually a read: it waits for no disk, and the version stays. Otherwise the value gets
     /// `ttl + slack`. A tenth of `ttl` suits sessions. Do not use it for locks.
     /// - Returns: false if the key has no value, or the condition did not hold.
     /// - Throws: INVALID_ARGUMENT if `slack` is negative, or has no `ttl`; otherwise the same errors as `set`.

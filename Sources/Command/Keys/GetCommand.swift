@@ -48,7 +48,9 @@ struct GetCommand: AsyncParsableCommand {
         if touch != nil, stale { throw ValidationError("Give either --touch or --stale") }
         guard slack.duration != .zero else { return }
         if touch == nil { throw ValidationError("--slack needs --touch") }
-        if showTtl { throw ValidationError("Give either --slack or --show-ttl: such a Touch does not report the TTL") }
+        if showTtl || json.isOn {
+            throw ValidationError("With --slack a Touch does not report the TTL: leave out --show-ttl and --json")
+        }
     }
 
     func run() async throws {
@@ -73,7 +75,6 @@ struct GetCommand: AsyncParsableCommand {
         guard let touch else { return try await access.getEntry(key) }
         let operation = KeyOperation.touch(key, ttl: touch.duration, slack: slack.duration, returnsValue: true)
         let result = try await access.perform(operation)
-        // With a slack, this is the least that remains.
         return result.value.map { Entry(value: $0, ttl: touch.duration, version: result.version ?? 0) }
     }
 }

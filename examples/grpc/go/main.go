@@ -31,7 +31,7 @@ func main() {
 
 	// A session expires 30 to 33 minutes after its last use. One Touch reads it, and extends it if that is due.
 	session := []byte("session:" + uuid.NewString())
-	must(store.Set(ctx, &kvpb.SetRequest{Key: session, Value: []byte("ada"), TtlMs: 1_800_000}))
+	must(store.Set(ctx, &kvpb.SetRequest{Key: session, Value: []byte("ada"), TtlMs: 1_980_000}))
 	answer := must(store.Touch(ctx, &kvpb.TouchRequest{Key: session, TtlMs: 1_800_000, SlackMs: 180_000, WithValue: true}))
 	if answer.WasFound {
 		fmt.Println("session:", string(answer.Value))

@@ -165,7 +165,7 @@ class Calls:
         A `ttl` of None removes the expiry. It never revives a key.
 
         With a `slack` above 0, the value lives for at least `ttl`, and its life is never shortened. While that much
-        remains, the call is a read: it waits for no disk, and the version stays. Otherwise the value gets
+        remains, the call is usually a read: it waits for no disk, and the version stays. Otherwise the value gets
         `ttl + slack`. A tenth of `ttl` suits sessions. Do not use it for locks.
 
         Returns whether it did. It is False if the key has no value, or the condition failed.
