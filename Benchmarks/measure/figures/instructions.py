@@ -111,7 +111,9 @@ def alone(options: Namespace) -> Counts:
         for operation in GET_PERCENT:
             for depth in (1, 16, 64):
                 load = partial(counter.native, operation, depth)
-                yield f"{operation} P={depth}", counter.steadily(load, options.requests)[0]
+                # A Get is so cheap that one round of a rare timer would add 5 % to a short run.
+                requests = options.requests * (4 if operation == "GET" else 1)
+                yield f"{operation} P={depth}", counter.steadily(load, requests)[0]
 
 
 Call = tuple[int, str, dict[str, object]]
