@@ -88,10 +88,15 @@ final class Checkers {
         }
         guard let write = request as? any MutationRequest else { return }
         let checker = self[cluster.shard(of: write.key)]
+        let call = StreamTree.Call(client: write.callerID.client, number: write.callerID.number)
         if write is SetRequest, let response = response as? MutationResponse, !response.version.isNone {
             checker.noteAnswer(with: response.version, isRead: response.isConditionFailed)
+        } else if let touch = write as? TouchRequest, touch.slackMilliseconds > 0,
+            let response = response as? MutationResponse
+        {
+            // A retry may be answered as a read, although a dropped primary has made an entry for the call.
+            checker.noteAnswer(with: response.version, isRead: !checker.isEntry(response.version, of: call))
         } else if !write.callerID.isNone, !write.key.starts(with: SimulatedToken.hostilePrefix.utf8) {
-            let call = StreamTree.Call(client: write.callerID.client, number: write.callerID.number)
             checker.noteAnswer(to: call, by: process.number)
         }
     }

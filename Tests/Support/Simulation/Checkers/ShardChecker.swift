@@ -250,6 +250,10 @@ final class ShardChecker {
         if let version = versions.max() { noteAnswer(with: version) }
     }
 
+    func isEntry(_ version: Version, of call: StreamTree.Call) -> Bool {
+        tree.versionsOfCalls[call]?.contains(version) == true
+    }
+
     /// A write is acknowledged when all followers of a view have sent a receipt.
     func note(_ receipt: Receipt, by node: String) {
         guard !receipt.version.isNone, receipts[receipt.version, default: []].insert(node).inserted,
