@@ -32,7 +32,7 @@ def evaluate(target: Target, text: str) -> tuple[str, str, str]:
     value = min(values) if target.is_minimum else max(values)
     is_met = value >= target.limit if target.is_minimum else value <= target.limit
     if not revision:
-        named = re.search(r"(?:revision|shardkv [\d.]+,) ((?:before )?[0-9a-f]{7,}(?:-dirty)?)", text)
+        named = re.search(r"(?:revision |shardkv [\d.]+(?:, |\+))((?:before )?[0-9a-f]{7,}(?:-dirty)?)", text)
         revision = named[1] if named else "not recorded"
     return f"{value:,g}", "met" if is_met else "**missed**", revision
 
