@@ -26,7 +26,7 @@ extension ProcessTests {
                 ("get {t}n", 0, "-5"), ("delete --prefix {t} --yes", 0, ""), ("keys", 0, "n\n"),
                 ("keys --prefix n", 0, "n\n"), ("keys --prefix x", 0, ""), ("touch n --ttl 10m", 0, ""),
                 ("touch n --ttl none", 0, ""), ("touch n 1m --slack 6s", 0, ""), ("ttl n", 0, "none\n"),
-                ("get n --touch 1m --slack 6s --json", 2, ""),
+                ("get n --touch 1m --slack 6s --json", 64, ""),
             ]
             for step in steps {
                 let result = try await start(step.command.split(separator: " ").map(String.init), cluster).finish()
