@@ -61,6 +61,9 @@ HOSTILE = {
     "local function f() return 1 + f() end f()": "stack overflow",
     "local function f() redis.pcall() return 1 + f() end f(unpack({}, 1, 7000))": f"stack overflow|{TIME}",
     "unpack({}, 0, 2 ^ 31 - 1)": "too many results",
+    "local t = {} for i = 1, 9 do t[i] = t end cmsgpack.pack(t)": EITHER,
+    "cmsgpack.unpack(('\\145'):rep(1e6))": f"stack overflow|{EITHER}",
+    "struct.pack(('x'):rep(4e6))": EITHER,
     "cjson.decode(('['):rep(1e5))": "too many nested",
     "error(setmetatable({}, {__index = error, __tostring = error}))": "unknown error",
     "error('a\\r\\n+OK')": "a  \\+OK",
@@ -71,7 +74,7 @@ HOSTILE = {
     "(''):dump()": "attempt to call",
     "return 1LL": "malformed number",
     **{f"return {name}": "nonexistent global" for name in "os io ffi jit debug require getfenv newproxy".split()},
-    **{f"return {name}.pack": f"{name} is not supported" for name in "struct cmsgpack load loadstring".split()},
+    **{f"return {name}.pack": f"{name} is not supported" for name in "load loadstring".split()},
 }
 
 
@@ -151,6 +154,7 @@ def test_bytecode_is_refused(alone: Cluster) -> None:
     [
         ("rawset(_G, 'KEYS', {})", "KEYS[1]"),
         ("rawset(redis, 'call', type)", "redis.call('ping')"),
+        ("rawset(struct, 'size', type)", "struct.size('i')"),
         ("table.insert(math, 'secret')", "math[1]"),
         ("setmetatable(string, {})", "string.len('a')"),
         ("getmetatable('').__index.len = type", "('a'):len()"),

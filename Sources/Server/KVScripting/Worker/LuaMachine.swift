@@ -41,7 +41,8 @@ final class LuaMachine {
         luaL_loadbuffer(state, luaPrelude, luaPrelude.utf8.count, "=redis")
         lua_pushcclosure(state, luaopen_cjson, 0)
         pushHostFunctions()
-        call(arguments: 4, results: Slot.isPristine.rawValue)
+        pushPackingLibraries()
+        call(arguments: 6, results: Slot.isPristine.rawValue)
     }
 
     deinit {
@@ -139,6 +140,17 @@ final class LuaMachine {
         lua_pushcclosure(state, execute, 1)
         lua_pushcclosure(state, sha1, 0)
         lua_pushcclosure(state, randomSeed, 0)
+    }
+
+    /// Pushes the tables `struct` and `cmsgpack`.
+    private func pushPackingLibraries() {
+        for library in [luaStruct, luaMessagePack] {
+            let source = luaPackingSupport + library
+            luaL_loadbuffer(state, source, source.utf8.count, "=redis")
+            lua_pushcclosure(state, { LuaStack(state: $0).encodeNumber() }, 0)
+            lua_pushcclosure(state, { LuaStack(state: $0).decodeNumber() }, 0)
+            call(arguments: 2, results: 1)
+        }
     }
 
     /// Implements `redis.call`. Its Lua arguments are the flags for RESP3 and `no-writes`, then the command's words. It

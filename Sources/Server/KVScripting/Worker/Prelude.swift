@@ -1,6 +1,6 @@
 /// Builds the environment of scripts. The prelude has Lua's real globals; a script sees only the names listed here.
 let luaPrelude = #"""
-    local open_cjson, execute, sha1, random_seed = ...
+    local open_cjson, execute, sha1, random_seed, struct, cmsgpack = ...
     local cjson, modules = open_cjson(), debug.getregistry()._LOADED
     cjson.encode_keep_buffer(false)
     local scripts, proxies = {}, {}
@@ -127,9 +127,10 @@ let luaPrelude = #"""
     globals.table = read_only(pick(table, "concat foreach foreachi getn insert maxn remove sort"))
     globals.string, globals.math, globals.bit = read_only(strings), read_only(numbers), read_only(bit)
     globals.cjson, globals.redis, globals._G = read_only(json), read_only(redis), read_only(globals)
+    globals.struct, globals.cmsgpack = read_only(struct), read_only(cmsgpack)
     globals.server = globals.redis
 
-    local missing = " struct cmsgpack coroutine collectgarbage gcinfo load loadstring "
+    local missing = " coroutine collectgarbage gcinfo load loadstring "
     setmetatable(globals, {__index = function(_, name)
       name = tostring(name)
       if missing:find(" " .. name .. " ", 1, true) then return unsupported(name)() end
