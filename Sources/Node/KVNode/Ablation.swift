@@ -142,6 +142,12 @@ package enum Ablation: String, Sendable, CaseIterable {
     case watchHorizon = "watch-horizon"
     /// W4: a node that is cut off lets its watchers keep waiting.
     case isolatedWatch = "isolated-watch"
+    /// F1: a watch of messages continues after one that has expired.
+    case messageGaps = "message-gaps"
+    /// F2: a watch of removals stays at a replica that is not the primary.
+    case primaryRemovals = "primary-removals"
+    /// F3: a watcher of a list leaves without passing its turn on.
+    case passTurn = "pass-turn"
     /// L1: a new Lock takes a free lock although others are queued for it.
     case lockQueue = "lock-queue"
     /// L2: a retried Lock goes to the end of the queue.

@@ -55,7 +55,7 @@ package final class MemoryBudget: Sendable {
     }
 
     /// The limit for all parts together, or 0 if there is no limit.
-    var totalBytes: Int { pool.limitBytes == 0 ? 0 : pool.limitBytes + reserveBytes.load(ordering: .relaxed) }
+    package var totalBytes: Int { pool.limitBytes == 0 ? 0 : pool.limitBytes + reserveBytes.load(ordering: .relaxed) }
 
     /// The current size of the working memory. Records can eat into the reserve, because a replica must store every
     /// write that its primary has accepted.

@@ -236,9 +236,14 @@ package final class Node: Sendable {
     /// The Redis ports of the cluster's nodes, by name.
     package var redisAddresses: [String: NodeAddress] { membership.read { $0.redisAddresses } }
 
-    /// The nodes with in-sync replicas (members) of the key's shard, the primary first.
-    package func members(holding key: [UInt8]) -> [String] {
-        directory.view(of: key.withUnsafeBytes(cluster.routing.shard))?.members.map(\.node) ?? []
+    /// The number of a shard's view, and its nodes with in-sync replicas (members), the primary first.
+    package func members(of shard: Int) -> (view: UInt64, names: [String]) {
+        directory.view(of: shard).map { ($0.number, $0.members.map(\.node)) } ?? (0, [])
+    }
+
+    /// Those of the nodes that have been silent for two lease periods, or have exited.
+    package func lostNodes(among nodes: [String]) -> [String] {
+        membership.read { status in nodes.filter { $0 != name && status.isLost($0) } }
     }
 
     /// Whether another process has registered under this node's name. If so, this process must exit.

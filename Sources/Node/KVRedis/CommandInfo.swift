@@ -3,7 +3,7 @@ package enum SessionCommand: Sendable {
     case auth, hello, quit, reset, select, client, command, info, role, config, wait, readonly, readwrite
     case sentinel, cluster
     case scan, keys, dbsize, flushdb, flushall
-    case multi, exec, discard, unwatch, subscribe, unsubscribe
+    case multi, exec, discard, unwatch, subscribe, unsubscribe, psubscribe, punsubscribe
     /// The interpreter executes these commands, but the session also does some work before or after.
     case ping, echo, watch, blpop, script, evalsha
 }

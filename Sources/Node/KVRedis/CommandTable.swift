@@ -99,6 +99,8 @@ package enum CommandTable {
                 command("publish", 3, .write) { try $0.interpreter.publisher.publish($0) },
                 session("subscribe", -2, .subscribe, .noMulti),
                 session("unsubscribe", -1, .unsubscribe, .noMulti),
+                session("psubscribe", -2, .psubscribe, .noMulti),
+                session("punsubscribe", -1, .punsubscribe, .noMulti),
             ]
         case .keys:
             [

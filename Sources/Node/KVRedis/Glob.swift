@@ -1,4 +1,4 @@
-/// A pattern of KEYS and SCAN: `*`, `?`, `[a-c]`, `[^a]` and `\*`.
+/// A pattern of KEYS, SCAN and PSUBSCRIBE: `*`, `?`, `[a-c]`, `[^a]` and `\*`.
 ///
 /// It is a nondeterministic automaton whose states are bits (the shift-and algorithm). It never backtracks, so no
 /// pattern can make a match slow.
@@ -40,9 +40,13 @@ package struct Glob: Sendable {
         }
     }
 
-    package func matches(_ text: Bytes) -> Bool {
-        if text.isEmpty { return matchesEmptyText }
-        return withUnsafeTemporaryAllocation(of: UInt64.self, capacity: loops.count) { states in
+    package func matches(_ text: Bytes) -> Bool { text.isEmpty ? matchesEmptyText : accepts(text, isWhole: true) }
+
+    /// Whether a text that begins with `start` may match.
+    package func mayMatch(after start: Bytes) -> Bool { accepts(start, isWhole: false) }
+
+    private func accepts(_ text: Bytes, isWhole: Bool) -> Bool {
+        withUnsafeTemporaryAllocation(of: UInt64.self, capacity: loops.count) { states in
             states.initialize(repeating: 0)
             states[0] = 1
             for byte in text {
@@ -55,7 +59,7 @@ package struct Glob: Sendable {
                 }
                 if alive == 0 { return false }
             }
-            return states[finalState / 64] >> (finalState % 64) & 1 == 1
+            return !isWhole || states[finalState / 64] >> (finalState % 64) & 1 == 1
         }
     }
 

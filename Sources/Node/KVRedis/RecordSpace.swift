@@ -9,7 +9,7 @@ package enum RecordSpace: UInt8, Sendable {
     case key
     /// The source of a Lua script, named by its SHA-1 in lowercase hexadecimal digits.
     case script
-    /// A published message. Its name begins with `messagePrefix(ofChannel:)`, and continues with the Run's version
+    /// A published message. Its name is its channel and `Feed.terminator`, followed by the Run's version
     /// (8 bytes) and the message's index in the Run (4 bytes), both big-endian.
     case message
     /// One record with an empty name, whose value is a `DatabaseLayout`. An ordinary database does not have it.
@@ -29,13 +29,7 @@ package enum RecordSpace: UInt8, Sendable {
         partition.tag + Bytes(start: separator.utf8Start, count: separator.utf8CodeUnitCount)
     }
 
-    /// Returns the prefix of a channel's message names. It includes the channel's length, so that it cannot match a
-    /// channel with a longer name.
-    package static func messagePrefix(ofChannel channel: some Collection<UInt8>) -> [UInt8] {
-        Array("\(channel.count):".utf8) + channel
-    }
-
-    /// The key by which ACLs check a record, or a prefix of records: `{db0}:K` for the Redis key or channel `K`,
+    /// The key by which ACLs check a record, or a prefix of records: `{db0}:K` for the Redis key `K`,
     /// whether or not its database is sharded. Returns nil for all other records.
     package static func aclKey(ofRecord key: Bytes) -> [UInt8]? {
         func skipDigits(_ text: Slice<Bytes>) -> Slice<Bytes> { text.drop { $0 &- UInt8(ascii: "0") < 10 } }
@@ -47,13 +41,7 @@ package enum RecordSpace: UInt8, Sendable {
             // A prefix that ends within the tag covers keys of every name.
             if rest.isEmpty { return database }
         }
-        if rest.starts(with: "}:".utf8) { return database + rest.dropFirst(2) }
-        guard rest.starts(with: "}!m".utf8) else { return nil }
-        let channel = skipDigits(rest.dropFirst(3))
-        guard channel.first == UInt8(ascii: ":"),
-            let length = Int(String(decoding: rest.dropFirst(3)[..<channel.startIndex], as: UTF8.self))
-        else { return nil }
-        return database + channel.dropFirst().prefix(length)
+        return rest.starts(with: "}:".utf8) ? database + rest.dropFirst(2) : nil
     }
 }
 

@@ -186,7 +186,7 @@ struct SegmentSweep {
         let header = entry.header.pointee
         guard !header.isLive, entry.birth < dropBefore, header.version <= removable else { return false }
         horizon = max(horizon, header.version)
-        stripe.count(entry.header.pointee, by: -1)
+        stripe.count(entry.header.pointee, key: entry.key, by: -1)
         segment.remove(at: index, keyHash: stripe.keyHash)
         let allocatedBytes = stripe.allocator.allocatedBytes
         stripe.allocator.free(entry.address, bytes: entry.bytes)

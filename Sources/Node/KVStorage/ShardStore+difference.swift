@@ -50,7 +50,7 @@ extension Stripe {
         let entry = slot.pointee.entry
         let header = entry.header.pointee
         state.pointee.digests.toggle(header, RoutingHash.fingerprint(key))
-        count(header, by: -1)
+        count(header, key: slot.pointee.entry.key, by: -1)
         segment.remove(at: slot - segment.slots, keyHash: keyHash)
         allocator.free(entry.address, bytes: entry.bytes)
         return header.version

@@ -36,7 +36,7 @@ extension Stripe {
         for index in 0..<segment.capacity where !segment.slots[index].isEmpty {
             segment.prefetchEntry(at: index + Segment.prefetchDistance)
             let entry = segment.slots[index].entry
-            count(entry.header.pointee, by: -1)
+            count(entry.header.pointee, key: entry.key, by: -1)
             segment.slots[index] = Slot()
             segment.header.pointee.count -= 1
             let allocatedBytes = allocator.allocatedBytes

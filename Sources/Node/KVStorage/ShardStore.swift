@@ -8,6 +8,7 @@ public final class ShardStore: Sendable {
     @usableFromInline package let stripeCount: Int
     @usableFromInline nonisolated(unsafe) let stripes: UnsafeMutableRawPointer
     let digests: BucketDigests
+    nonisolated(unsafe) private let databases = DatabaseCounts()
     @usableFromInline let horizonWord = Atomic<UInt64>(0)
     /// Whether the store's owner has given it up, and is about to release its records.
     package let isRetired = Atomic(false)
@@ -28,7 +29,7 @@ public final class ShardStore: Sendable {
             let directory = Stripe.emptyDirectory(address)
             address.initializeMemory(
                 as: StripeState.self,
-                to: StripeState(directory: directory, allocator: pool.allocator, digests: digests)
+                to: StripeState(directory: directory, allocator: pool.allocator, digests: digests, databases: databases)
             )
         }
     }
@@ -37,6 +38,7 @@ public final class ShardStore: Sendable {
         while !release(budget: .max) {}
         stripes.deallocate()
         digests.deallocate()
+        databases.deallocate()
     }
 
     /// Presizes a new store for about `count` records, so that its tables need not grow during loading.
@@ -70,6 +72,9 @@ public final class ShardStore: Sendable {
         }
         return total
     }
+
+    /// How many keys of a Redis database the store has, and how many of them have a deadline, which may have passed.
+    package func keyCount(ofDatabase database: Int) -> (keys: Int, expiring: Int) { databases[database] }
 
     /// Acquires and releases each stripe's lock, and so waits for all operations that held one of the locks at the time
     /// of the call.

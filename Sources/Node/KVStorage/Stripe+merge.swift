@@ -87,6 +87,7 @@ extension Stripe {
         var header = old
         (header.version, header.deadline) = (version, expiresAt)
         entry.header.pointee = header
+        countDeadline(of: entry, after: old)
         slot.pointee = Slot(entry, tag: slot.pointee.tag, time: SlotTime(header))
         state.pointee.digests.replace(old, with: header, fingerprint)
         Segment(reference(hash))?.header.pointee.note(header)
@@ -105,7 +106,7 @@ extension Stripe {
             let entry = makeEntry(header, key: key, value: value, headroom: headroom)
         else { return .outOfMemory }
         segment.insert(entry, hash: hash)
-        count(header, by: 1)
+        count(header, key: key, by: 1)
         state.pointee.digests.toggle(header, fingerprint)
         return .stored
     }
@@ -137,17 +138,26 @@ extension Stripe {
         }
         if oldHeader.isLive && header.isLive {
             state.pointee.liveBytes += Int(header.valueCount) - Int(oldHeader.valueCount)
+            countDeadline(of: slot.pointee.entry, after: oldHeader)
         } else {
-            count(oldHeader, by: -1)
-            count(header, by: 1)
+            count(oldHeader, key: slot.pointee.entry.key, by: -1)
+            count(header, key: slot.pointee.entry.key, by: 1)
         }
         state.pointee.digests.replace(oldHeader, with: header, fingerprint)
         return true
     }
 
+    /// Updates the counters for a value that has replaced another, if only one of the two has a deadline.
+    @inline(__always)
+    private func countDeadline(of entry: StoredRecord, after old: StoredRecordHeader) {
+        let expires = entry.header.pointee.deadline != 0
+        if expires != (old.deadline != 0) { state.pointee.databases.move(key: entry.key, expires: expires) }
+    }
+
     /// Adds a record to the counters if `amount` is 1, or subtracts it if `amount` is -1.
-    func count(_ header: StoredRecordHeader, by amount: Int) {
+    func count(_ header: StoredRecordHeader, key: UnsafeRawBufferPointer, by amount: Int) {
         if header.isLive {
+            state.pointee.databases.add(amount, key: key, expires: header.deadline != 0)
             state.pointee.liveCount += Int32(truncatingIfNeeded: amount)
             state.pointee.liveBytes += amount * (header.keyCount + Int(header.valueCount))
         } else {

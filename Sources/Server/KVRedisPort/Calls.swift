@@ -12,7 +12,7 @@ final class Calls {
         case command
         /// A wait for a change, as in BLPOP. It is abandoned if the client disconnects or the server shuts down.
         case waiting
-        /// A poll for a channel's messages, which does not block the connection's commands.
+        /// A poll for a feed's messages, which does not block the connection's commands.
         case subscription
     }
 
@@ -20,6 +20,7 @@ final class Calls {
         let method: Method
         let payload: [UInt8]
         let purpose: Purpose
+        let timeoutMilliseconds: UInt32
         let completion: (Result<Bytes, RPCError>) -> Void
 
         var heldBytes: Int { 512 + 2 * payload.count }
@@ -48,10 +49,16 @@ final class Calls {
         _ request: Request,
         for purpose: Purpose = .command,
         isDelayed: Bool = false,
+        timeoutMilliseconds: UInt32 = Calls.timeoutMilliseconds,
         _ completion: @escaping (Result<Request.Response, RPCError>) -> Void
     ) -> UInt32 {
         repeat { lastID &+= 1 } while lastID == Pipeline.requestID || calls[lastID] != nil
-        let call = Call(method: Request.method, payload: request.encoded(), purpose: purpose) { result in
+        let call = Call(
+            method: Request.method,
+            payload: request.encoded(),
+            purpose: purpose,
+            timeoutMilliseconds: timeoutMilliseconds
+        ) { result in
             completion(Result { () throws(RPCError) in try Request.Response(decoding: result.get()) })
         }
         calls[lastID] = call
@@ -77,7 +84,8 @@ final class Calls {
     /// Returns the next request, which is valid until it is answered.
     func peek(connection: UInt64) -> RequestFrame? {
         guard let id = ready.first, let call = calls[id] else { return nil }
-        return RequestFrame(routing: call.method, id: id, call.payload.stableBytes, connection: connection)
+        let (payload, timeout) = (call.payload.stableBytes, call.timeoutMilliseconds)
+        return RequestFrame(routing: call.method, id: id, payload, connection: connection, timeout: timeout)
     }
 
     func markTaken() { ready.removeFirst() }
@@ -98,8 +106,13 @@ final class Calls {
 }
 
 extension RequestFrame {
-    init(routing method: Method, id: UInt32, _ payload: Bytes, connection: UInt64) {
-        let timeout = Calls.timeoutMilliseconds
+    init(
+        routing method: Method,
+        id: UInt32,
+        _ payload: Bytes,
+        connection: UInt64,
+        timeout: UInt32 = Calls.timeoutMilliseconds
+    ) {
         self.init(method: method, requestID: id, timeoutMilliseconds: timeout, payload: payload, connection: connection)
         isRouted = true
     }

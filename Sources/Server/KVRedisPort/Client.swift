@@ -1,5 +1,6 @@
 internal import KVRedis
 internal import KVWire
+internal import Synchronization
 
 /// What all commands of one connection share: who the client is, what it has selected, and its unsent replies.
 final class Client {
@@ -15,6 +16,8 @@ final class Client {
     var name: [UInt8] = []
     /// The memory that the current command holds: copies of its arguments, and its partial results.
     @exclusivity(unchecked) var collectedBytes = 0
+    /// The memory of the subscriptions' patterns, and of the messages that they hold back.
+    @exclusivity(unchecked) var subscriptionBytes = 0
     /// Whether the connection runs no further commands, and closes once its replies are sent.
     @exclusivity(unchecked) private(set) var isClosing = false
 
@@ -32,9 +35,11 @@ final class Client {
 
     var reply: ReplyWriter { ReplyWriter(replies, resp3: resp3) }
 
+    func countCommands(_ count: Int) { port.statistics.commands.wrappingAdd(count, ordering: .relaxed) }
+
     func fail(_ error: ErrorReply) {
         reply.error(error.text)
-        if let limit = error.limit { port.onLimit(limit) }
+        if let limit = error.limit { port.host.noteExceeded(limit) }
         if error.isOutage { queue.refuseQueued() }
     }
 

@@ -6,17 +6,23 @@ internal import Synchronization
 /// What one node knows about the Redis ports of its cluster, and about the replicas of one shard.
 package struct RedisTopology: Sendable {
     let node: String
+    let view: UInt64
     let members: [String]
     let addresses: [String: NodeAddress]
+    let lost: Set<String>
 
     /// - Parameters:
     ///   - node: the name of this node.
+    ///   - view: the number of the shard's view, which grows with each change of its members.
     ///   - members: the names of the shard's nodes, the primary first.
     ///   - addresses: the Redis ports of the nodes that have one, by name.
-    package init(node: String, members: [String], addresses: [String: NodeAddress]) {
+    ///   - lost: the nodes that are silent, or have exited.
+    package init(node: String, view: UInt64, members: [String], addresses: [String: NodeAddress], lost: Set<String>) {
         self.node = node
+        self.view = view
         self.members = members
         self.addresses = addresses
+        self.lost = lost
     }
 }
 
@@ -122,13 +128,14 @@ final class Discovery: Sendable {
         switch (arguments[1], arguments.count) {
         case ("keyslot", 3): return .integer(HashSlot.of(key: arguments[2]))
         case ("slots", 2):
-            return [.array(range + servers.map { [.text($0.address.host), .integer($0.address.port), .text($0.id)] })]
+            let listed = servers.prefix(1) + servers.dropFirst().filter { !topology.lost.contains($0.name) }
+            return [.array(range + listed.map { [.text($0.address.host), .integer($0.address.port), .text($0.id)] })]
         case ("shards", 2):
-            let nodes = servers.enumerated().map { index, server -> Reply in
+            let nodes = (servers + formerServers(in: topology)).enumerated().map { index, server -> Reply in
                 [
                     "id": .text(server.id), "port": .integer(server.address.port), "ip": .text(server.address.host),
                     "endpoint": .text(server.address.host), "role": index == 0 ? "master" : "replica",
-                    "replication-offset": 1, "health": "online",
+                    "replication-offset": 1, "health": topology.lost.contains(server.name) ? "fail" : "online",
                 ]
             }
             return [["slots": .array(range), "nodes": .array(nodes)]]
@@ -137,25 +144,42 @@ final class Discovery: Sendable {
             let slots = RedisPartition.slotCount
             let fields = [
                 "state:ok", "slots_assigned:\(slots)", "slots_ok:\(slots)", "slots_pfail:0", "slots_fail:0",
-                "known_nodes:\(servers.count)", "size:1", "current_epoch:1", "my_epoch:1",
+                "known_nodes:\(servers.count + formerServers(in: topology).count)", "size:1",
+                "current_epoch:\(topology.view)", "my_epoch:\(topology.view)",
             ]
             return .verbatim(fields.map { "cluster_\($0)\r\n" }.joined())
         default: throw .unknownSubcommand(arguments)
         }
     }
 
-    /// Formats the reply to CLUSTER NODES. Clients look for a line with `myself`, so this node appears even if it has
-    /// no replica of database 0.
-    private func nodeLines(_ members: [Server], _ topology: RedisTopology) -> String {
-        var servers = members
-        if !servers.contains(where: { $0.name == topology.node }), let address = topology.addresses[topology.node] {
-            servers.append(Server(name: topology.node, address: address))
+    /// The dead nodes that are not, or no longer, members of the shard. Redis Cluster keeps listing a dead node, and
+    /// clients close their connections to it when they see that it has failed.
+    private func formerServers(in topology: RedisTopology) -> [Server] {
+        topology.lost.subtracting(topology.members).sorted().compactMap { name in
+            topology.addresses[name].map { Server(name: name, address: $0) }
         }
-        return servers.enumerated().map { index, server in
-            let myself = server.name == topology.node ? "myself," : ""
-            let (role, slots) = index == 0 ? ("master -", " 0-\(Self.lastSlot)") : ("slave \(members[0].id)", "")
-            let address = "\(server.address.host):\(server.address.port)"
-            return "\(server.id) \(address)@0 \(myself)\(role) 0 0 1 connected\(slots)\n"
-        }.joined()
+    }
+
+    /// Formats the reply to CLUSTER NODES. Clients look for a line with `myself`, so this node appears even if it has
+    /// no replica of database 0. A dead node that is no member appears as Redis Cluster shows a master after its
+    /// failover: failed, and without slots.
+    private func nodeLines(_ members: [Server], _ topology: RedisTopology) -> String {
+        func line(_ server: Server, role: String, master: String = "-", slots: String = "") -> String {
+            let isLost = topology.lost.contains(server.name)
+            let flags = (server.name == topology.node ? "myself," : "") + role + (isLost ? ",fail" : "")
+            let (address, link) = (
+                "\(server.address.host):\(server.address.port)", isLost ? "disconnected" : "connected"
+            )
+            return "\(server.id) \(address)@0 \(flags) \(master) 0 0 \(topology.view) \(link)\(slots)\n"
+        }
+        var replicas = Array(members.dropFirst())
+        if !members.contains(where: { $0.name == topology.node }), let address = topology.addresses[topology.node] {
+            replicas.append(Server(name: topology.node, address: address))
+        }
+        let lines =
+            [line(members[0], role: "master", slots: " 0-\(Self.lastSlot)")]
+            + replicas.map { line($0, role: "slave", master: members[0].id) }
+            + formerServers(in: topology).map { line($0, role: "master") }
+        return lines.joined()
     }
 }

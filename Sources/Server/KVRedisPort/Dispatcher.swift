@@ -31,6 +31,7 @@ final class Dispatcher {
         do throws(ErrorReply) {
             guard let info else { throw ErrorReply(CommandTable.unknownCommandError(arguments)) }
             try admit(info, arguments)
+            client.countCommands(1)
             if transaction.isOpen, ![.multi, .exec, .discard, .watch, .quit, .reset].contains(info.session) {
                 try transaction.enqueue(info, arguments)
             } else {
@@ -52,7 +53,9 @@ final class Dispatcher {
                 limit: .request
             )
         }
-        if isSubscriber, ![.subscribe, .unsubscribe, .ping, .quit, .reset].contains(info.session) {
+        if isSubscriber,
+            ![.subscribe, .unsubscribe, .psubscribe, .punsubscribe, .ping, .quit, .reset].contains(info.session)
+        {
             throw ErrorReply(
                 "ERR Can't execute '\(info.name)': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are "
                     + "allowed in this context"
@@ -60,7 +63,7 @@ final class Dispatcher {
         }
     }
 
-    private func execute(_ info: CommandInfo, _ arguments: Arguments) {
+    private func execute(_ info: CommandInfo, _ arguments: Arguments, isInTransaction: Bool = false) {
         let (connection, reply) = (ConnectionCommands(client), client.reply)
         do throws(ErrorReply) {
             switch info.session {
@@ -76,7 +79,7 @@ final class Dispatcher {
             case .reset: reset()
 
             case .command: try Introspection(client).command(arguments)
-            case .info: Introspection(client).info(arguments)
+            case .info: Info(arguments, of: client).reply(mayWait: !isInTransaction)
             case .role: Introspection(client).role()
             case .config: try Introspection(client).config(arguments)
             case .wait: try Introspection(client).wait(arguments)
@@ -87,7 +90,7 @@ final class Dispatcher {
             case .discard: try transaction.discard()
             case .watch: try transaction.watch(arguments)
             case .unwatch: transaction.unwatch()
-            case .exec: try transaction.commit(executingLocally: execute)
+            case .exec: try transaction.commit { self.execute($0, $1, isInTransaction: true) }
 
             case .scan: try Scans(Database(client)).scan(arguments)
             case .keys: try Scans(Database(client)).keys(matching: arguments[1])
@@ -95,9 +98,10 @@ final class Dispatcher {
             case .flushdb, .flushall: try Scans(Database(client)).flush(arguments, all: info.session == .flushall)
             case .script where arguments[1].spells("flush"): try Scans(Database(client)).flushScripts(arguments)
 
-            case .subscribe:
-                subscriptions.subscribe(to: arguments.dropFirst().map(Array.init)[...], try Database(client))
-            case .unsubscribe: subscriptions.unsubscribe(from: arguments.dropFirst().map(Array.init))
+            case .subscribe, .psubscribe:
+                try subscriptions.subscribe(arguments, toPatterns: info.session == .psubscribe)
+            case .unsubscribe, .punsubscribe:
+                subscriptions.unsubscribe(arguments, fromPatterns: info.session == .punsubscribe)
             case .blpop: try BlockingPop(info, arguments, in: Database(client)).attempt()
             case .script, .evalsha, nil: try Database(client).execute(Command(info, arguments))
             }

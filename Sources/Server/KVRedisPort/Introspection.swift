@@ -1,5 +1,6 @@
 internal import KVRedis
 internal import KVWire
+internal import Synchronization
 
 /// The commands by which clients learn what kind of server they have. Every node presents itself as a master.
 struct Introspection {
@@ -8,7 +9,7 @@ struct Introspection {
 
     private static let settings = [
         ("databases", "\(RedisPartition.databaseCount)"), ("maxmemory-policy", "noeviction"), ("timeout", "0"),
-        ("notify-keyspace-events", ""), ("save", ""), ("appendonly", "no"),
+        ("notify-keyspace-events", EventClasses.allLetters), ("save", ""), ("appendonly", "no"),
     ]
 
     private let client: Client
@@ -16,26 +17,6 @@ struct Introspection {
     init(_ client: Client) { self.client = client }
 
     private var replicaCount: Int { max(0, client.port.discovery.topology(of: client.database).members.count - 1) }
-
-    func info(_ arguments: Arguments) {
-        let sections = [
-            (
-                "Server",
-                ["redis_version:\(Self.redisVersion)", "server_name:shardkv", "redis_mode:standalone", "arch_bits:64"]
-            ),
-            ("Memory", ["maxmemory_policy:noeviction"]),
-            ("Persistence", ["loading:0"]),
-            ("Replication", ["role:master", "connected_slaves:0"]),
-            ("Cluster", ["cluster_enabled:0"]),
-            ("Keyspace", []),
-        ]
-        let wanted = Set(arguments.dropFirst().prefix(16).map { $0.word.lowercased() })
-        let wantsAll = wanted.isEmpty || !wanted.isDisjoint(with: ["all", "default", "everything"])
-        let texts = sections.filter { wantsAll || wanted.contains($0.0.lowercased()) }.map { name, fields in
-            (["# \(name)"] + fields).map { $0 + "\r\n" }.joined()
-        }
-        client.reply.verbatim(texts.joined(separator: "\r\n"))
-    }
 
     func role() { Reply.array(["master", 0, []]).write(to: client.reply) }
 
@@ -46,11 +27,17 @@ struct Introspection {
     }
 
     func config(_ arguments: Arguments) throws(ErrorReply) {
+        if arguments.count == 4, arguments[1].spells("set"), arguments[2].spells("notify-keyspace-events") {
+            let classes = try EventClasses(parsing: arguments[3])
+            client.port.requestedEvents.classes.withLock { $0 = classes }
+            return client.reply.ok()
+        }
         guard arguments[1].spells("get"), (3...18).contains(arguments.count) else {
             throw .unknownSubcommand(arguments)
         }
         let patterns = arguments.dropFirst(2).compactMap { Array($0.word.lowercased().utf8).withUnsafeBytes(Glob.init) }
-        let found = Self.settings.filter { name, _ in patterns.contains { Array(name.utf8).withUnsafeBytes($0.matches) }
+        let settings = Self.settings + [("maxmemory", "\(client.port.host.memory.limit)")]
+        let found = settings.filter { name, _ in patterns.contains { Array(name.utf8).withUnsafeBytes($0.matches) }
         }
         Reply.map(found.map { ($0, .text($1)) }).write(to: client.reply)
     }

@@ -89,6 +89,7 @@ final class Pipeline {
         case .success(let payload):
             let isValid = Kv__WriteResponse.withUnpacked(payload) { response in
                 client.replies.append(response.value.view)
+                client.countCommands(batch.count - Int(response.counter))
                 guard response.counter > 0 else { return client.queue.removeFirst(bytes: batch.bytes) }
                 removeCommands(batch.count - Int(response.counter)) { _ in }
             }

@@ -2,23 +2,32 @@ package import KVEventLoop
 package import KVRedis
 package import KVWire
 
+/// What the port needs to know of its node, apart from the answers to requests. Any thread may ask.
+package protocol RedisHost: Sendable {
+    /// The node's memory, in bytes. `limit` is 0 if there is none.
+    var memory: (used: Int, resident: Int, limit: Int) { get }
+
+    func shard(of key: [UInt8]) -> Int
+    /// The nodes of the shard that has a key.
+    func topology(of key: [UInt8]) -> RedisTopology
+    /// Called when the port itself refuses a command because of a limit that Redis lacks.
+    func noteExceeded(_ limit: ExceededLimit.Kind)
+}
+
 /// The port for the Redis protocol, RESP2 and RESP3. Any node accepts commands for any key, and forwards them if
 /// necessary.
 package struct RedisPort: Port {
     package let isHTTP2 = false
+    let host: any RedisHost
     let discovery: Discovery
     let layouts = DatabaseLayouts()
     let scripts = ScriptCache()
-    /// Called when the port itself refuses a command because of a limit that Redis lacks.
-    let onLimit: @Sendable (ExceededLimit.Kind) -> Void
+    let requestedEvents = RequestedEvents()
+    let statistics = PortStatistics()
 
-    /// - Parameter topology: returns the nodes of the shard that has a key. Any thread may call it.
-    package init(
-        onLimit: @escaping @Sendable (ExceededLimit.Kind) -> Void,
-        topology: @escaping @Sendable (_ key: [UInt8]) -> RedisTopology
-    ) {
-        self.onLimit = onLimit
-        discovery = Discovery(topology)
+    package init(host: any RedisHost) {
+        self.host = host
+        discovery = Discovery { host.topology(of: $0) }
     }
 
     package func makeSession(

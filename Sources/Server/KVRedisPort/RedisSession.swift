@@ -2,6 +2,7 @@ internal import KVCore
 internal import KVEventLoop
 internal import KVRedis
 internal import KVWire
+internal import Synchronization
 
 /// One connection of the Redis port, without I/O. It decides when the next command may run, and applies the limits.
 /// Data commands go to its `Pipeline`, and all others to its `Dispatcher`.
@@ -30,9 +31,14 @@ final class RedisSession: PortSession {
         self.configuration = configuration
         pipeline = Pipeline(client)
         dispatcher = Dispatcher(client)
+        client.port.statistics.connections.add(1, ordering: .relaxed)
+        client.port.statistics.clients.add(1, ordering: .relaxed)
     }
 
-    deinit { client.calls.removeAll() }
+    deinit {
+        client.calls.removeAll()
+        client.port.statistics.clients.subtract(1, ordering: .relaxed)
+    }
 
     private var isBusy: Bool { pipeline.isUnderWay || client.calls.isCommandUnderWay }
     private var canBeginCommand: Bool { client.queue.mayHaveCommand && !isBusy && !client.isClosing }
@@ -114,7 +120,7 @@ final class RedisSession: PortSession {
 
     var heldBytes: Int {
         client.queue.heldBytes + client.replies.chargedBytes + client.calls.heldBytes + client.collectedBytes
-            + pipeline.heldBytes + dispatcher.heldBytes
+            + client.subscriptionBytes + pipeline.heldBytes + dispatcher.heldBytes
     }
 
     func takeProgress() -> Bool { exchange(&hasMoved, with: false) }

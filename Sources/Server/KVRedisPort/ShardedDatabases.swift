@@ -1,14 +1,27 @@
 internal import KVCore
 internal import KVEventLoop
+internal import KVWire
 internal import Synchronization
 
 /// Which Redis databases this node knows to be sharded, that is, spread over many shards. A sharded database never
 /// becomes unsharded.
 final class DatabaseLayouts: Sendable {
     private let sharded = Atomic<UInt32>(0)
+    private let partitionsOfShards = Mutex<[Int: [RedisPartition]]>([:])
 
     func isSharded(_ database: Int) -> Bool { sharded.load(ordering: .relaxed) >> database & 1 == 1 }
     func markSharded(_ database: Int) { sharded.bitwiseOr(1 << database, ordering: .relaxed) }
+
+    /// One partition for each shard that can have keys of the database.
+    func partitionOfEachShard(of database: Int, _ host: any RedisHost) -> [RedisPartition] {
+        guard isSharded(database) else { return [RedisPartition(whole: database)] }
+        if let known = partitionsOfShards.withLock({ $0[database] }) { return known }
+        var shards: Set<Int> = []
+        let partitions = (0..<RedisPartition.slotCount).map { RedisPartition(sharded: database, slot: $0) }
+            .filter { shards.insert(host.shard(of: $0.tag)).inserted }
+        partitionsOfShards.withLock { $0[database] = partitions }
+        return partitions
+    }
 }
 
 /// A cache of the scripts that were recently stored in sharded databases, or read from them. It is emptied when it is

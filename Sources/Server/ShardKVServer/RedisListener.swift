@@ -1,7 +1,9 @@
 import KVEventLoop
 import KVNode
+import KVRedis
 import KVRedisPort
 import KVSharding
+import KVStorage
 
 /// Where a server offers the Redis protocol.
 package struct RedisListener: Sendable {
@@ -23,9 +25,7 @@ package struct RedisListener: Sendable {
 
     func configuration(for node: Node, _ security: ServerSecurity) -> ListenerConfiguration {
         var listener = security.bestListener(at: listen)
-        listener.translator = RedisPort(onLimit: node.redis.noteExceeded) { key in
-            RedisTopology(node: node.name, members: node.members(holding: key), addresses: node.redisAddresses)
-        }
+        listener.translator = RedisPort(host: NodeAsRedisHost(node: node))
         return listener
     }
 
@@ -33,5 +33,27 @@ package struct RedisListener: Sendable {
     func address(boundTo bound: BoundAddress, nodeHost: String) -> NodeAddress {
         let host = advertised?.host ?? (["0.0.0.0", "::"].contains(listen.host) ? nodeHost : listen.host)
         return NodeAddress(host: host, port: Int(advertised?.port ?? bound.port))
+    }
+}
+
+private struct NodeAsRedisHost: RedisHost {
+    let node: Node
+
+    var memory: (used: Int, resident: Int, limit: Int) {
+        (node.pool.allocatedBytes + node.budget.usedWorkingBytes, ProcessMemory.residentBytes, node.budget.totalBytes)
+    }
+
+    func shard(of key: [UInt8]) -> Int { key.withUnsafeBytes(node.cluster.routing.shard) }
+    func noteExceeded(_ limit: ExceededLimit.Kind) { node.redis.noteExceeded(limit) }
+
+    func topology(of key: [UInt8]) -> RedisTopology {
+        let (members, addresses) = (node.members(of: shard(of: key)), node.redisAddresses)
+        return RedisTopology(
+            node: node.name,
+            view: members.view,
+            members: members.names,
+            addresses: addresses,
+            lost: Set(node.lostNodes(among: Array(addresses.keys)))
+        )
     }
 }

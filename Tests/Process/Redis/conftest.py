@@ -24,3 +24,10 @@ def client(cluster: Cluster) -> Iterator[redis.Redis]:
         connected.flushdb()
         yield connected
     cluster.check_running()
+
+
+@pytest.fixture
+def own() -> Iterator[Cluster]:
+    """A small cluster for one test that stops nodes."""
+    with Cluster(redis=True, policy={"shards": 4}) as cluster:
+        yield cluster

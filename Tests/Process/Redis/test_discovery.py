@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import signal
-from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -22,12 +21,6 @@ def sentinel(cluster: Cluster, **options: object) -> redis.Sentinel:
 def primary_first(cluster: Cluster) -> list[str]:
     _, port = sentinel(cluster).discover_master("db0")
     return sorted(cluster.nodes, key=lambda name: cluster.nodes[name].redis_port != port)
-
-
-@pytest.fixture
-def own() -> Iterator[Cluster]:
-    with Cluster(redis=True, policy={"shards": 4}) as cluster:
-        yield cluster
 
 
 @pytest.mark.parametrize("protocol", [2, 3])

@@ -298,7 +298,7 @@ struct AccessTests {
         #expect(guarded.rules.audit.take(endsPeriod: false).first?.name == "shop")
 
         let prefixes = [
-            "{db0.17}:shop:": true, "{db0}!m6:shop:1": true, "{db0}!m4:shop:": false, "{db0.": false, "{db0}!s": false,
+            "{db0.17}:shop:": true, "{db0}!mshop:": false, "{db0.": false, "{db0}!s": false,
             "{db0}!layout": false, "{db1.17}:shop:": false,
         ]
         for (prefix, isAllowed) in prefixes {

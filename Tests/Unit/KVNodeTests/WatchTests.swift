@@ -1,4 +1,5 @@
 import KVCore
+import KVHistory
 import KVMembership
 import KVSharding
 import KVWire
@@ -306,5 +307,52 @@ extension Server {
         #expect(server.node.budget.journals.load(ordering: .relaxed) < 200_000)
         for watch in watches { #expect(try watch.drain() == ["\(key)=1"]) }
         #expect(Watch(key + key, at: server).pending.error?.code == .invalidArgument)
+    }
+}
+
+/// What the Redis port watches.
+@Suite struct FeedTests {
+    /// After 40 s the node has forgotten the journal, and scans its table.
+    @Test(arguments: [nil, Ablation.messageGaps], [20_000, 40_000])
+    func aWatcherNeverSkipsAMessage(disabled: Ablation?, lag: UInt64) throws {
+        let server = Server(shardCount: 1, ablations: Ablations(only: disabled))
+        server.set("other", "1")
+        var request = WatchRequest(key: Array("{db0}!mnews".utf8), isPrefix: true)
+        request.cursor = try #require(server.submit(request).response).cursor
+        _ = server.submit(RunRequest([["PUBLISH", "news", "missed"]]))
+        server.maintain(milliseconds: lag)
+        _ = server.submit(RunRequest([["PUBLISH", "news", "later"]]))
+        let response = try #require(server.submit(request).response)
+        #expect(response.beginAgain == (disabled == nil))
+        #expect(response.changes.map(\.value) == (disabled == nil ? [] : [Array("later".utf8)]))
+    }
+
+    @Test(arguments: [nil, Ablation.primaryRemovals])
+    func aReplicaAsksThePrimaryWhyAKeyIsGone(disabled: Ablation?) throws {
+        let replicas = Replicas(ablations: Ablations(only: disabled))
+        let watch = Watch("{db0}!e", at: replicas.n2)
+        replicas.settle()
+        try watch.next()
+        replicas.store(Array("{db0}:a".utf8), [49], ttl: 100)
+        replicas.pass(milliseconds: 100)
+        replicas.settle()
+        _ = replicas.n1.submit(RunRequest([["SET", "a", "2"]]))
+        replicas.settle()
+        #expect(try watch.drain() == (disabled == nil ? ["{db0}:a=expired"] : []))
+    }
+
+    @Test(arguments: [nil, Ablation.passTurn])
+    func anUnusedTurnPassesOn(disabled: Ablation?) throws {
+        let server = Server(shardCount: 1, ablations: Ablations(only: disabled))
+        server.set("other", "1")
+        let watches = (0..<7).map { _ in Watch("{db0}!bq", isPrefix: false, at: server) }
+        for watch in watches { try watch.next() }
+        _ = server.submit(RunRequest([["RPUSH", "q", "item"]]))
+        let woken = (0..<3).map { _ in
+            defer { server.now += 50 }
+            server.run()
+            return watches.count { !$0.pending.isWaiting }
+        }
+        #expect(woken == (disabled == nil ? [1, 3, 7] : [1, 1, 1]))
     }
 }

@@ -170,19 +170,23 @@ final class AccessControl: Authenticator {
         switch verdict(on: method, of: connection) {
         case .denied: throw denial(of: method, on: connection)
         case .limited:
-            let prefix: [UInt8] =
-                switch method {
-                case .scan: try ScanRequest(decoding: request.payload).prefix
-                case .watch: try WatchRequest(decoding: request.payload).key
-                default: []
-                }
-            guard prefix.withUnsafeBytes({ allows($0, to: .read, on: connection) }) else {
-                throw denial(of: method, on: connection)
-            }
+            guard try allowsKeys(of: request) else { throw denial(of: method, on: connection) }
         case .allowed:
             guard method.need == .permission(.administer) || method == .raiseVersions else { return }
             audit(.administrative, request, method.name)
         }
+    }
+
+    /// Whether a caller with the verdict `limited` may read what a Scan or a Watch asks for.
+    private func allowsKeys(of request: NodeRequest) throws(RPCError) -> Bool {
+        var prefix: [UInt8] = []
+        if request.method == .scan { prefix = try ScanRequest(decoding: request.payload).prefix }
+        if request.method == .watch {
+            let watch = try WatchRequest(decoding: request.payload)
+            if let feed = Feed(key: watch.key, isPrefix: watch.isPrefix) { return request.caller.mayFollow(feed) }
+            prefix = watch.key
+        }
+        return prefix.withUnsafeBytes { allows($0, to: .read, on: request.connection) }
     }
 
     @inline(__always)

@@ -1,4 +1,5 @@
 import KVCore
+import KVRedis
 import KVSecurity
 import KVWire
 import Synchronization
@@ -44,6 +45,17 @@ struct Caller: BitwiseCopyable, @unchecked Sendable {
 
     func mayUseSomeKey(in database: [UInt8], writing: Bool) -> Bool {
         hasPrefix(in: database, writing: writing) { _ in true }
+    }
+
+    /// Whether the caller may read some key or channel of a feed.
+    func mayFollow(_ feed: Feed) -> Bool {
+        feed.kind == .pushes
+            ? mayRead(feed.name, of: feed) : mayUseSomeKey(in: feed.aclPrefix + feed.name, writing: false)
+    }
+
+    /// Whether the caller may read a key or a channel of the feed's database.
+    func mayRead(_ name: [UInt8], of feed: Feed) -> Bool {
+        name.withUnsafeBytes { mayUse($0, in: feed.aclPrefix, writing: false) }
     }
 
     /// Whether one of the caller's prefixes can match keys of the database, and its part after `database` passes

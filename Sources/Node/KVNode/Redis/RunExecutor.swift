@@ -99,6 +99,8 @@ final class RunExecutor {
         do throws(RunFailure) {
             if hasChangedWatchedKey {
                 response.pointee.condition_failed = 1
+            } else if request.pointee.commands.len == 0 {
+                replyWithKeyCount(in: draft.store)
             } else {
                 response.pointee.counter = Int64(
                     try interpreter.run(
@@ -144,6 +146,18 @@ final class RunExecutor {
     func end() -> [UInt8]? {
         replies.clear()
         return keyspace.end()
+    }
+
+    /// Answers a Run without commands with two integers, for INFO: the database's keys in this shard, and those of them
+    /// that expire. A caller that may not read all of them gets no reply.
+    @inline(never)
+    private func replyWithKeyCount(in store: ShardStore) {
+        let database = location.partition.database
+        let aclPrefix = RecordSpace.key.prefix(in: RedisPartition(whole: database))
+        guard caller!.mayUse(.empty, in: aclPrefix, writing: false) else { return }
+        let (count, reply) = (store.keyCount(ofDatabase: database), ReplyWriter(replies, resp3: false))
+        reply.integer(count.keys)
+        reply.integer(count.expiring)
     }
 
     private var hasChangedWatchedKey: Bool {

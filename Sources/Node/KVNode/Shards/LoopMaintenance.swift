@@ -60,7 +60,7 @@ final class LoopMaintenance {
                 now: now.milliseconds,
                 tombstoneRetentionMilliseconds: isCrowded ? 0 : Sweeper.tombstoneRetentionMilliseconds,
                 removable: stream.removableTombstones,
-                maxExpiryLagMilliseconds: isCrowded ? 0 : lag,
+                maxExpiryLagMilliseconds: isCrowded || stream.settings.interests.wantsRemovals ? 0 : lag,
                 budget: budget
             ) { key in
                 guard mayExpire, bytes < Self.maxExpiredBytes else { return false }

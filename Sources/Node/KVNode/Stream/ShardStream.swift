@@ -1,6 +1,7 @@
 import KVCore
 import KVDiskLog
 import KVMembership
+import KVRedis
 import KVSharding
 import KVStorage
 import KVWire
@@ -564,6 +565,8 @@ extension ShardStream {
         let stripe = store.stripe(place.hash)
         stripe.lock()
         if !snapshots.isEmpty { saveForSnapshots(record.key, hash: place.hash, in: stripe, now: context.now) }
+        let removal =
+            settings.interests.wantsRemovals ? removal(by: record, hash: place.hash, in: stripe, now: context.now) : nil
         let outcome =
             record.renewed.isNone
             ? stripe.merge(
@@ -594,9 +597,21 @@ extension ShardStream {
         case .superseded: return true
         case .stored, .unchanged:
             settings.interests.note(record, version, hash: place.hash, shard: shard)
+            if let removal { settings.interests.note(removal, of: record.key, version, shard: shard) }
             if logs, case .stored = outcome { log?.append(record, version) }
             return true
         }
+    }
+
+    /// Whether a record that is about to be stored ends its key's value, and why. Only the primary knows, because the
+    /// other replicas' deadlines are a little late (F2).
+    @inline(never)
+    private func removal(by record: StreamEntry.Record, hash: UInt64, in stripe: Stripe, now: MonotonicTime)
+        -> Feed.Removal?
+    {
+        guard role.isPrimary, record.renewed.isNone, let old = stripe.find(record.key, hash: hash), old.kind == .live
+        else { return nil }
+        return old.isExpired(at: now) ? .expired : record.kind == .live ? nil : .deleted
     }
 
     /// Copies a key's value before it is overwritten, if results that are kept for retries refer to it (S5).

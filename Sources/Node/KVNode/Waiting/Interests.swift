@@ -1,4 +1,5 @@
 import KVCore
+import KVRedis
 import KVStorage
 import Synchronization
 
@@ -8,6 +9,8 @@ final class Interest: @unchecked Sendable {
     let isPrefix: Bool
     /// The shards that can contain matching keys.
     let shards: ClosedRange<Int>
+    /// The Redis messages or removals that the prefix stands for, if any.
+    let feed: Feed?
 
     // When the interest was last used. The lock of `Interests` guards this field and the following ones.
     fileprivate var usedAt = MonotonicTime.zero
@@ -22,6 +25,7 @@ final class Interest: @unchecked Sendable {
         self.key = key
         self.isPrefix = isPrefix
         self.shards = shards
+        feed = isPrefix ? Feed(key: key, isPrefix: true) : nil
         journals = isPrefix ? Array(repeating: nil, count: shards.count) : []
     }
 
@@ -30,6 +34,20 @@ final class Interest: @unchecked Sendable {
 
     func matches(_ other: UnsafeRawBufferPointer) -> Bool {
         (isPrefix || other.count == key.count) && other.begins(with: key)
+    }
+
+    /// Whether a record of the table belongs to the interest.
+    func covers(_ record: UnsafeRawBufferPointer) -> Bool {
+        feed?.spansSlots == true ? Feed.key(ofShardedMessage: record)?.starts(with: key) == true : matches(record)
+    }
+
+    /// Whether the interest's journals take a write. A message's tombstone is of no use to its subscribers.
+    fileprivate func accepts(_ entry: Journal.Entry) -> Bool {
+        switch feed?.kind {
+        case .messages: !entry.isTombstone
+        case .removals: entry.removal != nil
+        case .pushes, nil: entry.removal == nil
+        }
     }
 }
 
@@ -72,6 +90,9 @@ final class Interests: @unchecked Sendable {
     private let state = Mutex(State())
     /// Bit n is set if the filter has prefixes of n bytes, and `keysBit` if it has keys.
     private let lengths = Atomic<UInt64>(0)
+    /// The number of interests in feeds of removals, and in the messages of all slots. Their keys are no records' keys.
+    private let removalFeeds = Atomic(0)
+    private let spanningFeeds = Atomic(0)
     private let filter: UnsafeMutablePointer<Atomic<UInt64>>
 
     init(pool: MemoryPool, budget: MemoryBudget) {
@@ -90,10 +111,30 @@ final class Interests: @unchecked Sendable {
     @inline(__always)
     func note(_ record: StreamEntry.Record, _ version: Version, hash: UInt64, shard: @autoclosure () -> Int) {
         let lengths = lengths.load(ordering: .relaxed)
-        if lengths != 0, mayMatch(record.key, hash: hash, lengths) { notify(record, version, hash: hash, shard()) }
+        if lengths != 0 { note(record, version, hash: hash, shard(), lengths) }
+    }
+
+    /// Whether anybody waits for Redis keys to be deleted or to expire.
+    @inline(__always)
+    var wantsRemovals: Bool { removalFeeds.load(ordering: .relaxed) != 0 }
+
+    /// Notifies the feeds of removals of a value that has just ended. The caller holds the shard's lock.
+    @inline(never)
+    func note(_ removal: Feed.Removal, of key: UnsafeRawBufferPointer, _ version: Version, shard: Int) {
+        Feed.key(ofRemoved: key)?.withUnsafeBytes {
+            notify($0, of: .init(key: Array(key), version: version, isTombstone: true, removal: removal), shard)
+        }
     }
 
     @inline(never)
+    private func note(_ record: StreamEntry.Record, _ version: Version, hash: UInt64, _ shard: Int, _ lengths: UInt64) {
+        var entry: Journal.Entry { .init(key: Array(record.key), version: version, isTombstone: record.kind != .live) }
+        if mayMatch(record.key, hash: hash, lengths) { notify(record.key, hash: hash, of: entry, shard) }
+        guard spanningFeeds.load(ordering: .relaxed) != 0 else { return }
+        Feed.key(ofShardedMessage: record.key)?.withUnsafeBytes { notify($0, of: entry, shard) }
+    }
+
+    @inline(__always)
     private func mayMatch(_ key: UnsafeRawBufferPointer, hash: UInt64, _ lengths: UInt64) -> Bool {
         if lengths & Self.keysBit != 0, isInFilter(hash) { return true }
         var left = lengths & ~Self.keysBit
@@ -104,24 +145,27 @@ final class Interests: @unchecked Sendable {
         return false
     }
 
+    /// - Parameters:
+    ///   - key: what the interests must match. It differs from the entry's key for some feeds.
+    ///   - hash: the hash of `key`, or nil if only prefixes can match.
     @inline(never)
-    private func notify(_ record: StreamEntry.Record, _ version: Version, hash: UInt64, _ shard: Int) {
+    private func notify(_ key: UnsafeRawBufferPointer, hash: UInt64? = nil, of entry: Journal.Entry, _ shard: Int) {
         state.withLock { state in
-            for interest in state.interests[hash] ?? [] where !interest.isPrefix && interest.matches(record.key) {
-                ring(interest)
+            if let hash, let interests = state.interests[hash] {
+                for interest in interests where !interest.isPrefix && interest.matches(key) { ring(interest) }
             }
             let limit = state.journalBytes + Self.maxBytesOfWrite
-            for length in state.prefixLengths where length <= record.key.count {
-                for interest in state.interests[self.hash(record.key, length: length)] ?? [] {
-                    guard interest.isPrefix, interest.key.count == length, interest.matches(record.key),
-                        interest.shards.contains(shard)
+            for length in state.prefixLengths where length <= key.count {
+                for interest in state.interests[self.hash(key, length: length)] ?? [] {
+                    guard interest.isPrefix, interest.key.count == length, interest.matches(key),
+                        interest.shards.contains(shard), interest.accepts(entry)
                     else { continue }
                     let index = shard - interest.shards.lowerBound
                     let hasRoom = state.journalBytes < limit
                     state.journalBytes +=
                         (hasRoom
-                            ? interest.journals[index]?.append(record, version)
-                            : interest.journals[index]?.skip(version)) ?? 0
+                            ? interest.journals[index]?.append(entry)
+                            : interest.journals[index]?.skip(entry.version)) ?? 0
                     ring(interest)
                 }
             }
@@ -228,6 +272,11 @@ final class Interests: @unchecked Sendable {
     private func count(_ interest: Interest, by change: Int, in state: inout State) {
         state.interestBytes += change * interest.bytes
         budget.waiters.add(change * interest.bytes, ordering: .relaxed)
+        if interest.feed?.kind == .removals {
+            removalFeeds.add(change, ordering: .relaxed)
+        } else if interest.feed?.spansSlots == true {
+            spanningFeeds.add(change, ordering: .relaxed)
+        }
         if interest.isPrefix, Self.count(interest.key.count, by: change, in: &state.prefixCounts) {
             state.prefixLengths = state.prefixCounts.keys.sorted()
         }

@@ -26,6 +26,8 @@ class Waiter {
     var interruption: Interruption?
     /// The key or prefix whose next write wakes the waiter.
     var awaited: Interest?
+    /// Whether a write wakes the waiter only if it is the oldest of such waiters for its key (F3).
+    var takesTurns = false
     /// The bytes that the waiter has charged to the node's memory budget.
     var bytes = 0
     /// The connection and the caller of the waiter's last request, to which `bytes` is attributed.

@@ -53,6 +53,8 @@ final class WaitingRoom {
     private static let passBudget = 200_000
     /// The most idle watchers that are evicted at once.
     private static let maxEvictions = 1000
+    /// How long the successors in a `TurnQueue` give a waiter that has left to use its turn.
+    private static let turnMilliseconds: UInt64 = 50
 
     let loop: LoopContext
     let interests: Interests
@@ -74,6 +76,8 @@ final class WaitingRoom {
     /// The waiting requests, by connection and request id.
     private var requests: [UInt64: [UInt32: Waiter]] = [:]
     private var listeners: [ObjectIdentifier: [Int: Waiter]] = [:]
+    /// The listeners that take turns, by interest.
+    private var queues: [ObjectIdentifier: TurnQueue] = [:]
     /// For each shard, the waiters that need a version to be committed before they may answer (rule S4 of
     /// docs/replication.md).
     private var holders: [Int: [(waiter: Int, version: Version, generation: UInt64)]] = [:]
@@ -82,6 +86,7 @@ final class WaitingRoom {
     /// The earliest `dueAt` of any waiter, and the time of the last search for due waiters.
     private var nextDueAt = MonotonicTime.max
     private var searchedAt = MonotonicTime.zero
+    private var passBeganAt = MonotonicTime.zero
 
     init(_ loop: LoopContext) {
         self.loop = loop
@@ -173,13 +178,23 @@ final class WaitingRoom {
         if waiter.awaited === interest { return }
         stopListening(waiter)
         waiter.awaited = interest
-        listeners[ObjectIdentifier(interest), default: [:]][waiter.number] = waiter
+        let id = ObjectIdentifier(interest)
+        guard waiter.takesTurns else { return listeners[id, default: [:]][waiter.number] = waiter }
+        queues[id, default: TurnQueue()].insert(waiter)
     }
 
     private func stopListening(_ waiter: Waiter) {
         guard let interest = waiter.awaited.take().map(ObjectIdentifier.init) else { return }
+        if waiter.takesTurns { return leaveQueue(waiter, of: interest) }
         listeners[interest]?[waiter.number] = nil
         if listeners[interest]?.isEmpty == true { listeners[interest] = nil }
+    }
+
+    private func leaveQueue(_ waiter: Waiter, of interest: ObjectIdentifier) {
+        for next in queues[interest]?.remove(waiter) ?? [] where !loop.node.ablations.contains(.passTurn) {
+            schedule(next, at: min(next.dueAt, passBeganAt + Self.turnMilliseconds))
+        }
+        if queues[interest]?.isEmpty == true { queues[interest] = nil }
     }
 
     /// The latest time at which a request must stop waiting for its response to arrive before the caller's timeout. It
@@ -260,6 +275,7 @@ final class WaitingRoom {
     // MARK: The pass
 
     func run(now: MonotonicTime) {
+        passBeganAt = now
         for event in mailbox.take() { take(event, now: now) }
         if !waiters.isEmpty, now >= routesDueAt { refreshRoutes(now: now) }
         if now >= searchAt { findDueWaiters(now: now) }
@@ -294,6 +310,10 @@ final class WaitingRoom {
             let listeners = listeners.removeValue(forKey: ObjectIdentifier(interest)) ?? [:]
             for waiter in listeners.values { waiter.awaited = nil }
             notify(Array(listeners.values))
+            guard let first = queues[ObjectIdentifier(interest)]?.noteWrite() else { return }
+            // Listen again for the rest of the queue, in case the first leaves before it does so itself.
+            interests.listen(to: interest, mailbox, now: now)
+            first.notice()
         case .wake(let number): waiters[number]?.notice()
         case .relayed(let number, let request, let result):
             (waiters[number] as? Watcher)?.take(result, of: request, now: now)

@@ -23,9 +23,7 @@ package struct Publisher {
 
     /// Stores a message. The caller must have checked its size, and the permission for the channel.
     package mutating func publish(_ message: Bytes, on channel: Bytes, in keyspace: any Keyspace) {
-        let prefix =
-            RecordSpace.messagePrefix(ofChannel: channel)
-            + withUnsafeBytes(of: keyspace.version.bigEndian, [UInt8].init)
+        let prefix = Array(channel) + [Feed.terminator] + withUnsafeBytes(of: keyspace.version.bigEndian, [UInt8].init)
         var index = nextIndices[prefix] ?? 0
         var name: [UInt8]
         repeat {

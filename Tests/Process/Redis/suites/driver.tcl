@@ -62,7 +62,7 @@ proc redis::__dispatch__ {id method args} {
     set words [string toupper "$method [lrange $args 0 1]"]
     if {[regexp {^CONFIG SET (HASH|SET|LIST|ZSET)-} $words]} { return OK }
     if {[regexp {^CONFIG GET (HASH|SET|LIST|ZSET)-} $words]} { return [list [lindex $args 1] 128] }
-    if {[regexp {^CONFIG (SET|RESETSTAT)|^CLIENT (REPLY|UNBLOCK)|^SCRIPT (KILL|DEBUG)} $words name] || $name in $::driver::missing} {
+    if {[regexp {^CONFIG (SET(?! NOTIFY-)|RESETSTAT)|^CLIENT (REPLY|UNBLOCK)|^SCRIPT (KILL|DEBUG)} $words name] || $name in $::driver::missing} {
         if {$::cur_test eq "" || [string match "DEBUG LOG*" $words]} { return OK }
         set ::driver::needed $name
         error "the port lacks $name"
@@ -83,9 +83,5 @@ proc redis::redis_read_reply {id fd} {
     }
     read_reply $id $fd
 }
-
-# INFO does not count blocked clients.
-proc wait_for_blocked_client args { after 300 }
-proc wait_for_blocked_clients_count args { after 300 }
 
 execute_test_file unit/$driver::file

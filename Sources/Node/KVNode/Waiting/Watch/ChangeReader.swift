@@ -1,5 +1,6 @@
 import KVCore
 import KVMembership
+import KVRedis
 import KVStorage
 import KVWire
 
@@ -13,6 +14,8 @@ struct ShardChanges {
     var generation: UInt64 = 0
     /// Whether another read may find more changes without waiting.
     var hasMore = false
+    /// Whether a write was left out, because a later one has replaced it.
+    var hasOmitted = false
     /// When the value of a watched key expires.
     var expiresAt = MonotonicTime.max
     /// The estimated work of reading these changes, in nanoseconds.
@@ -79,15 +82,16 @@ struct ChangeReader {
                 if position.pass != nil, stream.keeps(.passTombstones) {
                     stream.housekeeping.notePass(after: known, now: now)
                 }
+                if interest.feed?.kind == .removals { return .read(removals(in: journal, found, stream)) }
                 if position.pass == nil, position.since >= journal.from, read(journal, &found, stream, store, now: now)
                 {
-                    return .read(found)
+                    return hasGap(found, for: interest) ? .lost : .read(found)
                 }
                 let through = position.pass?.through ?? stream.lastChange
                 found = ShardChanges(next: position)
                 found.generation = stream.generation
                 let isOld = through < stream.housekeeping.commits.older
-                let isBehind = journal.from > through || isOld || position.since.isNone
+                let isBehind = interest.feed == nil && (journal.from > through || isOld || position.since.isNone)
                 plan = PassPlan(
                     store: store,
                     through: through,
@@ -99,6 +103,11 @@ struct ChangeReader {
             }
             return reading ?? continuePass(plan!, interest, now: now)
         }
+    }
+
+    /// Whether a watcher of messages has missed one (F1).
+    private func hasGap(_ found: ShardChanges, for interest: Interest) -> Bool {
+        found.hasOmitted && interest.feed?.kind == .messages && !loop.node.ablations.contains(.messageGaps)
     }
 
     // MARK: One key
@@ -165,12 +174,27 @@ struct ChangeReader {
             if version == nil, entry.isTombstone {
                 found.add(WatchResponse.Change(key: entry.key, version: entry.version, deleted: true))
             }
+            if version != entry.version { found.hasOmitted = true }
             found.needed = max(found.needed, entry.version, version ?? .none)
             if found.bytes > loop.settings.maxResponseBytes { return false }
         }
         found.cost += 200 * lookups
         found.next.since = found.hasMore ? through : max(through, stream.readable)
         return true
+    }
+
+    /// Adds the removals that the journal still has, as far as they fit into a response (F2).
+    private func removals(in journal: Journal, _ start: ShardChanges, _ stream: borrowing ShardStream) -> ShardChanges {
+        var (found, through) = (start, start.next.since)
+        for entry in journal.entries(after: through) where entry.version <= stream.last {
+            found.hasMore = entry.version > through && found.bytes >= Self.changeBytes
+            if found.hasMore { break }
+            (through, found.needed) = (entry.version, entry.version)
+            guard let removal = entry.removal, found.bytes < loop.settings.maxResponseBytes / 2 else { continue }
+            found.add(WatchResponse.Change(key: entry.key, value: Array(removal.rawValue.utf8), version: through))
+        }
+        found.next = WatchPosition(since: found.hasMore ? through : max(through, stream.readable))
+        return found
     }
 
     // MARK: A prefix, by a pass over the table
@@ -198,15 +222,21 @@ struct ChangeReader {
         for maxBytes in [Self.changeBytes, 1] {
             found = plan.found
             cursor = plan.store.scan(from: start, since: since, maxBytes: maxBytes, budget: Self.passBudget) { record in
-                guard record.version > since, interest.matches(record.key) else { return false }
+                guard record.version > since, interest.covers(record.key) else { return false }
+                if interest.feed != nil, record.kind != .live {
+                    if Feed.version(ofMessage: record.key) > since.rawValue { found.hasOmitted = true }
+                    return false
+                }
                 found.needed = max(found.needed, record.version)
-                guard record.version <= plan.through || plan.isBehind, !since.isNone || record.hasValue(at: now)
-                else { return false }
+                guard record.version <= plan.through || plan.isBehind else { return false }
+                guard !since.isNone || interest.feed != nil || record.hasValue(at: now) else { return false }
                 found.add(WatchResponse.Change(record, now: now))
                 return true
             }
             if found.bytes <= loop.settings.maxResponseBytes { break }
         }
+        if hasGap(found, for: interest) { return .lost }
+        if interest.feed != nil { found.changes.sort(by: Feed.isPublishedEarlier) }
         // Check the horizon (the newest removed tombstone's version) after the scan, so that it also covers tombstones
         // removed during the scan. A watcher below it may have missed a deletion.
         if !since.isNone, since < plan.store.horizon, !loop.node.ablations.contains(.watchHorizon) { return .lost }

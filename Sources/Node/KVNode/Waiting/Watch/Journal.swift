@@ -1,4 +1,5 @@
 import KVCore
+import KVRedis
 
 /// The recently written keys of one shard that match a watched prefix, in version order. It lets a watcher find changes
 /// without scanning the shard. The values stay in the shard's table.
@@ -7,11 +8,15 @@ struct Journal {
         let key: [UInt8]
         let version: Version
         let isTombstone: Bool
+        /// Why the value has ended, in the journal of a feed of removals.
+        var removal: Feed.Removal?
 
         var bytes: Int { 64 + key.count }
     }
 
     private static let maxCount = 2048
+    /// The table does not know why a key is gone, so no scan can make up for a journal of removals that is too short.
+    private static let maxRemovals = 65_536
 
     /// Identifies the local replica whose writes the journal records. It changes when the shard is dropped and
     /// rejoined.
@@ -27,12 +32,12 @@ struct Journal {
     }
 
     /// Records a write, and returns the change in the journal's size in bytes.
-    mutating func append(_ record: StreamEntry.Record, _ version: Version) -> Int {
+    mutating func append(_ entry: Entry) -> Int {
         // Ignore out-of-order records, which occur when the node rejoins the shard and copies it.
-        guard version > from, version >= entries.last?.version ?? .none else { return 0 }
-        let entry = Entry(key: Array(record.key), version: version, isTombstone: record.kind != .live)
+        guard entry.version > from, entry.version >= entries.last?.version ?? .none else { return 0 }
         entries.append(entry)
         bytes += entry.bytes
+        if entry.removal != nil { return entry.bytes + (entries.count >= Self.maxRemovals ? halve() : 0) }
         guard entries.count >= Self.maxCount else { return entry.bytes }
         var seen: Set<[UInt8]> = []
         let change = keep(entries.reversed().filter { seen.insert($0.key).inserted }.reversed())

@@ -1,4 +1,5 @@
 import KVCore
+import KVRedis
 import KVSharding
 import KVWire
 
@@ -13,7 +14,10 @@ struct WatchService {
     /// Resumes the watcher that answered the caller's previous request, or creates one.
     func watch(_ frame: NodeRequest, now: MonotonicTime) throws(RPCError) {
         let request = try WatchRequest(decoding: frame.payload)
-        let shards = try loop.shards(of: request.key, isPrefix: request.isPrefix, for: .watch)
+        let feed = Feed(key: request.key, isPrefix: request.isPrefix)
+        let key = feed.flatMap { $0.kind == .pushes ? $0.listKey : nil } ?? request.key
+        var shards = try loop.shards(of: key, isPrefix: request.isPrefix, for: .watch)
+        if request.isPrefix, feed?.spansSlots == true { shards = 1...loop.table.shardCount }
         guard !request.isPrefix || request.key.count <= Interests.maxPrefixBytes else {
             let limit = Interests.maxPrefixBytes
             throw RPCError(
@@ -35,8 +39,8 @@ struct WatchService {
             node.budget.noteRefusal()
             throw Refusal.tooManyWaiters.error(method: .watch, node: node)
         }
-        let interest = room.interests.interest(in: request.key, isPrefix: request.isPrefix, shards: shards, now: now)
-        (watcher ?? Watcher(cursor, of: interest, check: check, for: frame.caller, in: room, now: now))
+        let interest = room.interests.interest(in: key, isPrefix: request.isPrefix, shards: shards, now: now)
+        (watcher ?? Watcher(cursor, of: interest, feed: feed, check: check, for: frame.caller, in: room, now: now))
             .begin(request, frame, of: interest, now: now)
     }
 

@@ -1,5 +1,6 @@
 import KVCore
 import KVMembership
+import KVRedis
 import KVWire
 
 /// Collects the changes of a watch from all its shards, and answers its requests (rules W1 to W4 of
@@ -71,6 +72,8 @@ final class Watcher: Waiter {
     private let isRelayed: Bool
     private let check: UInt32
     private let beganAt: MonotonicTime
+    /// What the Redis port waits for, or nil in an ordinary watch (F1 to F3).
+    private let feed: Feed?
     private var interest: Interest
     private var parts: [Part]
     private var batches: [Batch] = []
@@ -91,6 +94,7 @@ final class Watcher: Waiter {
     init(
         _ cursor: WatchCursor,
         of interest: Interest,
+        feed: Feed?,
         check: UInt32,
         for caller: Caller,
         in room: WaitingRoom,
@@ -99,10 +103,12 @@ final class Watcher: Waiter {
         (id, isRelayed, beganAt) = (cursor.id, cursor.isRelayed, now)
         self.check = check
         self.caller = caller
+        self.feed = feed
         self.interest = interest
         parts = cursor.shards.map { Part(shard: $0.number, position: $0.position) }
         nextPart = Int(room.random.next() % UInt64(parts.count))
         super.init(in: room)
+        takesTurns = feed?.kind == .pushes
         room.book(1024 + interest.key.count + parts.count * (MemoryLayout<Part>.stride + 16), for: self)
     }
 
@@ -111,13 +117,18 @@ final class Watcher: Waiter {
     /// Whether the starting version is known for every shard.
     private var hasBegun: Bool { !parts.contains { $0.position.isFromNow } }
 
-    /// Whether the initial listing of existing values is unfinished.
-    private var isCopying: Bool { parts.contains(where: \.position.isCopying) }
+    /// The key of the watch's requests.
+    private var key: [UInt8] { feed?.key ?? interest.key }
+
+    /// Whether the initial listing of existing values is unfinished. For messages, every scan of a table counts (F1).
+    private var isCopying: Bool {
+        parts.contains { feed?.kind == .messages ? $0.position.pass != nil : feed == nil && $0.position.isCopying }
+    }
 
     // MARK: Requests
 
     /// Whether the request continues from the cursor of this watcher's last answer.
-    func expects(_ request: WatchRequest) -> Bool { request.cursor == issued && request.key == interest.key }
+    func expects(_ request: WatchRequest) -> Bool { request.cursor == issued && request.key == key }
 
     func begin(_ request: WatchRequest, _ frame: NodeRequest, of interest: Interest, now: MonotonicTime) {
         self.interest = interest
@@ -274,7 +285,8 @@ final class Watcher: Waiter {
         {
             return .node(member)
         }
-        if route.leased != nil { return .here }
+        let needsPrimary = feed?.kind == .removals && !node.ablations.contains(.primaryRemovals)
+        if route.leased != nil, route.isPrimary || !needsPrimary { return .here }
         guard !isRelayed, route.view > 0, let primary = route.members.first, primary != node.name else {
             return .nowhere
         }
@@ -308,7 +320,7 @@ final class Watcher: Waiter {
 
     private func take(_ found: ShardChanges, for index: Int, now: MonotonicTime) {
         let shard = parts[index].shard
-        var batch = Batch(changes: found.changes, positions: [(index, found.next)], bytes: found.bytes)
+        var batch = Batch(changes: wanted(found.changes), positions: [(index, found.next)], bytes: found.bytes)
         batch.hasMore = found.hasMore
         let commit = room.loop.withStream(shard) { $0.generation == found.generation ? $0.readable : .none }
         if found.needed > commit, !node.ablations.contains(.holdWatch) {
@@ -322,6 +334,15 @@ final class Watcher: Waiter {
         let get = GetRequest(key: interest.key, metadataOnly: true, view: View.Number.unknown)
         node.environment.forward(get, for: caller, to: primary, timeoutMilliseconds: UInt32(node.times.silence)) { _ in
         }
+    }
+
+    /// Of a feed's changes, those that the caller needs and may read. BLPOP needs no value, as it pops the item itself.
+    private func wanted(_ changes: [WatchResponse.Change]) -> [WatchResponse.Change] {
+        guard let feed else { return changes }
+        if feed.kind == .pushes {
+            return changes.filter { !$0.deleted }.map { .init(key: $0.key, version: $0.version) }
+        }
+        return caller.isUnlimited ? changes : changes.filter { caller.mayRead(feed.subject(of: $0.key), of: feed) }
     }
 
     private func add(_ batch: Batch) {
@@ -394,7 +415,7 @@ final class Watcher: Waiter {
             let wait =
                 isProbe ? 1 : now < beganAt + node.times.heartbeat ? node.times.heartbeat : Self.longestRelayedWait
             let request = WatchRequest(
-                key: interest.key,
+                key: key,
                 isPrefix: interest.isPrefix,
                 cursor: cursor(of: indices, isRelayed: true),
                 waitMilliseconds: Int(wait)

@@ -1,0 +1,112 @@
+internal import KVCore
+internal import KVEventLoop
+internal import KVRedis
+internal import KVWire
+
+/// Polls one feed for a subscription, and writes its messages to the client. It closes the connection rather than skip
+/// a published message.
+final class FeedReader {
+    /// How long the feed may be unavailable. The client then does better to try another node.
+    private static let maxOutageMilliseconds: UInt64 = 10_000
+    /// The limit of `unordered`. It is Redis' default for a subscriber's output.
+    private static let maxUnorderedBytes = 32 << 20
+    private static let gap = ErrorReply("ERR this subscriber has fallen behind, and may have missed messages")
+
+    private let client: Client
+    private let topic: Topic
+    private let feed: Feed
+    /// Whether the database was sharded when the subscription began.
+    private let isSharded: Bool
+    private var watch: WatchRequest
+    private var call: UInt32?
+    private var failingSince: MonotonicTime?
+    /// The messages, by key, that the node has found so far in a scan of its table. They wait for the end of the scan,
+    /// which may still find earlier ones.
+    private var unordered: [[UInt8]: WatchResponse.Change] = [:]
+    private var unorderedBytes = 0 { didSet { client.subscriptionBytes += unorderedBytes - oldValue } }
+
+    /// Starts a watch. The reader will get all that happens after `completion` has been called.
+    static func open(
+        _ source: Topic.Source,
+        for topic: Topic,
+        of client: Client,
+        _ completion: @escaping (Result<FeedReader, RPCError>) -> Void
+    ) {
+        let (database, layouts) = (source.database, client.port.layouts)
+        func begin() {
+            let reader = FeedReader(source, for: topic, of: client)
+            client.calls.send(reader.watch) { result in
+                reader.watch.cursor = (try? result.get().cursor) ?? []
+                completion(result.map { _ in reader })
+            }
+        }
+        if layouts.isSharded(database) { return begin() }
+        client.calls.send(RunRequest(database: database, readOnly: true)) { result in
+            if case .failure(let error) = result {
+                guard error.reason == .shardedDatabase else { return completion(.failure(error)) }
+                layouts.markSharded(database)
+            }
+            begin()
+        }
+    }
+
+    private init(_ source: Topic.Source, for topic: Topic, of client: Client) {
+        self.client = client
+        self.topic = topic
+        isSharded = client.port.layouts.isSharded(source.database)
+        if isSharded, source.kind == .messages, !topic.name.isPattern {
+            let partition = RedisPartition(sharded: source.database, slot: topic.name.text.hashSlot)
+            feed = Feed(.messages, in: partition, name: source.prefix)
+        } else {
+            feed = Feed(source.kind, database: source.database, isSharded: isSharded, name: source.prefix)
+        }
+        watch = feed.request
+    }
+
+    func cancel() {
+        call.take().map(client.calls.cancel)
+        unorderedBytes = 0
+    }
+
+    func poll(isDelayed: Bool = false) {
+        call = client.calls.send(watch, for: .subscription, isDelayed: isDelayed) { [self] result in
+            switch result {
+            case .success(let answer): deliver(answer)
+            case .failure(let error):
+                let (reply, now) = (ErrorReply(error, mayHaveWritten: false), SteadyClock().now)
+                let since = failingSince ?? now
+                failingSince = since
+                reply.isOutage && now < since + Self.maxOutageMilliseconds ? poll(isDelayed: true) : end(reply)
+            }
+        }
+    }
+
+    private func deliver(_ answer: WatchResponse) {
+        if answer.beginAgain { return end(Self.gap) }
+        (watch.cursor, failingSince) = (answer.cursor, nil)
+        var changes = answer.changes
+        if !answer.isExistingComplete || !unordered.isEmpty {
+            for change in exchange(&changes, with: []) where unordered.updateValue(change, forKey: change.key) == nil {
+                unorderedBytes += 128 + change.key.count + change.value.count
+            }
+            guard unorderedBytes <= Self.maxUnorderedBytes else { return end(Self.gap) }
+        }
+        if answer.isExistingComplete, !unordered.isEmpty {
+            changes = exchange(&unordered, with: [:]).values.sorted(by: Feed.isPublishedEarlier)
+            unorderedBytes = 0
+        }
+        for change in changes { topic.push(change, of: feed, to: client.reply) }
+        answer.changes.isEmpty && !isSharded ? checkLayout() : poll()
+    }
+
+    /// Ends the subscription if the database has become sharded, and polls again otherwise. Sharding changes the keys
+    /// of new records, so the old feed would stay silent forever.
+    private func checkLayout() {
+        call = client.calls.send(RunRequest(database: feed.database, readOnly: true), for: .subscription) { [self] in
+            if case .failure(let error) = $0, error.reason == .shardedDatabase { end(Self.gap) } else { poll() }
+        }
+    }
+
+    /// Closes the connection. A RESP3 client gets no error, because it could mistake that for the reply to a command.
+    private func end(_ error: ErrorReply) { client.close(with: client.resp3 ? nil : error) }
+}

@@ -1,0 +1,63 @@
+"""INFO tells the truth, and only what the token may know."""
+
+from __future__ import annotations
+
+import pytest
+import redis
+from harness import Cluster, eventually
+from servers import connect
+from wire import Wire
+
+
+def counts(client: redis.Redis, database: int) -> tuple[int, int] | None:
+    line = client.info("keyspace").get(f"db{database}")
+    return line and (line["keys"], line["expires"])
+
+
+@pytest.mark.parametrize("database", [3, 10])
+def test_keys_are_counted_at_every_node(cluster: Cluster, database: int) -> None:
+    if database == 10:
+        cluster.run("redis", "shard", database)
+    client = connect(cluster, db=database)
+    client.flushdb()
+    assert counts(client, database) is None
+    for number in range(30):
+        client.set(f"key{number}", 1, ex=1000 if number < 10 else None)
+    # Messages, scripts and the pages of a large collection are no keys.
+    client.publish("channel", "m")
+    client.script_load("return 1")
+    client.sadd("set", *range(5000))
+    client.persist("key0")
+    client.set("key1", 2)
+    client.expire("key10", 1000)
+    client.set("key11", "x" * 1000, ex=1000)
+    client.delete("key2", "key12")
+    assert [counts(connect(cluster, node), database) for node in cluster.nodes] == [(29, 9)] * 3
+    client.pexpire("key3", 1)
+    eventually("the expired key is not counted", lambda: counts(client, database) == (28, 8))
+
+
+def test_a_token_sees_only_whole_databases(cluster: Cluster, client: redis.Redis) -> None:
+    assert cluster.credentials
+    client.set("cart:1", 1)
+    connect(cluster, db=4).set("a", 1)
+    for name, prefix, visible in (("part", "{db0}:cart:", []), ("whole", "{db4}:", ["db4"])):
+        token = cluster.credentials.add_token(name, "read", prefix)
+        with Wire(cluster) as wire:
+            eventually("the token is known", lambda: wire.ask(f"AUTH {token}") == ["+OK"])  # noqa: B023
+        assert list(connect(cluster, password=token).info("keyspace")) == visible
+
+
+def test_clients_commands_memory_and_replicas(cluster: Cluster, client: redis.Redis) -> None:
+    before = client.info()
+    with Wire(cluster) as wire:
+        wire.ask(*["GET a"] * 100)
+        client.mset({f"large{number}": "x" * 100_000 for number in range(40)})
+        during = client.info()
+    assert during["total_connections_received"] == before["total_connections_received"] + 1
+    assert during["total_commands_processed"] == before["total_commands_processed"] + 103
+    assert during["used_memory_rss"] > 0 and during["used_memory"] > 4_000_000
+    eventually("the client has left", lambda: client.info()["connected_clients"] < during["connected_clients"])
+    others = {cluster.nodes[name].redis_port for name in ("n2", "n3")}
+    assert (during["connected_slaves"], {during[f"slave{index}"]["port"] for index in (0, 1)}) == (2, others)
+    assert client.pipeline().info("server").info().get("a").execute()[1]["role"] == "master"
