@@ -64,7 +64,7 @@ extension ShardKVClient: KeyValueStore {
         } catch { throw ShardKVError(error) }
     }
 
-    func write(
+    package func write(
         _ request: some MutationRequest,
         _ timeout: Duration?
     ) async throws(ShardKVError) -> MutationResponse {

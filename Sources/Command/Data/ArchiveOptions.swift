@@ -54,7 +54,8 @@ struct ArchiveOptions: ParsableArguments {
                 throw CommandFailure("\(directory) holds a series of backups: name one, such as \(directory)/\(newest)")
             }
         }
-        let archive = try RecordArchive(directories, selecting: selection)
+        var archive = try RecordArchive(directories, selecting: selection)
+        archive.allowsDamage = allowDamage
         let survey = try archive.read()
         if let fault = survey.faults.first, !allowDamage {
             throw CommandFailure("\(fault); add --allow-damage to use what is left")

@@ -119,8 +119,6 @@ private struct JSONExport: ExportWriter {
 
 /// Writes commands in the Redis protocol that replace each key. They need Redis 6.2 or later, or Valkey.
 private struct RedisExport: ExportWriter {
-    private static let itemsPerCommand = 1000
-
     private let nativeDatabase: Int
     /// The names so far in `nativeDatabase`. It is nil unless both native keys and Redis keys go there.
     private var names: Set<KeyDigest>?
@@ -134,12 +132,8 @@ private struct RedisExport: ExportWriter {
     mutating func write(_ key: UserKey, _ value: UserValue, _ expiry: Expiry?, to output: OutputBuffer)
         throws(CommandFailure)
     {
-        // A command has the same encoding as a reply that is an array of bulk strings.
-        let writer = ReplyWriter(output, resp3: false)
         func command(_ name: String, _ arguments: [[UInt8]]) {
-            writer.array(1 + arguments.count)
-            writer.bulk(name)
-            for argument in arguments { writer.bulk(argument) }
+            RedisKey.encode([Array(name.utf8)] + arguments, to: output)
         }
         let database = key.database ?? nativeDatabase
         if database == nativeDatabase { try requireUnique(key.name) }
@@ -150,26 +144,8 @@ private struct RedisExport: ExportWriter {
             command("SET", [key.name, Array(bytes)] + (time.map { [Array("PXAT".utf8), $0] } ?? []))
         case .collection(let collection):
             command("DEL", [key.name])
-            for first in stride(from: 0, to: collection.items.count, by: Self.itemsPerCommand) {
-                let (name, arguments) = Self.insertion(
-                    of: collection.items[first...].prefix(Self.itemsPerCommand),
-                    collection.type
-                )
-                command(name, [key.name] + arguments)
-            }
+            RedisKey.insertions(of: collection, at: key.name) { RedisKey.encode($0, to: output) }
             if let time { command("PEXPIREAT", [key.name, time]) }
-        }
-    }
-
-    /// The command that adds items to a collection, with its arguments after the key.
-    private static func insertion(of items: ArraySlice<StoredCollection.Item>, _ type: ValueType) -> (String, [[UInt8]])
-    {
-        switch type {
-        case .hash: ("HSET", items.flatMap { [Array($0.name), Array($0.value)] })
-        case .set: ("SADD", items.map { Array($0.name) })
-        case .list: ("RPUSH", items.map { Array($0.name) })
-        case .zset: ("ZADD", items.flatMap { [Array($0.score.redisText.utf8), Array($0.name)] })
-        case .string: preconditionFailure("a string is not a collection")
         }
     }
 

@@ -1,6 +1,7 @@
 import Dispatch
 import KVCore
 import KVDiskLog
+import KVRedis
 
 extension RecordArchive {
     struct Batch: Sendable {
@@ -9,8 +10,8 @@ extension RecordArchive {
         var fraction = 0.0
     }
 
-    /// Yields the newest value of each selected key, including expired values. A background thread reads one batch
-    /// ahead.
+    /// Yields the newest value of each selected key, including expired values. Large Redis collections come last,
+    /// each as one record. A background thread reads one batch ahead.
     struct Batches {
         fileprivate var iterator: AsyncStream<Result<Batch, CommandFailure>>.Iterator
         fileprivate let demand: DispatchSemaphore
@@ -50,15 +51,25 @@ extension RecordArchive {
                 continuation.yield(.success(exchange(&batch, with: Batch())))
                 bytes = 0
             }
+            func add(_ record: Record) {
+                batch.records.append(record)
+                bytes += record.bytes
+                if bytes >= Self.batchBytes { handOver() }
+            }
             do throws(CommandFailure) {
-                try forEachNewest(survey, indexLimit) { record, fraction in
-                    let record = Record(key: Array(record.key), value: Array(record.value), deadline: record.deadline)
-                    batch.records.append(record)
+                let trees = ArchivedTrees()
+                try forEachNewest(survey, indexLimit) { found, fraction in
                     batch.fraction = fraction
-                    bytes += record.bytes
-                    if bytes >= Self.batchBytes { handOver() }
+                    let record = Record(key: Array(found.key), value: Array(found.value), deadline: found.deadline)
+                    if !trees.keep(record) { add(record) }
                 }
+                let damaged = trees.join(add)
                 if !batch.records.isEmpty { handOver() }
+                for key in damaged {
+                    let fault = "the collection \(Quoting.excerpt(key)) lacks pages, and was left out"
+                    guard allowsDamage else { throw CommandFailure("\(fault); add --allow-damage to accept that") }
+                    StandardStream.note("warning: \(fault)")
+                }
             } catch { continuation.yield(.failure(error)) }
             continuation.finish()
         }
@@ -76,8 +87,10 @@ extension RecordArchive {
         let partCount = survey.hasDistinctKeys ? 1 : recordCount / indexLimit + 1
         var readCount = 0
         for part in 0..<partCount {
-            let isInPart = { (key: UnsafeRawBufferPointer) in
-                RoutingHash.fingerprint(key) % UInt64(partCount) == part && selection.includes(record: key)
+            let isInPart = { (key: UnsafeRawBufferPointer) -> Bool in
+                guard RoutingHash.fingerprint(key) % UInt64(partCount) == part else { return false }
+                guard let page = TreeRecordKey(key) else { return selection.includes(record: key) }
+                return survey.selectedTrees.contains(TreeName(of: page))
             }
             let newest = survey.hasDistinctKeys ? nil : try finalStates(survey, where: isInPart)
             for index in survey.directories.indices {

@@ -10,6 +10,8 @@ struct RecordArchive: Sendable {
         var value: [UInt8]
         /// The expiry time in milliseconds since 1970, or 0 if the value never expires.
         var deadline: UInt64
+        /// Whether the value is a large Redis collection, joined from its pages into the form of a small one.
+        var isJoined = false
 
         /// The record's approximate size on the wire and in memory.
         var bytes: Int { key.count + value.count + 128 }
@@ -30,6 +32,8 @@ struct RecordArchive: Sendable {
         var backups: [(path: String, label: BackupLabel)] = []
         /// The Redis databases that have or had a selected key. Nil stands for the native keys.
         var selectedDatabases: Set<Int?> = []
+        /// The large Redis collections that belong or belonged to a selected key.
+        var selectedTrees: Set<TreeName> = []
 
         /// The number of records, including tombstones, TTL renewals and overwritten versions.
         var recordCount: Int { directories.reduce(0) { $0 + $1.recordCount } }
@@ -52,6 +56,8 @@ struct RecordArchive: Sendable {
     static let distinctKeysNote = "distinct keys"
 
     let selection: KeySelection
+    /// Whether to leave out a large collection that lacks pages. Otherwise it is an error, after all other keys.
+    var allowsDamage = false
     private let disks: [(path: String, disk: FileDisk)]
 
     /// Opens the directories, including the subdirectories in which a node has set aside older copies of shards.
@@ -86,6 +92,9 @@ struct RecordArchive: Sendable {
                     directory.recordCount += 1
                     if selection.includes(record: record.key), case .key(let key) = RecordRole(ofRecord: record.key) {
                         survey.selectedDatabases.insert(key.database)
+                        if key.database != nil, let tree = TreeName(ofHead: record.value, at: record.key) {
+                            survey.selectedTrees.insert(tree)
+                        }
                     }
                 case .renewal: directory.recordCount += 1
                 case .shard(let shard, .isErased): directory.erasures[shard] = directory.recordCount

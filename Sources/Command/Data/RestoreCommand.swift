@@ -214,7 +214,9 @@ struct RestoreCommand: AsyncParsableCommand {
         let began = ContinuousClock.now
         let fate = try await transfer.persist { factor throws(CommandFailure) -> Fate in
             var options = options
-            options.timeout = options.writeTimeout(valueBytes: record.value.count) * factor
+            options.timeout =
+                options.writeTimeout(valueBytes: min(record.value.count, record.isJoined ? 4 << 20 : .max)) * factor
+            if record.isJoined, !isDryRun { return try await write(collection: record, time, client, options) }
             do throws(ShardKVError) {
                 let access = KeyValueAccess(client, options)
                 // Read the time only now, because it has passed while earlier records were restored.
@@ -234,6 +236,28 @@ struct RestoreCommand: AsyncParsableCommand {
     private func predict(_ record: RecordArchive.Record, _ access: KeyValueAccess) async throws(ShardKVError) -> Fate {
         guard try await access.ttl(of: record.key) != nil else { return .written }
         return ifAbsent ? .leftOut : .overwrites
+    }
+
+    private func write(
+        collection record: RecordArchive.Record,
+        _ time: ClusterTime,
+        _ client: ShardKVClient,
+        _ options: ClientOptions
+    ) async throws(CommandFailure) -> Fate {
+        guard !record.hasExpired(at: time.milliseconds), let key = RedisKey(record: record.key) else { return .leftOut }
+        do throws(ShardKVError) {
+            if ifAbsent, try await predict(record, KeyValueAccess(client, options)) == .leftOut { return .leftOut }
+        } catch { throw CommandFailure(error) }
+        let restore = CollectionRestore(
+            key: key,
+            value: record.value,
+            client: client,
+            timeout: options.writeTimeout(valueBytes: 0)
+        )
+        let isWritten = try await restore.run(ifAbsent: ifAbsent) {
+            record.deadline == 0 ? nil : record.deadline - min(record.deadline, time.milliseconds)
+        }
+        return isWritten ? .written : .leftOut
     }
 
     /// Writes a record that has not expired, with its remaining TTL.

@@ -23,14 +23,20 @@ enum RecordRole {
     case script(database: Int)
     /// A published message.
     case message
+    /// The root or a page of a large collection, which its key's record refers to.
+    case tree
 
     init(ofRecord key: some Collection<UInt8>) {
-        if let partition = Self.partition(ofRecord: key) {
+        if let partition = RedisPartition(ofRecord: key) {
             let database = partition.database
             let starts = { (space: RecordSpace) in key.starts(with: space.prefix(in: partition)) }
             if starts(.key) {
                 let name = key.dropFirst(RecordSpace.key.prefix(in: partition).count)
                 self = .key(UserKey(database: database, name: Array(name)))
+                return
+            }
+            if starts(.tree), Array(key).withUnsafeBytes(TreeRecordKey.init) != nil {
+                self = .tree
                 return
             }
             let others: [(space: RecordSpace, role: RecordRole)] = [
@@ -42,15 +48,6 @@ enum RecordRole {
             }
         }
         self = .key(UserKey(name: Array(key)))
-    }
-
-    /// The partition that a hash tag such as `{db3}` or `{db3.1207}` at the start of the key would name.
-    private static func partition(ofRecord key: some Collection<UInt8>) -> RedisPartition? {
-        guard key.starts(with: "{db".utf8) else { return nil }
-        let tag = key.dropFirst(3).prefix(8).prefix { $0 != UInt8(ascii: "}") }
-        let numbers = tag.split(separator: UInt8(ascii: ".")).compactMap { Int(String(decoding: $0, as: UTF8.self)) }
-        guard let database = numbers.first else { return nil }
-        return RedisPartition(database: database, number: numbers.count > 1 ? numbers[1] + 1 : 0)
     }
 }
 
@@ -93,7 +90,7 @@ struct KeySelection: Sendable {
             }
         case .script(let database):
             return prefixes.contains(UserKey(database: database, name: []).qualifiedName)
-        case .message:
+        case .message, .tree:
             return false
         }
     }

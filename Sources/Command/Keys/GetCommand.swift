@@ -55,20 +55,27 @@ struct GetCommand: AsyncParsableCommand {
 
     func run() async throws {
         let key = RawArgument.bytes(of: key)
-        let value = try await options.withAccess(staleAllowed: stale) { access in
-            guard json.isOn || showTtl || showVersion || touch != nil else { return try await access.get(key) }
-            let entry = try await entry(of: key, access)
-            if let entry, showVersion { StandardStream.note("version \(entry.version)") }
-            if let entry, showTtl { StandardStream.note("ttl \(TTLArgument(entry.ttl))") }
-            let isFound = entry != nil
-            try json.print(
-                KeyDocument(key: key, value: entry?.value, version: entry?.version, ttl: entry?.ttl, found: isFound)
-            )
-            return entry?.value
+        let output = try await options.withAccess(staleAllowed: stale) { access -> [UInt8]? in
+            guard let value = try await value(of: key, access) else { return nil }
+            if raw || json.isOn { return value }
+            return try await CollectionText.lines(key: key, value: value, access.client, timeout: options.readTimeout)
+                ?? value
         }
-        guard let value else { throw CommandFailure.notFound }
-        if json.isOn { return }
-        try StandardStream.output.writeValue(raw ? value : CollectionText.lines(key: key, value: value) ?? value)
+        guard let output else { throw CommandFailure.notFound }
+        if !json.isOn { try StandardStream.output.writeValue(output) }
+    }
+
+    /// Reads the value, and prints what the options ask for beside it.
+    private func value(of key: [UInt8], _ access: KeyValueAccess) async throws -> [UInt8]? {
+        guard json.isOn || showTtl || showVersion || touch != nil else { return try await access.get(key) }
+        let entry = try await entry(of: key, access)
+        if let entry, showVersion { StandardStream.note("version \(entry.version)") }
+        if let entry, showTtl { StandardStream.note("ttl \(TTLArgument(entry.ttl))") }
+        let isFound = entry != nil
+        try json.print(
+            KeyDocument(key: key, value: entry?.value, version: entry?.version, ttl: entry?.ttl, found: isFound)
+        )
+        return entry?.value
     }
 
     private func entry(of key: [UInt8], _ access: KeyValueAccess) async throws(ShardKVError) -> Entry? {

@@ -6,6 +6,7 @@ package struct ExceededLimit: Error, Equatable {
     /// The raw values are the labels of a metric.
     package enum Kind: String, CaseIterable, Sendable {
         case collection, value, key, pattern, request, reply, work
+        case damagedCollection = "damaged_collection"
         case blockingKeys = "blocking_keys"
         case scanInScript = "scan_in_script"
         case scriptTime = "script_time"
@@ -19,6 +20,10 @@ package struct ExceededLimit: Error, Equatable {
 
     package init(_ kind: Kind, _ bound: Int = 0) { (self.kind, self.bound) = (kind, UInt32(clamping: bound)) }
 
+    /// A page of a large collection is missing or malformed. A command may notice that after its first change, so this
+    /// error must fail as much as a limit does.
+    static var damagedTree: ExceededLimit { ExceededLimit(.damagedCollection) }
+
     /// The text of the error reply, without its code.
     package var message: String {
         let (cause, remedy) = causeAndRemedy
@@ -27,8 +32,9 @@ package struct ExceededLimit: Error, Equatable {
 
     private var causeAndRemedy: (String, String) {
         switch kind {
-        case .collection:
-            ("a collection is limited to \(bound) bytes", "split it, or raise --redis-max-collection-bytes")
+        case .collection: ("a collection is limited to \(bound) items", "split it")
+        case .damagedCollection:
+            ("the key holds a damaged collection", "a native client has changed it; delete the key")
         case .value: ("string exceeds maximum allowed size (\(bound) bytes)", "split it, or raise --max-value-bytes")
         case .key: ("the key is longer than the cluster's limit", "shorten it")
         case .pattern: ("the pattern is longer than \(bound) bytes", "shorten it")

@@ -14,8 +14,7 @@ package final class Interpreter {
     private static var maxCommands: Int { 128 }
     private static var usualReplyBytes: Int { 1 << 20 }
 
-    /// The size beyond which a hash, set, list or sorted set may not grow, in bytes.
-    @exclusivity(unchecked) package var maxCollectionBytes: Int
+    @exclusivity(unchecked) package var shape: TreeShape
 
     /// Called for a command that exceeds a limit and fails alone, because its Run is not atomic.
     package var onLimit: (ExceededLimit.Kind) -> Void = { _ in }
@@ -25,16 +24,21 @@ package final class Interpreter {
     let clocks: RunClocks
     @exclusivity(unchecked) var publisher = Publisher()
     private let parser = CommandParser()
+    /// Nil until the Run or the script uses a large collection.
+    @exclusivity(unchecked) private var pages: PageCache?
 
-    package init(scripts: (any ScriptRunner)?, maxCollectionBytes: Int, clocks: RunClocks = .stopped) {
+    package init(scripts: (any ScriptRunner)?, shape: TreeShape = .standard, clocks: RunClocks = .stopped) {
         self.scripts = scripts
         self.clocks = clocks
         budget = WorkBudget(clocks: clocks)
-        self.maxCollectionBytes = maxCollectionBytes
+        self.shape = shape
     }
 
     /// Executes the commands of a Run, and writes one reply for each. A Run that is not atomic ends early if it grows
     /// large or has taken long, so that other callers get their turns.
+    ///
+    /// In such a Run a limit fails only its command, unless the Run has changed pages, or earlier replies have taken
+    /// the room. Then the whole Run fails, and the Redis port sends its commands one by one.
     /// - Returns: the number of commands at the end that did not run.
     package func run(
         _ commands: Bytes,
@@ -45,6 +49,7 @@ package final class Interpreter {
     ) throws(RunFailure) -> Int {
         budget.reset()
         publisher.reset()
+        defer { discardPages() }
         let start = reply.output.count
         let replyLimit = start + min(maxReplyBytes, .max - start)
         let usualLimit = start + min(maxReplyBytes / 4, Self.usualReplyBytes)
@@ -52,16 +57,18 @@ package final class Interpreter {
         while !rest.isEmpty {
             if !atomic, executed > 0,
                 executed == Self.maxCommands || reply.output.count >= usualLimit || budget.isLow || keyspace.isFull
-                    || haveScriptsTakenLong
+                    || haveScriptsTakenLong || pages?.isFull == true
             {
-                return try count(rest)
+                break
             }
             let arguments = try takeCommand(from: &rest)
             let info = CommandTable.find(name: arguments[0])
             do throws(RunFailure) {
                 try execute(info, arguments, in: keyspace, reply: reply, replyLimit: replyLimit)
             } catch {
-                guard !atomic, case .limit(let limit) = error else { throw error }
+                guard !atomic, case .limit(let limit) = error, pages?.hasChanges != true,
+                    limit.kind != .reply || executed == 0
+                else { throw error }
                 onLimit(limit.kind)
                 reply.error("ERR \(limit.message)")
             }
@@ -71,7 +78,32 @@ package final class Interpreter {
             }
             if reply.output.count > replyLimit { throw .limit(ExceededLimit(.reply)) }
         }
-        return 0
+        if pages != nil {
+            do { try flushPages(to: keyspace) } catch { throw .limit(error) }
+        }
+        return rest.isEmpty ? 0 : try count(rest)
+    }
+
+    /// Writes the pages of large collections that the commands have changed. Call it at the end of a script.
+    package func flushPages(to keyspace: any Keyspace) throws(ExceededLimit) {
+        try pages?.flush { name, value in
+            guard let value else { return keyspace.delete(name, in: .tree) }
+            keyspace.set(name, in: .tree, to: value, expiresAt: 0)
+        }
+        discardPages()
+    }
+
+    /// Forgets all pages, with their changes. Call it after a script that has failed.
+    package func discardPages() { if pages != nil { pages = nil } }
+
+    func pages(in keyspace: any Keyspace) -> PageCache {
+        let cache =
+            pages
+            ?? PageCache(shape: shape, maxValueBytes: keyspace.maxValueBytes, budget: budget) {
+                keyspace.find($0, in: .tree)?.value
+            }
+        pages = cache
+        return cache
     }
 
     /// Executes one command of a script, and writes its reply. If this throws, the whole script must fail.

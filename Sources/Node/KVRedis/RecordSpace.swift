@@ -14,6 +14,8 @@ package enum RecordSpace: UInt8, Sendable {
     case message
     /// One record with an empty name, whose value is a `DatabaseLayout`. An ordinary database does not have it.
     case layout
+    /// The root and the pages of a large collection, named by its `TreeID`.
+    case tree
 
     package var separator: StaticString {
         switch self {
@@ -21,6 +23,7 @@ package enum RecordSpace: UInt8, Sendable {
         case .script: "!s"
         case .message: "!m"
         case .layout: "!layout"
+        case .tree: "!t"
         }
     }
 
@@ -42,6 +45,20 @@ package enum RecordSpace: UInt8, Sendable {
             if rest.isEmpty { return database }
         }
         return rest.starts(with: "}:".utf8) ? database + rest.dropFirst(2) : nil
+    }
+}
+
+extension RedisPartition {
+    /// The partition whose hash tag, such as `{db3}` or `{db3.1207}`, begins a record's key.
+    package init?(ofRecord key: some Collection<UInt8>) {
+        guard key.starts(with: "{db".utf8) else { return nil }
+        let tag = key.dropFirst(3).prefix(8).prefix { $0 != UInt8(ascii: "}") }
+        let numbers = tag.split(separator: UInt8(ascii: ".")).compactMap { Int(String(decoding: $0, as: UTF8.self)) }
+        guard let database = numbers.first,
+            let partition = RedisPartition(database: database, number: numbers.count > 1 ? numbers[1] + 1 : 0),
+            key.starts(with: partition.tag)
+        else { return nil }
+        self = partition
     }
 }
 

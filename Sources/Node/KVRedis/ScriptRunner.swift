@@ -7,7 +7,7 @@ package struct ScriptCall {
     package var arguments: Arguments
     /// Whether the script may only read, as with EVAL_RO and EVALSHA_RO.
     package var isReadOnly: Bool
-    package var maxCollectionBytes: Int
+    package var shape: TreeShape
     /// The time that TIME reports throughout the script, in microseconds since 1970.
     package var startMicroseconds: Int
 
@@ -17,7 +17,7 @@ package struct ScriptCall {
         keys: Arguments,
         arguments: Arguments,
         isReadOnly: Bool,
-        maxCollectionBytes: Int,
+        shape: TreeShape,
         startMicroseconds: Int
     ) {
         self.sha = sha
@@ -25,7 +25,7 @@ package struct ScriptCall {
         self.keys = keys
         self.arguments = arguments
         self.isReadOnly = isReadOnly
-        self.maxCollectionBytes = maxCollectionBytes
+        self.shape = shape
         self.startMicroseconds = startMicroseconds
     }
 }

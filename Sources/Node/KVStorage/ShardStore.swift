@@ -12,6 +12,7 @@ public final class ShardStore: Sendable {
     @usableFromInline let horizonWord = Atomic<UInt64>(0)
     /// Whether the store's owner has given it up, and is about to release its records.
     package let isRetired = Atomic(false)
+    package let bookmarks = Mutex(Bookmarks())
     let sweepPosition = Mutex(SweepPosition())
     let releasePosition = Mutex(ScanCursor.start)
 

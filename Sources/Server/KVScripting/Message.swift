@@ -7,8 +7,8 @@ enum MessageKind: Int {
     /// Asks the worker to compile a script. Field: the source.
     case compile
     /// Asks the worker to run a script. Fields: the SHA-1, flags for RESP3 and read-only, the script's start time,
-    /// the keyspace's time and version, the size limits of values and collections, KEYS, ARGV, and the fields of
-    /// `record` for some of the keys.
+    /// the keyspace's time and version, the size limit of values, the sizes of `TreeShape`, KEYS, ARGV, and the fields
+    /// of `record` for some of the keys.
     case run
     /// The server's answer to `needSource`. Field: the script's source.
     case source
@@ -17,6 +17,8 @@ enum MessageKind: Int {
     case record
     /// The server's refusal of `needRecord`. Field: the reason, a `KeyObstacle`.
     case obstacle
+    /// The server's answer to `needTreeRecord`. Fields: whether it exists, and if so its value, expiry and version.
+    case treeRecord
 
     /// The worker's first message. Fields: its private memory in bytes, and why it could not enter its sandbox, which
     /// is empty on success.
@@ -24,6 +26,8 @@ enum MessageKind: Int {
     case needSource
     /// Asks the server for a record. Fields: the key, and whether the script wants to write it.
     case needRecord
+    /// Asks the server for the root or a page of a large collection. Field: the record's name.
+    case needTreeRecord
     /// The worker's result. Fields: the reply in RESP, and then any number of `Change`s.
     case result
     /// Replaces `result` if a command of the script has exceeded a limit. Fields: the limit's kind and its value.
@@ -43,10 +47,10 @@ enum ExchangeFailure: Error {
 
 /// One write of a script.
 struct Change {
-    enum Kind: Int { case set, expire, delete, publish }
+    enum Kind: Int { case set, expire, delete, publish, setTreeRecord, deleteTreeRecord }
 
     var kind: Kind
-    /// A key or a channel.
+    /// A key, a channel, or a name in `RecordSpace.tree`.
     var key: Bytes
     var value = Bytes.empty
     var expiresAt: Int64 = 0

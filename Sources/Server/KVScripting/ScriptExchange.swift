@@ -37,6 +37,10 @@ struct ScriptExchange {
             let (key, writing) = try (CopiedBytes(message.bytes()), message.flag())
             defer { extendLifetime(key) }
             try answer(key.bytes, writing: writing)
+        case .needTreeRecord:
+            let name = try CopiedBytes(message.bytes())
+            defer { extendLifetime(name) }
+            try answer(treeRecord: name.bytes)
         case .result:
             let result = try message.bytes()
             try check(reply: result)
@@ -67,7 +71,8 @@ struct ScriptExchange {
         request.add(Int(keyspace.now))
         request.add(Int(truncatingIfNeeded: keyspace.version))
         request.add(keyspace.maxValueBytes)
-        request.add(call.maxCollectionBytes)
+        request.add(call.shape.smallBytes)
+        request.add(call.shape.pageBytes)
         request.add(call.keys)
         request.add(call.arguments)
         for key in call.keys where obstacle(to: key, writing: !call.isReadOnly) == nil {
@@ -89,6 +94,21 @@ struct ScriptExchange {
         answer.add(key)
         answer.add(writing)
         answer.add(record)
+    }
+
+    /// The records of a large collection look absent unless the script may read the key that their root names.
+    private func answer(treeRecord name: Bytes) throws(ExchangeFailure) {
+        guard let id = TreeID(recordName: name) else { throw .violation }
+        let isAllowed = root(of: id).map { ownerIsAllowed(inRoot: $0, writing: false) } ?? false
+        let record = isAllowed ? keyspace.find(name, in: .tree) : nil
+        try requireRoom(for: record?.value.count ?? 0)
+        channel.begin(.treeRecord).add(record)
+    }
+
+    private func root(of id: TreeID) -> Bytes? { id.rootName.withUnsafeBytes { keyspace.find($0, in: .tree)?.value } }
+
+    private func ownerIsAllowed(inRoot root: Bytes, writing: Bool) -> Bool {
+        TreeRoot(decoding: root)?.owner.withUnsafeBytes { obstacle(to: $0, writing: writing) == nil } ?? false
     }
 
     /// Refuses a large field before it is copied.
@@ -113,13 +133,27 @@ struct ScriptExchange {
 
     private func check(changes: consuming MessageReader) throws(ExchangeFailure) {
         var count = 0
+        // The large collections that the script changes, and whether it writes their roots.
+        var trees: [TreeID: Bool] = [:]
         while !changes.isAtEnd {
             let change = try changes.change()
             count += 1
             guard count <= Self.maxChanges, change.value.count <= keyspace.maxValueBytes else { throw .tooLarge }
+            if change.kind == .setTreeRecord || change.kind == .deleteTreeRecord {
+                guard let id = TreeID(recordName: change.key) else { throw .violation }
+                let isRoot = change.key.elementsEqual(id.rootName)
+                guard !isRoot || change.kind == .setTreeRecord && ownerIsAllowed(inRoot: change.value, writing: true)
+                else { throw .violation }
+                trees[id] = isRoot || trees[id] == true
+                continue
+            }
             guard obstacle(to: change.key, writing: true) == nil,
                 change.expiresAt == 0 || change.expiresAt > keyspace.now
             else { throw .violation }
+        }
+        for (id, writesRoot) in trees {
+            let isAllowed = root(of: id).map { ownerIsAllowed(inRoot: $0, writing: true) }
+            guard isAllowed ?? (writesRoot && id.version == keyspace.version) else { throw .violation }
         }
     }
 
@@ -127,6 +161,8 @@ struct ScriptExchange {
         switch change.kind {
         case .set: keyspace.set(change.key, in: .key, to: change.value, expiresAt: change.expiresAt)
         case .publish: publisher.publish(change.value, on: change.key, in: keyspace)
+        case .setTreeRecord: keyspace.set(change.key, in: .tree, to: change.value, expiresAt: 0)
+        case .deleteTreeRecord: keyspace.delete(change.key, in: .tree)
         case _ where keyspace.find(change.key, in: .key) == nil: break
         case .expire: keyspace.expire(change.key, in: .key, at: change.expiresAt)
         case .delete: keyspace.delete(change.key, in: .key)

@@ -31,8 +31,8 @@ package final class NodeServer: Sendable {
         package var zone: String?
         package var grpcListen: ListenAddress?
         package var redis: RedisListener?
-        /// The size beyond which a Redis hash, set, list or sorted set may not grow.
-        package var maxCollectionBytes = 64 << 10
+        /// For tests: whether Redis collections of a few items are already trees of pages.
+        package var hasTinyPages = false
         /// The secret from `--cluster-secret-file`, or nil if the registry stores the secret.
         package var fileSecret: String?
         /// The event loops' thread count and limits. `Startup` adds the listeners, from the shard map and `security`,

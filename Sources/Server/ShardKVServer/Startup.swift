@@ -312,7 +312,7 @@ struct Startup {
             wallMicroseconds: { Int(SteadyClock.wallMicroseconds) + 1000 * correction() },
             cpuNanoseconds: { Int(SteadyClock.workNanoseconds) }
         )
-        node.redis.configure(maxCollectionBytes: configuration.maxCollectionBytes, clocks: clocks) {
+        node.redis.configure(shape: configuration.hasTinyPages ? .tiny : .standard, clocks: clocks) {
             ScriptWorkers(scripts)
         }
         return scripts

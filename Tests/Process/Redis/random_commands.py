@@ -101,7 +101,9 @@ EXPIRY_SPACING = 10_000
 
 
 class Generator:
-    def __init__(self, seed: int) -> None:
+    def __init__(self, seed: int, more_names: int = 0) -> None:
+        """With `more_names`, collections grow larger."""
+        self._names = NAMES + [f"a{number}" for number in range(more_names)]
         self._random = random.Random(seed)
         self._expiries: list[int] = []
 
@@ -157,13 +159,13 @@ class Generator:
             case "string" | "hash" | "set" | "list" | "zset" | "key":
                 return choice(KEYS)
             case "name" | "integer" | "float":
-                return choice({"name": NAMES, "integer": INTEGERS, "float": FLOATS}[kind])
+                return choice({"name": self._names, "integer": INTEGERS, "float": FLOATS}[kind])
             case "value":
                 return choice(choice([VALUES, INTEGERS, FLOATS]))
             case "score":
                 return choice(["", "", "("]) + choice([*FLOATS, *["-inf", "+inf"] * 4])
             case "bound":
-                return choice(["-", "+", choice("[[((x") + choice(NAMES), "[" + choice(NAMES)])
+                return choice(["-", "+", choice("[[((x") + choice(self._names), "[" + choice(self._names)])
             case "pattern":
                 return "".join(self._random.choices([*"ab1s**??[]^-\\", "[a-c]", "[^a]"], k=self._random.randrange(5)))
             case "ex" | "px" | "exat" | "pxat":

@@ -20,3 +20,8 @@ def client_options(cluster: Cluster) -> dict[str, Any]:
 
 def connect(cluster: Cluster, node: str = "n1", **options: Any) -> redis.Redis:
     return redis.Redis(cluster.nodes[node].host, cluster.nodes[node].redis_port, **client_options(cluster) | options)
+
+
+def tree_records(cluster: Cluster) -> list[str]:
+    """The keys of the roots and pages of the large collections in database 0."""
+    return [key.strip("'\"") for key in cluster.run("keys", "{db0}!t").split()]

@@ -27,6 +27,9 @@ def fill(client: redis.Redis) -> None:
     client.rpush("list", *(number % 700 for number in range(2500)))
     client.sadd("set", "a", "")
     client.zadd("zset", {"a": 0.1, "b": float("-inf"), "c": 1e300})
+    # These are large, and so is the list.
+    client.hset("cart:large", mapping={str(number): "v" * 20 for number in range(600)})
+    client.zadd("large", {str(number): number / 3 for number in range(1000)})
     for key in ("cart:hash", "list", "zset"):
         client.expire(key, 2 * HOUR)
 
@@ -68,7 +71,7 @@ def test_valkey_gets_equal_values_types_and_ttls(cluster: Cluster, backup: Path,
             export_into_redis(backup, port, "--native-database", 15)
         for database in (ORDINARY, SHARDED):
             with connect(cluster, db=database) as ours, redis.Redis(port=port, db=database) as theirs:
-                assert len(contents(theirs)) == 7
+                assert len(contents(theirs)) == 9
                 assert contents(theirs) == contents(ours)
         with redis.Redis(port=port, db=15) as native:
             assert contents(native)[b"cart:plain"] == (b"string", b"native", 3)
@@ -91,6 +94,8 @@ def test_json_lines_have_any_bytes(cluster: Cluster, backup: Path) -> None:
         ("a", 0.1),
         ("c", 1e300),
     ]
+    assert lines.pop("large")["items"][999] == {"value": "999", "score": "333"}
+    assert len(lines.pop("cart:large")["items"]) == 600
     assert lines == {
         "cart:plain": {"type": "string", "value": "text"},
         None: {"type": "string", "key_base64": "Y2FydDr/DQo=", "value_base64": "/1JEUwEA"},

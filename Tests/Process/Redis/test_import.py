@@ -15,7 +15,7 @@ def write(old: redis.Redis, prefix: str) -> None:
     old.hset(f"{prefix}:hash", mapping={f"field{number}": number for number in range(100)})
     old.rpush(f"{prefix}:list", "a", "b")
     old.sadd(f"{prefix}:set", "a", "b")
-    old.zadd(f"{prefix}:zset", {"a": 1.5, "b": -2})
+    old.zadd(f"{prefix}:zset", {"a": 1.5, "b": -2} | {f"member{number}": number for number in range(5000)})
     old.eval("redis.call('incr', KEYS[1]); redis.call('del', KEYS[2])", 2, f"{prefix}:1", f"{prefix}:2")
 
 

@@ -2,6 +2,7 @@
 
 SHARDKV_RANDOM_COMMANDS is their number for both protocols together, and SHARDKV_SEED chooses them. With
 SHARDKV_ONE_NODE=1, they go to one node without a disk instead of the shared cluster, which is several times faster.
+As many again go to such a node with tiny pages, where nearly every collection is a tree of several levels.
 """
 
 from __future__ import annotations
@@ -15,8 +16,9 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 import pytest
-from harness import Cluster, real_redis
+from harness import Cluster, eventually, real_redis
 from random_commands import Command, Generator
+from servers import tree_records
 from wire import Wire, encode
 
 COUNT = int(os.environ.get("SHARDKV_RANDOM_COMMANDS", "20000"))
@@ -95,6 +97,29 @@ def change_since_redis_7_0(command: Command, ours: Reply, theirs: Reply) -> str 
     return None
 
 
+def difference_of_large_collections(command: Command, ours: Reply, theirs: Reply) -> str | None:
+    """Redis, too, keeps the order of a hash, and scans a collection in one page, only while that is small."""
+
+    def pairs(reply: Reply) -> list[tuple[Reply, Reply]]:
+        return sorted(zip(reply.content[::2], reply.content[1::2], strict=True))
+
+    name = command[0].upper()
+    if ours.kind != theirs.kind or not isinstance(ours.content, list) or not isinstance(theirs.content, list):
+        return None
+    if name in ("HKEYS", "HVALS", "HGETALL"):
+        arrange = pairs if name == "HGETALL" else lambda reply: sorted(reply.content)
+        return "order of a hash" if arrange(ours) == arrange(theirs) else None
+    if name not in ("HSCAN", "ZSCAN"):
+        return None
+    found, whole = pairs(ours.content[1]), dict(pairs(theirs.content[1]))
+    is_same = have_equal_scores if name == "ZSCAN" else Reply.__eq__
+    is_part = len(dict(found)) == len(found) and all(
+        key in whole and is_same(value, whole[key]) for key, value in found
+    )
+    is_only_page = ours.content[0].content == "0" and command[2].lstrip("0") == ""
+    return "page of a scan" if is_part and (len(found) == len(whole) or not is_only_page) else None
+
+
 def executed(commands: list[Command], ours: list[Reply], theirs: list[Reply]) -> list[tuple[Command, Reply, Reply]]:
     """Pairs commands with their replies, also those within the reply to EXEC."""
     results, queued = [], []
@@ -110,10 +135,14 @@ def executed(commands: list[Command], ours: list[Reply], theirs: list[Reply]) ->
     return results
 
 
+def one_node(**options: object) -> Cluster:
+    return Cluster(1, redis=True, disks=False, etcd_members=0, policy={"shards": 1, "replicas": 1}, options=options)
+
+
 @pytest.fixture(scope="module")
 def target(request: pytest.FixtureRequest) -> Iterator[Cluster]:
     if os.environ.get("SHARDKV_ONE_NODE"):
-        with Cluster(1, redis=True, disks=False, etcd_members=0, policy={"shards": 1, "replicas": 1}) as alone:
+        with one_node() as alone:
             yield alone
     else:
         yield request.getfixturevalue("cluster")
@@ -121,7 +150,18 @@ def target(request: pytest.FixtureRequest) -> Iterator[Cluster]:
 
 @pytest.mark.parametrize("protocol", [2, 3])
 def test_replies_equal_those_of_redis(target: Cluster, tmp_path: Path, protocol: int) -> None:
-    generator = Generator(2 * SEED + protocol)
+    compare(target, tmp_path, protocol, has_tiny_pages=False)
+
+
+def test_trees_of_tiny_pages_reply_alike_and_leave_no_page(tmp_path: Path) -> None:
+    with one_node(redis_tiny_pages=True) as alone:
+        for protocol in (2, 3):
+            compare(alone, tmp_path, protocol, has_tiny_pages=True)
+        eventually("no page is left", lambda: not tree_records(alone), pause=0.3)
+
+
+def compare(target: Cluster, tmp_path: Path, protocol: int, has_tiny_pages: bool) -> None:
+    generator = Generator(2 * SEED + protocol, more_names=60 * has_tiny_pages)
     tally: Counter[str] = Counter()
     # Only a hash in Redis' compact encoding keeps its order, and comes in one page.
     with (
@@ -141,9 +181,12 @@ def test_replies_equal_those_of_redis(target: Cluster, tmp_path: Path, protocol:
                 if are_equal(command[0].upper(), ours, theirs, elapsed):
                     continue
                 change = change_since_redis_7_0(command, ours, theirs) if is_newer else None
+                if has_tiny_pages and not change:
+                    change = difference_of_large_collections(command, ours, theirs)
                 if not change:
                     history = [f"{c} -> {r}" for c, r, _ in results[:index] if len(command) == 1 or command[1] in c]
                     pytest.fail("\n".join([*history[-20:], f"{command}: ours {ours}, theirs {theirs}"]))
                 tally[change] += 1
     print(f"\nRESP{protocol} beside {reference.server} {reference.version}: {dict(tally)}")
     assert tally["error replies"] < tally["commands"] / 2
+    assert tally["order of a hash"] or not has_tiny_pages

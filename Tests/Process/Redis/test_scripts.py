@@ -79,7 +79,7 @@ HOSTILE = {
 
 
 def small_node() -> Cluster:
-    options = {"max_memory": "128MiB", "redis_max_collection_bytes": "1KiB"}
+    options = {"max_memory": "128MiB"}
     return Cluster(1, shard_map=[["n1"]], etcd_members=0, disks=False, secure=False, redis=True, options=options)
 
 
@@ -138,12 +138,6 @@ def test_hostile_script_fails_alone_and_writes_nothing(alone: Cluster, script: s
         assert client.eval("return redis.call('exists', 'half', 'counter', 1)", 0) == 0
 
 
-def test_collection_limit_holds_inside_and_outside_scripts(alone: Cluster) -> None:
-    with connect(alone) as client, pytest.raises(redis.ResponseError, match="limited to 1024 bytes"):
-        assert "limited to 1024 bytes" in outcome(client, "redis.call('rpush', 'list', ('a'):rep(1024))")
-        client.rpush("list", "a" * 1024)
-
-
 def test_bytecode_is_refused(alone: Cluster) -> None:
     with connect(alone) as client, pytest.raises(redis.ResponseError, match="wrong mode"):
         client.eval(b"\x1bLJ\x02\x0a\x0b\x02\x00\x01\x00\x00\x00\x01K\x00\x01\x00\x00", 0)
@@ -184,7 +178,7 @@ def test_garbage_of_earlier_scripts_fails_no_later_one(alone: Cluster) -> None:
     ("script", "limit"),
     [
         ("('a'):rep(2 ^ 30)", "script_memory"),
-        ("redis.pcall('rpush', 'list', ('a'):rep(1024))", "collection"),
+        ("redis.call('sadd', 's', 1) redis.pcall('sscan', 's', 0, 'match', ('a'):rep(2000))", "pattern"),
         ("pcall(redis.call, 'setrange', 'string', 5e8, 'a')", "value"),
         ("xpcall(function() redis.call('set', ('k'):rep(7e4), 1) end, type)", "key"),
         ("redis.pcall('keys', '*')", "scan_in_script"),

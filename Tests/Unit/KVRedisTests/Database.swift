@@ -9,17 +9,20 @@ final class Database: Keyspace {
     var isFull = false
     let version: UInt64 = 7
     private(set) var writes = 0
+    /// How often a root or a page was looked up.
+    private(set) var treeReads = 0
     private(set) var records: [[UInt8]: KeyspaceRecord] = [:]
     private var memory: [UnsafeMutableRawBufferPointer] = []
 
-    init(scripts: (any ScriptRunner)? = nil, clocks: RunClocks = .stopped) {
-        interpreter = Interpreter(scripts: scripts, maxCollectionBytes: 64 << 10, clocks: clocks)
+    init(scripts: (any ScriptRunner)? = nil, shape: TreeShape = .standard, clocks: RunClocks = .stopped) {
+        interpreter = Interpreter(scripts: scripts, shape: shape, clocks: clocks)
     }
     deinit { for block in memory { block.deallocate() } }
 
     func obstacle(to key: Bytes, writing: Bool) -> KeyObstacle? { key.text == "secret" ? .denied : nil }
     func find(_ name: Bytes, in space: RecordSpace) -> KeyspaceRecord? {
-        records[[space.rawValue] + name].flatMap { $0.expiresAt == 0 || $0.expiresAt > now ? $0 : nil }
+        if space == .tree { treeReads += 1 }
+        return records[[space.rawValue] + name].flatMap { $0.expiresAt == 0 || $0.expiresAt > now ? $0 : nil }
     }
 
     func set(_ name: Bytes, in space: RecordSpace, to value: Bytes, expiresAt: Int64) {
@@ -46,18 +49,70 @@ final class Database: Keyspace {
         set { newValue.withUnsafeBytes { set(Bytes(literal: "k"), in: .key, to: $0, expiresAt: 0) } }
     }
 
+    /// The names of all roots and pages, in order.
+    var treeRecords: [[UInt8]] {
+        records.keys.filter { $0[0] == RecordSpace.tree.rawValue }.map { Array($0.dropFirst()) }
+            .sorted { $0.lexicographicallyPrecedes($1) }
+    }
+
+    /// Gives each large collection one step of the collector, and returns whether any needs another.
+    @discardableResult
+    func collectOnce() -> Bool {
+        var needsMore = false
+        for name in treeRecords {
+            guard let id = name.withUnsafeBytes(TreeID.init(recordName:)), id.rootName == name else { continue }
+            let isUnfinished = TreeCollector.step(id, shape: interpreter.shape, maxValueBytes: maxValueBytes) {
+                find($0, in: $1)?.value
+            } write: { name, value in
+                if let value { set(name, in: .tree, to: value, expiresAt: 0) } else { delete(name, in: .tree) }
+            }
+            needsMore = needsMore || isUnfinished
+        }
+        return needsMore
+    }
+
+    func collect() { while collectOnce() {} }
+
+    /// Runs commands whose words are separated by spaces. A Run that fails writes nothing, as at a node.
+    private func execute(_ commands: [String], atomic: Bool) throws -> (output: OutputBuffer, remaining: Int) {
+        let (output, before) = (OutputBuffer(capacity: 256), (records, writes))
+        do {
+            let remaining = try commands.flatMap(encoded).withUnsafeBytes {
+                try interpreter.run(
+                    $0,
+                    atomic: atomic,
+                    maxReplyBytes: 4 << 20,
+                    in: self,
+                    reply: .init(output, resp3: false)
+                )
+            }
+            return (output, remaining)
+        } catch {
+            (records, writes) = before
+            throw error
+        }
+    }
+
+    /// The strings, numbers and errors in the replies of a transaction, without their nesting.
+    @discardableResult
+    func words(_ commands: String...) throws -> [String] {
+        let output = try execute(commands, atomic: true).output
+        defer { extendLifetime(output) }
+        var (reader, words) = (ReplyReader(output.bytes), [String]())
+        while let element = reader.next() {
+            switch element {
+            case .bulk(let text), .status(let text), .error(let text): words.append(text.text)
+            case .integer(let number): words.append("\(number)")
+            case .null: words.append("nil")
+            default: break
+            }
+        }
+        return words
+    }
+
     /// Runs commands whose words are separated by spaces. In the replies, spaces replace the line ends.
     func run(_ commands: [String], atomic: Bool = false) throws -> (replies: [String], remaining: Int) {
-        let output = OutputBuffer(capacity: 256)
-        let remaining = try commands.flatMap(encoded).withUnsafeBytes {
-            try interpreter.run(
-                $0,
-                atomic: atomic,
-                maxReplyBytes: 4 << 20,
-                in: self,
-                reply: .init(output, resp3: false)
-            )
-        }
+        let (output, remaining) = try execute(commands, atomic: atomic)
         var reader = ReplyReader(output.bytes)
         var replies: [String] = []
         while let reply = reader.skip() {

@@ -44,19 +44,11 @@ struct InterpreterTests {
         #expect(database.stored == [97])
     }
 
-    @Test func collectionBeyondTheLimitCanOnlyShrink() throws {
-        database.interpreter.maxCollectionBytes = 24
-        #expect(try database.ask("RPUSH k a b c") == ":3")
-        #expect(try database.ask("RPUSH k d").contains("limited to 24 bytes"))
-        database.interpreter.maxCollectionBytes = 10
-        #expect(try database.ask("RPOP k") == "$1 c")
-    }
-
-    @Test(arguments: [ExceededLimit.Kind.collection, .value, .pattern, .blockingKeys, .scriptWorker])
+    @Test(arguments: [ExceededLimit.Kind.value, .pattern, .blockingKeys, .scriptWorker])
     func aLimitFailsAWholeTransactionButOnlyOneCommandOfAPipeline(kind: ExceededLimit.Kind) throws {
         let long = String(repeating: "x", count: 70_000)
         let culprits: [ExceededLimit.Kind: String] = [
-            .collection: "SADD k \(long)", .value: "SETRANGE s 500000000 x", .pattern: "SSCAN k 0 MATCH \(long)",
+            .value: "SETRANGE s 500000000 x", .pattern: "SSCAN k 0 MATCH \(long)",
             .blockingKeys: "BLPOP a b 0", .scriptWorker: "EVAL x 0",
         ]
         let commands = ["SADD k a", try #require(culprits[kind]), "SCARD k"]

@@ -67,14 +67,9 @@ struct ServerCommand: AsyncParsableCommand {
     @Option(help: "The HOST:PORT that Sentinel and Cluster clients are told for this node, if not --redis-listen.")
     var redisAddress: ListenAddress?
 
-    @Option(
-        parsing: .unconditional,
-        help: """
-            The largest Redis hash, set, list or sorted set. Each change replicates all of it. Give all nodes the same \
-            value.
-            """
-    )
-    var redisMaxCollectionBytes = ByteSize(bytes: 64 << 10)
+    /// For tests of large Redis collections.
+    @Flag(help: .private)
+    var redisTinyPages = false
 
     @Option(parsing: .unconditional, help: "How many event loops, each on a thread of its own.")
     var threads = 1
@@ -161,9 +156,6 @@ struct ServerCommand: AsyncParsableCommand {
             throw ValidationError("Give --registry to join a planned cluster, or --shardmap FILE")
         }
         if !(1...256).contains(threads) { throw ValidationError("--threads must be 1…256") }
-        if !(1 << 10...16 << 20).contains(redisMaxCollectionBytes.bytes) {
-            throw ValidationError("--redis-max-collection-bytes must be 1KiB…16MiB")
-        }
         if maxWait < .zero { throw ValidationError("--max-wait must not be negative") }
         if let maxConnections, maxConnections < 1 { throw ValidationError("--max-connections must be above 0") }
         if let maxConnectionMemory, maxMemory.bytes > 0, maxConnectionMemory.bytes >= maxMemory.bytes {
@@ -231,7 +223,7 @@ extension ServerCommand {
         server.grpcListen = grpcListen
         if redisListen == nil, redisAddress != nil { throw ValidationError("--redis-address needs --redis-listen") }
         server.redis = redisListen.map { RedisListener(listen: $0, advertised: redisAddress) }
-        server.maxCollectionBytes = redisMaxCollectionBytes.bytes
+        server.hasTinyPages = redisTinyPages
         server.fileSecret = try secret.read()
         server.loops = ServerConfiguration(listeners: [], threadCount: threads)
         server.loops.maxWaitMilliseconds = UInt64(maxWait / .milliseconds(1))

@@ -67,6 +67,7 @@ package struct FoundRecords: Sendable {
                 case .record(let record):
                     let index = routing.shard(of: record.key) - 1
                     traces[index].noteRecord(record.version, deadline: record.deadline)
+                    if record.kind == .live { loader.stores[index].bookmarkIfRoot(record.key, kind: .live) }
                     loader.add(
                         to: index,
                         key: record.key,

@@ -3,13 +3,13 @@ package import KVRedis
 import KVStatus
 import Synchronization
 
-/// The configuration that a server gives its node for Redis commands: their limits, and a way to run Lua scripts. It
+/// The configuration that a server gives its node for Redis commands: their clocks, and a way to run Lua scripts. It
 /// also counts how often each limit is exceeded.
 package final class RedisSupport: Sendable {
     package typealias ScriptRunnerFactory = @Sendable () -> any ScriptRunner
 
     private struct Options {
-        var maxCollectionBytes = 64 << 10
+        var shape = TreeShape.standard
         var clocks = RunClocks.stopped
         var makeScriptRunner: ScriptRunnerFactory?
     }
@@ -25,11 +25,9 @@ package final class RedisSupport: Sendable {
 
     /// Call this before the node makes its request handlers. Without it, scripts get an error.
     /// - Parameter makeScriptRunner: is called once for each event loop.
-    package func configure(maxCollectionBytes: Int, clocks: RunClocks, makeScriptRunner: @escaping ScriptRunnerFactory)
+    package func configure(shape: TreeShape, clocks: RunClocks = .stopped, makeScriptRunner: ScriptRunnerFactory? = nil)
     {
-        options.withLock {
-            $0 = Options(maxCollectionBytes: maxCollectionBytes, clocks: clocks, makeScriptRunner: makeScriptRunner)
-        }
+        options.withLock { $0 = Options(shape: shape, clocks: clocks, makeScriptRunner: makeScriptRunner) }
     }
 
     /// Counts a change in the memory of the script workers, in bytes, in the node's budget.
@@ -53,7 +51,7 @@ package final class RedisSupport: Sendable {
         return recent.isEmpty ? nil : .redisLimit(at: node.name, limits: recent.sorted())
     }
 
-    var maxCollectionBytes: Int { options.withLock { $0.maxCollectionBytes } }
+    var shape: TreeShape { options.withLock { $0.shape } }
     var clocks: RunClocks { options.withLock { $0.clocks } }
 
     func makeScriptRunner() -> (any ScriptRunner)? { options.withLock { $0.makeScriptRunner }?() }

@@ -53,7 +53,7 @@ final class RunExecutor {
         (self.support, self.table) = (support, table)
         scripts = support.makeScriptRunner()
         let clocks = support.clocks
-        interpreter = Interpreter(scripts: scripts, maxCollectionBytes: support.maxCollectionBytes, clocks: clocks)
+        interpreter = Interpreter(scripts: scripts, shape: support.shape, clocks: clocks)
         keyspace = DraftKeyspace(table.settings, budget: interpreter.budget)
         wholeDatabases = (0..<RedisPartition.databaseCount).map { Location(RedisPartition(whole: $0), table.settings) }
         location = wholeDatabases[0]
@@ -113,6 +113,8 @@ final class RunExecutor {
                 )
             }
         } catch {
+            // A keyspace that has failed finds nothing, which commands may have taken for damage.
+            if case .limit(let limit) = error, limit.kind == .damagedCollection { _ = try keyspace.result() }
             switch error {
             case .malformed: throw .invalid(.malformedCommands)
             case .limit(let limit): throw .redisLimit(limit)

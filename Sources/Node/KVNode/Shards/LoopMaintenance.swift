@@ -4,7 +4,7 @@ import KVStorage
 import KVWire
 
 /// One event loop's share of the background work. It frees erased shards, removes old tombstones, and expires the
-/// values of the shards whose primary is on this node.
+/// values of the shards whose primary is on this node. There it also frees the pages of large Redis collections.
 final class LoopMaintenance {
     /// The estimated work of freeing erased shards in one slice, in nanoseconds.
     private static let releaseBudget = 100_000
@@ -14,11 +14,12 @@ final class LoopMaintenance {
 
     private let loop: LoopContext
     private let node: Node
+    private let trees: TreeSweeper
     private var sweeper = Sweeper()
     private var sweepDueAt = MonotonicTime.zero
     private var trimAt = MonotonicTime.zero
 
-    init(_ loop: LoopContext) { (self.loop, node) = (loop, loop.node) }
+    init(_ loop: LoopContext) { (self.loop, node, trees) = (loop, loop.node, TreeSweeper(loop)) }
 
     /// Does one slice of work, and returns the milliseconds until the next one is due.
     func maintain(now: MonotonicTime) -> Int {
@@ -27,7 +28,7 @@ final class LoopMaintenance {
             loop.responder.trim()
             trimAt = now + Housekeeping.period
         }
-        let pause = sweepIfDue(now: now)
+        let pause = min(sweepIfDue(now: now), trees.slice(now: now) ?? .max)
         // The sweep runs after the event loop has sent this iteration's writes. Wake the loop again to replicate the
         // tombstones of expired values.
         if loop.hasDueShards { loop.responder.answers.wake() }
@@ -69,6 +70,7 @@ final class LoopMaintenance {
                 return true
             }
             if !keys.isEmpty { stream.expire(swept: keys, StreamContext(now: now)) }
+            if result?.finishedPass == true { trees.notice(stream, now: now) }
             return result
         }
     }

@@ -359,9 +359,7 @@ extension ShardStream {
                 if !records.isEmpty, records.count + tombstone.bytes > settings.messageBytes {
                     append(records: exchange(&records, with: []), context)
                 }
-                let offset = records.count
-                records.append(contentsOf: repeatElement(0, count: tombstone.bytes))
-                records.withUnsafeMutableBytes { tombstone.write(to: $0.baseAddress! + offset) }
+                records.append(tombstone)
             }
         }
         if !records.isEmpty { append(records: records, context) }

@@ -67,9 +67,18 @@ extension ShardStream {
     }
 
     mutating func expire(swept keys: [[UInt8]], _ context: StreamContext) {
-        let count = housekeeping.sweep.last <= readable ? 0 : housekeeping.sweep.count
         expire(keys, context)
-        housekeeping.sweep = (last, count + 1)
+        noteSweptEntry()
+    }
+
+    /// Appends the encoded records that background work has written, as one entry.
+    mutating func append(swept records: [UInt8], _ context: StreamContext) {
+        append(records: records, context)
+        noteSweptEntry()
+    }
+
+    private mutating func noteSweptEntry() {
+        housekeeping.sweep = (last, housekeeping.sweep.last <= readable ? 1 : housekeeping.sweep.count + 1)
     }
 
     /// Whether the primary has used half of the version numbers of its view, and should ask for a new view number.

@@ -598,6 +598,7 @@ extension ShardStream {
         case .stored, .unchanged:
             settings.interests.note(record, version, hash: place.hash, shard: shard)
             if let removal { settings.interests.note(removal, of: record.key, version, shard: shard) }
+            store.bookmarkIfRoot(record.key, kind: record.kind)
             if logs, case .stored = outcome { log?.append(record, version) }
             return true
         }

@@ -229,3 +229,12 @@ struct ClockShift {
         return min(TimeToLive.latest, (ours + remaining).milliseconds)
     }
 }
+
+extension [UInt8] {
+    /// Appends a record as an entry encodes it.
+    mutating func append(_ record: StreamEntry.Record) {
+        let offset = count
+        append(contentsOf: repeatElement(0, count: record.bytes))
+        withUnsafeMutableBytes { record.write(to: $0.baseAddress! + offset) }
+    }
+}

@@ -16,7 +16,8 @@ struct CommandError: Error {
 
 /// The execution context of one command, whose arity and keys have been checked.
 ///
-/// A command must not throw after its first write. It may throw after it has begun its reply, which is then replaced.
+/// A command must not throw after its first write to the keyspace, and only an `ExceededLimit` after it has changed a
+/// large collection. It may throw after it has begun its reply, which is then replaced.
 struct Call {
     let info: CommandInfo
     let arguments: Arguments
@@ -72,11 +73,36 @@ struct Call {
     func collection(_ type: ValueType) throws -> StoredCollection { try collection(type, at: key) }
 
     func collection(_ type: ValueType, at key: Bytes) throws -> StoredCollection {
-        try StoredCollection(type, key: key, record: find(key), budget: budget)
+        let record = find(key)
+        if let record, record.value.count == TreeID.headBytes, let large = try collection(type, at: key, head: record) {
+            return StoredCollection(large, key: key, head: record, budget: budget)
+        }
+        return try StoredCollection(type, key: key, record: record, budget: budget)
+    }
+
+    /// Returns nil unless the record is the head of a large collection of this type.
+    @inline(never)
+    func collection(_ type: ValueType, at key: Bytes, head: KeyspaceRecord) throws -> LargeCollection? {
+        guard let id = TreeID(head: head.value), ValueType.split(head.value).type == type else { return nil }
+        return try interpreter.pages(in: keyspace).collection(id, of: type, at: key)
     }
 
     /// Writes a collection back, or deletes its key if it is empty.
-    func store(_ collection: StoredCollection) throws {
-        try collection.store(in: keyspace, maxBytes: min(interpreter.maxCollectionBytes, keyspace.maxValueBytes))
+    func store(_ collection: StoredCollection) throws { try collection.store(in: keyspace, by: interpreter) }
+
+    /// Calls `write` for the items with these ranks, or for all. It stops with an error once the reply is too large.
+    @inline(__always)
+    func list(
+        _ collection: StoredCollection,
+        _ range: Range<Int>? = nil,
+        reversed: Bool = false,
+        _ write: (StoredCollection.Item) -> Void
+    ) throws {
+        let isLarge = collection.large != nil
+        try collection.visit(range ?? 0..<collection.count, reversed: reversed) { item in
+            write(item)
+            guard !isLarge || reply.output.count <= replyLimit else { throw ExceededLimit(.reply) }
+            return true
+        }
     }
 }

@@ -21,18 +21,33 @@ enum CollectionCommands {
 
     static func remove(_ call: Call, _ type: ValueType) throws {
         var collection = try call.collection(type)
-        let positions = try call.arguments.dropFirst(2).compactMap { try collection.position(of: $0) }
-        call.reply.integer(collection.remove(at: positions))
-        if !positions.isEmpty { try call.store(collection) }
+        let ranks = try call.arguments.dropFirst(2).compactMap { try collection.rank(of: $0) }
+        call.reply.integer(try collection.remove(at: ranks))
+        if !ranks.isEmpty { try call.store(collection) }
     }
 
-    /// Returns all matches in one page, as Redis does for its small collections.
+    /// A small collection comes in one page, as in Redis. The cursor of a large one is the hash of the next name, so
+    /// it stays valid through all changes, and at every node.
     static func scan(_ call: Call, _ type: ValueType) throws {
-        guard call[2].isEmpty || call[2].integer != nil || UInt64(call.excerpt(2)) != nil else {
-            throw CommandError("ERR invalid cursor")
+        guard
+            let cursor = call[2].isEmpty
+                ? 0 : call[2].integer.map(UInt64.init(truncatingIfNeeded:)) ?? UInt64(call.excerpt(2))
+        else { throw CommandError("ERR invalid cursor") }
+        let collection = try call.collection(type)
+        let options = collection.isEmpty ? ScanOptions() : try ScanOptions(call)
+        var (items, next) = (collection.items, UInt64(0))
+        if let large = collection.large {
+            var (visited, bytes) = (0, 0)
+            next = try large.scan(from: cursor) { item in
+                visited += 1
+                if let item {
+                    items.append(item)
+                    bytes += 32 + item.name.count + item.value.count
+                }
+                return visited < options.count && bytes < call.keyspace.maxValueBytes / 8
+            }
         }
-        var items = try call.collection(type).items
-        if !items.isEmpty, let pattern = try scanPattern(call) {
+        if let pattern = options.pattern {
             guard let glob = Glob(pattern) else { throw Glob.tooLong }
             let bytes = items.reduce(0) { $0 + $1.name.count }
             try call.budget.spend(64 * pattern.count + bytes * (1 + pattern.count / 256))
@@ -40,11 +55,11 @@ enum CollectionCommands {
         }
         if type == .zset { try call.budget.spend(items.count * WorkBudget.floatSteps) }
         call.reply.array(2)
-        call.reply.bulk("0")
+        call.reply.bulk(String(next))
         call.reply.array(type == .set ? items.count : 2 * items.count)
         for item in items {
-            call.reply.bulk(item.name)
-            if type == .hash { call.reply.bulk(item.value) }
+            try call.replyWithinLimit(item.name)
+            if type == .hash { try call.replyWithinLimit(item.value) }
             if type == .zset { call.reply.bulk(scanText(of: item.score)) }
         }
     }
@@ -53,17 +68,23 @@ enum CollectionCommands {
     private static func scanText(of score: Double) -> String {
         score.magnitude <= 0x1p62 && score == score.rounded() ? String(Int(score)) : score.redisText
     }
+}
 
-    private static func scanPattern(_ call: Call) throws -> Bytes? {
-        var pattern: Bytes?
+/// The options of HSCAN, SSCAN and ZSCAN.
+private struct ScanOptions {
+    private(set) var pattern: Bytes?
+    private(set) var count = 10
+
+    init() {}
+
+    init(_ call: Call) throws {
         for index in stride(from: 3, to: call.count, by: 2) {
             guard index + 1 < call.count else { throw CommandError.syntax }
             switch call[index] {
             case "match": pattern = call[index + 1]
-            case "count" where try call.integer(index + 1) > 0: break
+            case "count" where try call.integer(index + 1) > 0: count = min(try call.integer(index + 1), 10_000)
             default: throw CommandError.syntax
             }
         }
-        return pattern
     }
 }

@@ -10,7 +10,7 @@ enum HashCommands {
     static func list(_ call: Call, fields: Bool, values: Bool) throws {
         let hash = try call.collection(.hash)
         fields && values ? call.reply.map(hash.count) : call.reply.array(hash.count)
-        for item in hash.items {
+        try call.list(hash) { item in
             if fields { call.reply.bulk(item.name) }
             if values { call.reply.bulk(item.value) }
         }
@@ -29,7 +29,7 @@ enum HashCommands {
 
     static func setIfAbsent(_ call: Call) throws {
         var hash = try call.collection(.hash)
-        guard try hash.position(of: call[2]) == nil else { return call.reply.integer(0) }
+        guard try hash.rank(of: call[2]) == nil else { return call.reply.integer(0) }
         try store(call[3], in: &hash, call)
         call.reply.integer(1)
     }

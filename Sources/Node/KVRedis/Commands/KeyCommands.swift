@@ -55,6 +55,8 @@ enum KeyCommands {
         guard let record = call.find(call.key) else { throw CommandError.noSuchKey }
         if !overwriting, call.find(call[2]) != nil { return call.reply.integer(0) }
         if !call.key.equals(call[2]) {
+            let large = try call.collection(ValueType.split(record.value).type, at: call.key, head: record)
+            large?.pages.root.owner = Array(call[2])
             call.keyspace.set(call[2], in: .key, to: record.value, expiresAt: record.expiresAt)
             call.keyspace.delete(call.key, in: .key)
         }

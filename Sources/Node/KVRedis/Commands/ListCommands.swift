@@ -5,7 +5,7 @@ enum ListCommands {
         var list = try call.collection(.list)
         guard creating || !list.isEmpty else { return call.reply.integer(0) }
         let items = call.arguments.dropFirst(2).map { StoredCollection.Item(name: $0) }
-        end == .left ? list.replace(0..<0, with: items.reversed()) : list.replace(list.count..<list.count, with: items)
+        try list.insert(end == .left ? items.reversed() : items, at: end == .left ? 0 : list.count)
         try call.store(list)
         call.reply.integer(list.count)
     }
@@ -15,12 +15,11 @@ enum ListCommands {
         let count = try call.popCount()
         var list = try call.collection(.list)
         if list.isEmpty { return count == nil ? call.reply.null() : call.reply.nullArray() }
-        let positions: [Int] =
-            end == .left
-            ? Array(list.items.indices.prefix(count ?? 1)) : list.items.indices.suffix(count ?? 1).reversed()
-        if count != nil { call.reply.array(positions.count) }
-        for position in positions { call.reply.bulk(list.items[position].name) }
-        if list.remove(at: positions) > 0 { try call.store(list) }
+        let range = end == .left ? (0..<list.count).prefix(count ?? 1) : (0..<list.count).suffix(count ?? 1)
+        if count != nil { call.reply.array(range.count) }
+        try call.list(list, range, reversed: end == .right) { call.reply.bulk($0.name) }
+        try list.remove(range)
+        if !range.isEmpty { try call.store(list) }
     }
 
     /// One attempt of BLPOP. The session does the waiting.
@@ -32,19 +31,21 @@ enum ListCommands {
         guard timeout * 1000 < Double(Int.max - call.now) else { throw CommandError("ERR timeout is out of range") }
         guard call.count == 3 else { throw ExceededLimit(.blockingKeys) }
         var list = try call.collection(.list)
-        guard let first = list.items.first else { return call.reply.nullArray() }
-        list.replace(0..<1)
-        try call.store(list)
+        if list.isEmpty { return call.reply.nullArray() }
         call.reply.array(2)
         call.reply.bulk(call.key)
-        call.reply.bulk(first.name)
+        try call.list(list, 0..<1) { call.reply.bulk($0.name) }
+        try list.remove(0..<1)
+        try call.store(list)
     }
 
     static func get(_ call: Call) throws {
         let list = try call.collection(.list)
         if list.isEmpty { return call.reply.null() }
         let index = try call.integer(2)
-        call.reply.bulk(list.items[list.range(from: index, through: index)].first?.name)
+        let range = list.range(from: index, through: index)
+        if range.isEmpty { return call.reply.null() }
+        try call.list(list, range) { call.reply.bulk($0.name) }
     }
 
     static func set(_ call: Call) throws {
@@ -53,7 +54,7 @@ enum ListCommands {
         let index = try call.integer(2)
         let range = list.range(from: index, through: index)
         if range.isEmpty { throw CommandError("ERR index out of range") }
-        list.replace(range, with: [.init(name: call[3])])
+        try list.replace(at: range.lowerBound, with: call[3])
         try call.store(list)
         call.reply.ok()
     }
@@ -61,9 +62,10 @@ enum ListCommands {
     static func insert(_ call: Call) throws {
         guard call[2].spells("before") || call[2].spells("after") else { throw CommandError.syntax }
         var list = try call.collection(.list)
-        guard let pivot = try list.position(of: call[3]) else { return call.reply.integer(list.isEmpty ? 0 : -1) }
-        let position = call[2].spells("after") ? pivot + 1 : pivot
-        list.replace(position..<position, with: [.init(name: call[4])])
+        guard let pivot = try ranks(of: call[3], in: list, limit: 1).first else {
+            return call.reply.integer(list.isEmpty ? 0 : -1)
+        }
+        try list.insert([.init(name: call[4])], at: call[2].spells("after") ? pivot + 1 : pivot)
         try call.store(list)
         call.reply.integer(list.count)
     }
@@ -71,9 +73,9 @@ enum ListCommands {
     static func range(_ call: Call) throws {
         let (start, stop) = (try call.integer(2), try call.integer(3))
         let list = try call.collection(.list)
-        let items = list.items[list.range(from: start, through: stop)]
-        call.reply.array(items.count)
-        for item in items { call.reply.bulk(item.name) }
+        let range = list.range(from: start, through: stop)
+        call.reply.array(range.count)
+        try call.list(list, range) { call.reply.bulk($0.name) }
     }
 
     static func trim(_ call: Call) throws {
@@ -83,16 +85,33 @@ enum ListCommands {
         call.reply.ok()
         // Rewrite an existing list even if nothing is trimmed, so that WATCH sees a change, as in Redis.
         if list.isEmpty { return }
-        list.replace(list.items.indices, with: Array(list.items[kept]))
+        try list.remove(kept.upperBound..<list.count)
+        try list.remove(0..<kept.lowerBound)
         try call.store(list)
     }
 
     static func remove(_ call: Call) throws {
         let count = try call.integer(2)
         var list = try call.collection(.list)
-        let matches = list.items.indices.filter { list.items[$0].name.equals(call[3]) }
         let limit = count == 0 ? Int.max : Int(clamping: count.magnitude)
-        call.reply.integer(list.remove(at: count < 0 ? matches.suffix(limit) : matches.prefix(limit)))
+        let matches = try ranks(of: call[3], in: list, limit: limit, reversed: count < 0)
+        call.reply.integer(try list.remove(at: matches))
         if !matches.isEmpty { try call.store(list) }
+    }
+
+    /// The ranks of an element's first occurrences, or of its last ones.
+    private static func ranks(
+        of element: Bytes,
+        in list: StoredCollection,
+        limit: Int,
+        reversed: Bool = false
+    ) throws -> [Int] {
+        var (ranks, rank) = ([Int](), reversed ? list.count - 1 : 0)
+        try list.visit(0..<list.count, reversed: reversed) { item in
+            if item.name.equals(element) { ranks.append(rank) }
+            rank += reversed ? -1 : 1
+            return ranks.count < limit
+        }
+        return ranks
     }
 }

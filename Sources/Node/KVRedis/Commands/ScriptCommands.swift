@@ -97,9 +97,11 @@ enum ScriptCommands {
             keys: call.arguments.rebased(3..<3 + keyCount),
             arguments: call.arguments.rebased(3 + keyCount..<call.count),
             isReadOnly: !call.info.writes,
-            maxCollectionBytes: call.interpreter.maxCollectionBytes,
+            shape: call.interpreter.shape,
             startMicroseconds: call.nowMicroseconds
         )
+        // The script reads and writes records, so no page may stay in the cache.
+        try call.interpreter.flushPages(to: call.keyspace)
         try runner(call).run(script, in: call.keyspace, reply: call.reply)
     }
 }

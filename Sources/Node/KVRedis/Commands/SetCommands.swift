@@ -4,7 +4,10 @@ enum SetCommands {
     static func add(_ call: Call) throws {
         var set = try call.collection(.set)
         let oldCount = set.count
-        for member in call.arguments.dropFirst(2) { try set.put(.init(name: member)) }
+        for member in call.arguments.dropFirst(2) {
+            // Leave the pages of a large set alone if it has the member, because the head will not be stored.
+            if try set.large?.item(named: member) == nil { try set.put(.init(name: member)) }
+        }
         if set.count > oldCount { try call.store(set) }
         call.reply.integer(set.count - oldCount)
     }
@@ -12,33 +15,46 @@ enum SetCommands {
     static func members(_ call: Call) throws {
         let set = try call.collection(.set)
         call.reply.set(set.count)
-        for item in set.items { call.reply.bulk(item.name) }
+        try call.list(set) { call.reply.bulk($0.name) }
     }
 
     static func move(_ call: Call) throws {
         guard call.find(call.key) != nil else { return call.reply.integer(0) }
         var (source, destination) = (try call.collection(.set), try call.collection(.set, at: call[2]))
-        guard let position = try source.position(of: call[3]) else { return call.reply.integer(0) }
+        guard let rank = try source.rank(of: call[3]) else { return call.reply.integer(0) }
         call.reply.integer(1)
         if call.key.equals(call[2]) { return }
-        // Store the destination first. Only a growing set can exceed the size limit, and a command must not fail after
-        // its first write.
-        if try destination.position(of: call[3]) == nil {
+        try source.remove(rank..<rank + 1)
+        // Store the destination first. Only a growing set can exceed a limit, and a command must not fail after its
+        // first write.
+        if try destination.rank(of: call[3]) == nil {
             try destination.put(.init(name: call[3]))
             try call.store(destination)
         }
-        source.remove(at: [position])
         try call.store(source)
     }
 
     static func pop(_ call: Call) throws {
         let count = try call.popCount()
         var set = try call.collection(.set)
+        var remaining = min(count ?? 1, set.count)
+        if count != nil { call.reply.set(remaining) } else if set.isEmpty { call.reply.null() }
+        if remaining == 0 { return }
         // A seeded generator makes no system call, and a simulation can replay it.
-        var generator = SeededRandom(seed: call.keyspace.version ^ UInt64(truncatingIfNeeded: call.now << 20))
-        let positions = set.items.indices.shuffled(using: &generator).prefix(count ?? 1)
-        if count != nil { call.reply.set(positions.count) } else if set.isEmpty { call.reply.null() }
-        for position in positions { call.reply.bulk(set.items[position].name) }
-        if set.remove(at: positions) > 0 { try call.store(set) }
+        var generator = SeededRandom(
+            seed: call.keyspace.version ^ UInt64(truncatingIfNeeded: call.now << 20 + set.count)
+        )
+        // A large set is ordered by hashes, so neighbors are a random sample too, and taking them changes few pages.
+        let runLength = set.large == nil ? 1 : (remaining + 63) / 64
+        while remaining > 0 {
+            let (start, length) = (Int.random(in: 0..<set.count, using: &generator), min(runLength, remaining))
+            let end = min(start + length, set.count)
+            for range in [start..<end, 0..<start + length - end] {
+                try call.list(set, range) { call.reply.bulk($0.name) }
+                try set.remove(range)
+            }
+            remaining -= length
+        }
+        try call.store(set)
     }
 }

@@ -36,21 +36,39 @@ enum SetOperation {
     private func combine(_ sources: [StoredCollection], _ call: Call, scores: Scores? = nil) throws -> StoredCollection
     {
         var result = StoredCollection(scores == nil ? .set : .zset, replacing: call.key, budget: call.budget)
-        for (index, source) in sources.enumerated() {
-            var isShared = [Bool](repeating: false, count: self == .union ? 0 : result.count)
-            for var item in source.items {
-                item.score = scores?.weighted(source.type == .set ? 1 : item.score, ofSource: index) ?? 0
-                if let position = try result.position(of: item.name) {
-                    item.score = scores?.aggregate(result.items[position].score, item.score) ?? 0
-                    if position < isShared.count { isShared[position] = true }
-                } else if index > 0, self != .union {
-                    continue
-                }
-                try result.put(item)
-            }
-            try call.budget.spend(isShared.count)
-            if self != .union { result.remove(at: isShared.indices.filter { isShared[$0] == (self == .difference) }) }
+        func score(of item: StoredCollection.Item, from index: Int) -> Double {
+            scores?.weighted(sources[index].type == .set ? 1 : item.score, ofSource: index) ?? 0
         }
+        if self == .union {
+            for (index, source) in sources.enumerated() {
+                try source.visit(0..<source.count) { item in
+                    var sum = score(of: item, from: index)
+                    if let scores, let old = try result.item(named: item.name) {
+                        sum = scores.aggregate(old.score, sum)
+                    }
+                    try result.put(.init(name: item.name, score: sum))
+                    return true
+                }
+            }
+            return result
+        }
+        // Visit one source, and look its members up in the others. So a large source costs little beside a small one.
+        let smallest = sources.indices.min { sources[$0].count < sources[$1].count } ?? 0
+        let first = self == .intersection ? smallest : 0
+        var (others, members) = (sources, [StoredCollection.Item]())
+        try sources[first].visit(0..<sources[first].count) { item in
+            var sum = 0.0
+            for index in others.indices {
+                try call.budget.spend(4)
+                let found = index == first ? item : try others[index].item(named: item.name)
+                guard index == first || (found == nil) == (self == .difference) else { return true }
+                guard let scores, let found else { continue }
+                sum = index == 0 ? score(of: found, from: 0) : scores.aggregate(sum, score(of: found, from: index))
+            }
+            members.append(.init(name: item.name, score: sum))
+            return true
+        }
+        try result.insert(members, at: 0)
         return result
     }
 

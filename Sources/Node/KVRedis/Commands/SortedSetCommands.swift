@@ -46,33 +46,6 @@ enum SortedSetCommands {
         }
     }
 
-    /// One end of a range of scores or names, such as `(1.5`, `[a` or `+`.
-    private struct Bound {
-        private let isExclusive: Bool
-        /// Negative, zero or positive for an item before, at or after the bound.
-        private let order: (Item) -> Int
-
-        init(_ text: Bytes, on axis: Axis) throws {
-            isExclusive = text.first == UInt8(ascii: "(")
-            let rest = Bytes(rebasing: text.dropFirst())
-            if axis == .score {
-                guard let score = FloatText(isExclusive ? rest : text)?.double(strict: false) else {
-                    throw CommandError("ERR min or max is not a float")
-                }
-                order = { $0.score < score ? -1 : $0.score > score ? 1 : 0 }
-            } else if isExclusive || text.first == UInt8(ascii: "[") {
-                order = { $0.name.compare(rest) }
-            } else if text.spells("-") || text.spells("+") {
-                order = { _ in text.spells("-") ? 1 : -1 }
-            } else {
-                throw CommandError("ERR min or max not valid string range item")
-            }
-        }
-
-        func isAbove(_ item: Item) -> Bool { isExclusive ? order(item) <= 0 : order(item) < 0 }
-        func isBelow(_ item: Item) -> Bool { isExclusive ? order(item) >= 0 : order(item) > 0 }
-    }
-
     static func add(_ call: Call, increments: Bool) throws {
         let options = try AddOptions(call, increments: increments)
         let given = try stride(from: options.end, to: call.count, by: 2).map { index in
@@ -103,7 +76,7 @@ enum SortedSetCommands {
 
     static func rank(_ call: Call, reversed: Bool) throws {
         var set = try call.collection(.zset)
-        guard let position = try set.position(of: call[2]) else { return call.reply.null() }
+        guard let position = try set.rank(of: call[2]) else { return call.reply.null() }
         call.reply.integer(reversed ? set.count - 1 - position : position)
     }
 
@@ -111,7 +84,7 @@ enum SortedSetCommands {
 
     static func removeRange(_ call: Call, by axis: Axis) throws {
         var (set, range) = try select(call, by: axis)
-        set.replace(range)
+        try set.remove(range)
         if !range.isEmpty { try call.store(set) }
         call.reply.integer(range.count)
     }
@@ -146,20 +119,20 @@ enum SortedSetCommands {
             throw CommandError("ERR syntax error, WITHSCORES not supported in combination with BYLEX")
         }
         let (set, range) = try select(call, by: axis ?? .rank, reversed: isReversed)
-        var items = set.items[range]
-        if isReversed { items.reverse() }
-        items = offset < 0 ? [] : items.dropFirst(offset).prefix(limit < 0 ? .max : limit)
-        try reply(items, withScores: withScores, inPairs: withScores && call.reply.resp3, to: call)
+        let length = limit < 0 ? Int.max : limit
+        let part =
+            offset < 0
+            ? 0..<0 : isReversed ? range.dropLast(offset).suffix(length) : range.dropFirst(offset).prefix(length)
+        let inPairs = withScores && call.reply.resp3
+        try reply(set, part, reversed: isReversed, withScores: withScores, inPairs: inPairs, to: call)
     }
 
     static func pop(_ call: Call, highest: Bool) throws {
         let count = try call.popCount()
         var set = try call.collection(.zset)
-        let range = highest ? set.items.indices.suffix(count ?? 1) : set.items.indices.prefix(count ?? 1)
-        var items = set.items[range]
-        if highest { items.reverse() }
-        try reply(items, withScores: true, inPairs: count != nil && call.reply.resp3, to: call)
-        set.replace(range)
+        let range = highest ? (0..<set.count).suffix(count ?? 1) : (0..<set.count).prefix(count ?? 1)
+        try reply(set, range, reversed: highest, withScores: true, inPairs: count != nil && call.reply.resp3, to: call)
+        try set.remove(range)
         if !range.isEmpty { try call.store(set) }
     }
 
@@ -175,19 +148,29 @@ enum SortedSetCommands {
             let range = set.range(from: start, through: stop)
             return (set, reversed ? set.count - range.upperBound..<set.count - range.lowerBound : range)
         }
-        let (lower, upper) = (try Bound(call[reversed ? 3 : 2], on: axis), try Bound(call[reversed ? 2 : 3], on: axis))
+        func bound(_ text: Bytes) throws -> SortedSetBound {
+            try axis == .score ? SortedSetBound(score: text) : SortedSetBound(name: text)
+        }
+        let (lower, upper) = (try bound(call[reversed ? 3 : 2]), try bound(call[reversed ? 2 : 3]))
         let set = try call.collection(.zset)
-        return (set, set.items.drop(while: lower.isAbove).prefix { !upper.isBelow($0) }.indices)
+        return (set, try set.range(from: lower, to: upper))
     }
 
     private static func reply(_ score: Double?, to call: Call) {
         if let score { call.reply.double(score) } else { call.reply.null() }
     }
 
-    private static func reply(_ items: ArraySlice<Item>, withScores: Bool, inPairs: Bool, to call: Call) throws {
-        if withScores { try call.budget.spend(items.count * WorkBudget.floatSteps) }
-        call.reply.array(withScores && !inPairs ? 2 * items.count : items.count)
-        for item in items {
+    private static func reply(
+        _ set: StoredCollection,
+        _ range: Range<Int>,
+        reversed: Bool,
+        withScores: Bool,
+        inPairs: Bool,
+        to call: Call
+    ) throws {
+        if withScores { try call.budget.spend(range.count * WorkBudget.floatSteps) }
+        call.reply.array(withScores && !inPairs ? 2 * range.count : range.count)
+        try call.list(set, range, reversed: reversed) { item in
             if inPairs { call.reply.array(2) }
             call.reply.bulk(item.name)
             if withScores { call.reply.double(item.score) }

@@ -5,8 +5,9 @@ import KVWire
 /// A worker's copies of the records that one script uses. It fetches missing records from the server, and buffers the
 /// script's writes.
 ///
-/// Only ordinary Redis keys (`RecordSpace.key`) are supported. The bytes of an overwritten value stay valid until
-/// `endCommand`.
+/// The bytes of a key's overwritten value stay valid until `endCommand`. The records of large collections are only
+/// passed through, because the interpreter caches them, and writes them when the script ends. No other `RecordSpace` is
+/// supported.
 final class BorrowedKeyspace: Keyspace {
     private struct Name: Hashable {
         let bytes: Bytes
@@ -42,7 +43,9 @@ final class BorrowedKeyspace: Keyspace {
     /// The most recently used entry. It saves the dictionary lookup for the many scripts that use only one key.
     private var lastUsed: Entry?
     private var overwritten: [CopiedBytes?] = []
-    private let messages = MessageWriter(output: OutputBuffer(capacity: 4 << 10))
+    private var treeRecords: [CopiedBytes] = []
+    /// The changes that have no entry: messages, and the records of large collections.
+    private let queued = MessageWriter(output: OutputBuffer(capacity: 4 << 10))
 
     init(_ channel: Channel) { self.channel = channel }
 
@@ -56,7 +59,7 @@ final class BorrowedKeyspace: Keyspace {
 
     /// Queues a PUBLISH for the server to apply. The worker cannot write the message's record itself, because the
     /// record's key depends on the messages that the same request has already published.
-    func queue(message: Bytes, on channel: Bytes) { messages.add(Change(kind: .publish, key: channel, value: message)) }
+    func queue(message: Bytes, on channel: Bytes) { queued.add(Change(kind: .publish, key: channel, value: message)) }
 
     func addChanges(to result: MessageWriter) {
         for entry in entries.values {
@@ -64,7 +67,7 @@ final class BorrowedKeyspace: Keyspace {
             let value = kind == .set ? entry.value?.bytes : nil
             result.add(Change(kind: kind, key: entry.key.bytes, value: value ?? .empty, expiresAt: entry.expiresAt))
         }
-        result.output.append(messages.output.bytes)
+        result.output.append(queued.output.bytes)
     }
 
     func endCommand() { overwritten.removeAll(keepingCapacity: overwritten.count < 64) }
@@ -72,7 +75,8 @@ final class BorrowedKeyspace: Keyspace {
     func clear() {
         entries.removeAll(keepingCapacity: entries.count < 64)
         lastUsed = nil
-        messages.output.clear()
+        if !treeRecords.isEmpty { treeRecords = [] }
+        queued.output.clear()
     }
 
     // MARK: Keyspace
@@ -91,11 +95,13 @@ final class BorrowedKeyspace: Keyspace {
     }
 
     func find(_ name: Bytes, in space: RecordSpace) -> KeyspaceRecord? {
+        if space == .tree { return fetch(treeRecord: name) }
         let entry = entry(name, in: space)
         return entry.value.map { KeyspaceRecord(value: $0.bytes, expiresAt: entry.expiresAt, version: entry.version) }
     }
 
     func set(_ name: Bytes, in space: RecordSpace, to value: Bytes, expiresAt: Int64) {
+        if space == .tree { return queued.add(Change(kind: .setTreeRecord, key: name, value: value)) }
         replace(entry(name, in: space), with: CopiedBytes(value), expiresAt: expiresAt)
     }
 
@@ -104,7 +110,22 @@ final class BorrowedKeyspace: Keyspace {
         (entry.expiresAt, entry.change) = (expiresAt, entry.change ?? .expire)
     }
 
-    func delete(_ name: Bytes, in space: RecordSpace) { replace(entry(name, in: space), with: nil, expiresAt: 0) }
+    func delete(_ name: Bytes, in space: RecordSpace) {
+        if space == .tree { return queued.add(Change(kind: .deleteTreeRecord, key: name)) }
+        replace(entry(name, in: space), with: nil, expiresAt: 0)
+    }
+
+    private func fetch(treeRecord name: Bytes) -> KeyspaceRecord? {
+        channel.begin(.needTreeRecord).add(name)
+        do {
+            var answer = try channel.exchange()
+            guard try answer.kind() == .treeRecord, var record = try answer.record() else { return nil }
+            let copy = CopiedBytes(record.value)
+            treeRecords.append(copy)
+            record.value = copy.bytes
+            return record
+        } catch { _exit(1) }
+    }
 
     private func replace(_ entry: Entry, with value: CopiedBytes?, expiresAt: Int64) {
         overwritten.append(exchange(&entry.value, with: value))

@@ -16,7 +16,6 @@ package final class ScriptWorker {
     private let keyspace: BorrowedKeyspace
     private let interpreter = Interpreter(
         scripts: nil,
-        maxCollectionBytes: 0,
         clocks: RunClocks(wallMicroseconds: { startMicroseconds.load(ordering: .relaxed) }, cpuNanoseconds: { 0 })
     )
     private let reply = OutputBuffer(capacity: 16 << 10)
@@ -84,14 +83,17 @@ package final class ScriptWorker {
         keyspace.now = Int64(try request.number())
         keyspace.version = UInt64(truncatingIfNeeded: try request.number())
         keyspace.maxValueBytes = try request.number()
-        interpreter.maxCollectionBytes = try request.number()
+        interpreter.shape = try TreeShape(smallBytes: request.number(), pageBytes: request.number())
         try lua.setKeysAndArguments(from: &request)
         while !request.isAtEnd { try keyspace.addRecord(from: &request) }
         if !lua.hasScript(sha.bytes), let error = try fetchScript(sha.bytes) {
             writer.error(error)
             return false
         }
-        return lua.run(sha.bytes, reply: writer)
+        defer { interpreter.discardPages() }
+        guard lua.run(sha.bytes, reply: writer), exceededLimit == nil else { return false }
+        do { try interpreter.flushPages(to: keyspace) } catch { exceededLimit = error }
+        return true
     }
 
     /// Gets a script's source from the server, and compiles it. Returns the text of an error reply, or nil.
@@ -105,6 +107,8 @@ package final class ScriptWorker {
     }
 
     private func execute(_ command: Arguments, reply: ReplyWriter) {
+        // The script has already failed, and its cached pages may contradict each other.
+        if let exceededLimit { return reply.error("ERR \(exceededLimit.message)") }
         if keyspace.isReadOnly || lua.forbidsWrites, CommandTable.find(name: command[0])?.writes == true {
             return reply.error("ERR Write commands are not allowed from read-only scripts.")
         }
@@ -113,7 +117,7 @@ package final class ScriptWorker {
             return reply.integer(0)
         }
         do throws(ExceededLimit) { try interpreter.execute(command, in: keyspace, reply: reply) } catch {
-            exceededLimit = exceededLimit ?? error
+            exceededLimit = error
             reply.error("ERR \(error.message)")
         }
         keyspace.endCommand()

@@ -1,5 +1,6 @@
 import KVCore
 import KVMembership
+import KVRedis
 import KVSharding
 import KVStorage
 import KVWire
@@ -65,13 +66,24 @@ final class TopAnswer: LongAnswer {
 
     /// Samples the next records of a shard. Returns the position to continue from, or nil at the shard's end.
     private func read(_ shard: Shard) -> ScanCursor? {
-        let store = loop.table.store(shard.number)?.takeUnretainedValue()
-        return store?.scan(from: cursor, maxBytes: .max, budget: 10 * LoopContext.stepBudget) { record in
-            if record.kind == .live {
-                let bytes = Planner.Memory.bytes(keys: 1, bytes: record.key.count + record.value.count)
+        guard let store = loop.table.store(shard.number)?.takeUnretainedValue() else { return nil }
+        var pages: [(key: TreeRecordKey, bytes: Int)] = []
+        let next = store.scan(from: cursor, maxBytes: .max, budget: 10 * LoopContext.stepBudget) { record in
+            guard record.kind == .live else { return false }
+            let bytes = Planner.Memory.bytes(keys: 1, bytes: record.key.count + record.value.count)
+            if record.key.first == UInt8(ascii: "{"), let page = TreeRecordKey(record.key) {
+                pages.append((page, bytes))
+            } else {
                 sizes.add(record.key, bytes: bytes, wholeShardBytes: shard.bytes)
             }
             return false
         }
+        // The pages of a large Redis collection count towards its key. A scan cannot look that up while it runs.
+        for (page, bytes) in pages {
+            (store.owner(of: page) ?? page.rootKey).withUnsafeBytes {
+                sizes.add($0, bytes: bytes, wholeShardBytes: shard.bytes)
+            }
+        }
+        return next
     }
 }

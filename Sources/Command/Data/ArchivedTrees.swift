@@ -1,0 +1,75 @@
+import KVRedis
+import KVWire
+
+/// Identifies the root and the pages of a large Redis collection in a whole cluster.
+struct TreeName: Hashable, Sendable {
+    private let partition: RedisPartition
+    private let id: TreeID
+
+    init(of record: TreeRecordKey) { (partition, id) = (record.partition, record.id) }
+
+    /// Returns nil unless the record is the Redis key of a large collection.
+    init?(ofHead value: Bytes, at key: some Collection<UInt8>) {
+        guard let id = TreeID(head: value), let partition = RedisPartition(ofRecord: key),
+            key.starts(with: RecordSpace.key.prefix(in: partition))
+        else { return nil }
+        (self.partition, self.id) = (partition, id)
+    }
+
+    var keyPrefix: [UInt8] { RecordSpace.key.prefix(in: partition) }
+}
+
+/// Gathers the records of the large Redis collections in an archive, which come in no order, and joins each collection
+/// into one record. So `restore` and `export` see one key, and no page. It keeps the records in memory.
+final class ArchivedTrees {
+    /// A record's value, at a fixed address.
+    private final class Value {
+        let bytes: UnsafeMutableRawBufferPointer
+
+        init(_ value: [UInt8]) {
+            bytes = .allocate(byteCount: value.count, alignment: 1)
+            bytes.copyBytes(from: value)
+        }
+
+        deinit { bytes.deallocate() }
+    }
+
+    private var heads: [(record: RecordArchive.Record, tree: TreeName)] = []
+    /// Each collection's root and pages, by their names in `RecordSpace.tree`.
+    private var pages: [TreeName: [[UInt8]: Value]] = [:]
+
+    /// Keeps a record if it is a part of a large collection, and returns whether it is.
+    func keep(_ record: RecordArchive.Record) -> Bool {
+        if let tree = record.value.withUnsafeBytes({ TreeName(ofHead: $0, at: record.key) }) {
+            heads.append((record, tree))
+            return true
+        }
+        guard let page = record.key.withUnsafeBytes(TreeRecordKey.init) else { return false }
+        let name = record.key.dropFirst(RecordSpace.tree.prefix(in: page.partition).count)
+        pages[TreeName(of: page), default: [:]][Array(name)] = Value(record.value)
+        return true
+    }
+
+    /// Calls `body` with each whole collection, and returns the keys of those that are damaged.
+    func join(_ body: (RecordArchive.Record) -> Void) -> [[UInt8]] {
+        var damaged: [[UInt8]] = []
+        for (head, tree) in heads {
+            let records = pages[tree] ?? [:]
+            let bytes = records.values.reduce(0) { $0 + $1.bytes.count }
+            let joined = head.value.withUnsafeBytes { value in
+                head.key.dropFirst(tree.keyPrefix.count).withUnsafeBytes { key in
+                    StoredCollection.joined(head: value, key: key, maxBytes: bytes) {
+                        records[Array($0)].map { Bytes($0.bytes) }
+                    }
+                }
+            }
+            guard let joined, joined.withUnsafeBytes({ StoredCollection(decoding: $0) != nil }) else {
+                damaged.append(head.key)
+                continue
+            }
+            pages[tree] = nil
+            body(RecordArchive.Record(key: head.key, value: joined, deadline: head.deadline, isJoined: true))
+        }
+        return damaged
+    }
+}

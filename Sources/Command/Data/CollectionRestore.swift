@@ -1,0 +1,67 @@
+import KVRedis
+import KVWire
+import ShardKV
+
+/// Restores a large Redis collection, which is too large for one write.
+///
+/// It fills a temporary key with Redis commands, and then renames that. So the collection gets new pages, which cannot
+/// mix with those of a later state, and it appears at once. If the restore is interrupted, the temporary key expires.
+struct CollectionRestore {
+    private static let temporarySeconds = "300"
+
+    let key: RedisKey
+    /// The collection in the form of one record.
+    let value: [UInt8]
+    let client: ShardKVClient
+    let timeout: Duration
+
+    /// - Parameter remainingMilliseconds: returns the TTL at the end, or nil if the collection never expires.
+    /// - Returns: false if `ifAbsent` is set, and the key has a value.
+    func run(ifAbsent: Bool, remainingMilliseconds: () -> UInt64?) async throws(CommandFailure) -> Bool {
+        let temporary = temporaryName()
+        do throws(CommandFailure) {
+            try await fill(temporary)
+            let expiry = remainingMilliseconds().map { RedisKey.command("PEXPIRE", temporary, "\(max($0, 1))") }
+            let rename = RedisKey.command(ifAbsent ? "RENAMENX" : "RENAME", temporary) + [key.name]
+            let replies = try await send([
+                expiry ?? RedisKey.command("PERSIST", temporary), rename, RedisKey.command("DEL", temporary),
+            ])
+            return replies.last == Array("0".utf8)
+        } catch {
+            _ = try? await send([RedisKey.command("DEL", temporary)])
+            throw error
+        }
+    }
+
+    private func fill(_ temporary: [UInt8]) async throws(CommandFailure) {
+        var insertions: [RedisKey.Command] = []
+        value.withUnsafeBytes { value in
+            guard let collection = StoredCollection(decoding: value) else { return }
+            RedisKey.insertions(of: collection, at: temporary) { insertions.append($0) }
+        }
+        let renewal = RedisKey.command("EXPIRE", temporary, Self.temporarySeconds)
+        for (index, insertion) in insertions.enumerated() {
+            // The first renewal tells whether the earlier items are still there.
+            guard try await send([renewal, insertion, renewal]).first == Array((index == 0 ? "0" : "1").utf8) else {
+                var failure = CommandFailure("the temporary key \(Quoting.excerpt(temporary)) was deleted or expired")
+                failure.isTransient = true
+                throw failure
+            }
+        }
+    }
+
+    private func send(_ commands: [RedisKey.Command]) async throws(CommandFailure) -> [[UInt8]] {
+        try await key.run(commands, by: client, timeout: timeout)
+    }
+
+    /// A name that begins as the key does, so that a token for the key can write it, and that has the key's hash slot.
+    private func temporaryName() -> [UInt8] {
+        let start = Array(key.name.prefix(1024)) + ":restoring:".utf8
+        // If the start has a hash tag, any ending has the right slot. Otherwise one in 16,384 has.
+        for _ in 0..<1_000_000 {
+            let name = start + String(UInt64.random(in: 0 ... .max), radix: 16).utf8
+            if key.partition.slot.map({ name.withUnsafeBytes(HashSlot.of(key:)) == $0 }) ?? true { return name }
+        }
+        return start
+    }
+}

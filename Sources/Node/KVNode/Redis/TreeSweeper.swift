@@ -1,0 +1,149 @@
+import KVCore
+import KVMembership
+import KVRedis
+import KVStorage
+import KVWire
+import Synchronization
+
+/// Paces the `TreeCollector` for one event loop's shards, and replicates its writes. It frees the pages of large Redis
+/// collections that are deleted, expired or trimmed.
+///
+/// Every replica bookmarks the root records of its collections. When the sweep for expired values has been through a
+/// shard that has bookmarks, the primary makes a pass over them. So it does nothing where there are no such
+/// collections. Its entries belong to no call, and are not subject to the memory limit.
+final class TreeSweeper {
+    private struct Pass {
+        let shard: Int
+        /// The number of bookmarks that remain. The last of them is being collected.
+        var remaining: Int
+        /// The steps that this collection has had in a row.
+        var steps = 0
+        /// Whether the pass has left a collection unfinished, and so must start again.
+        var repeats = false
+    }
+
+    /// After this many steps, a collection gives way to the others.
+    private static var maxStepsInARow: Int { 64 }
+    /// The most collections that one slice checks.
+    private static var maxChecks: Int { 64 }
+    /// A slice ends once its writes have this size.
+    private static var sliceBytes: Int { 8 << 10 }
+
+    private let loop: LoopContext
+    private let shape: TreeShape
+    /// The passes under way, which take turns.
+    private var passes: [Pass] = []
+    /// For each shard, when its next pass may begin. The pause is 1 ms for each collection, which bounds the idle cost.
+    private var dueAt: [Int: MonotonicTime] = [:]
+
+    init(_ loop: LoopContext) { (self.loop, shape) = (loop, loop.node.redis.shape) }
+
+    /// Begins a pass over a shard's collections, if it has any and one is due.
+    func notice(_ stream: borrowing ShardStream, now: MonotonicTime) {
+        let shard = stream.shard
+        guard stream.role.isPrimary, let count = stream.store?.bookmarks.withLock({ $0.keys.count }), count > 0,
+            now >= dueAt[shard] ?? .zero, !passes.contains(where: { $0.shard == shard })
+        else { return }
+        passes.append(Pass(shard: shard, remaining: count))
+    }
+
+    /// Does one slice of work, and returns the milliseconds until the next one, or nil if no pass is under way.
+    func slice(now: MonotonicTime) -> Int? {
+        if passes.isEmpty { return nil }
+        var pass = passes.removeFirst()
+        let pause = loop.withStream(pass.shard) { stream -> Int in
+            guard stream.mayAppend, let store = stream.store else { return 1 }
+            // Wait while too many entries of the background work are not committed.
+            guard stream.maySweep else {
+                passes.append(pass)
+                return 20
+            }
+            let records = advance(&pass, in: store, stream.settings)
+            if !records.isEmpty { stream.append(swept: records, StreamContext(now: now)) }
+            let count = store.bookmarks.withLock { $0.keys.count }
+            if pass.remaining > 0 {
+                passes.append(pass)
+            } else if pass.repeats {
+                passes.append(Pass(shard: pass.shard, remaining: count))
+            } else {
+                dueAt[pass.shard] = now + UInt64(count)
+            }
+            return 1
+        }
+        return passes.isEmpty ? nil : pause
+    }
+
+    /// Gives the next collections one step each, and returns their writes as the records of an entry.
+    private func advance(_ pass: inout Pass, in store: ShardStore, _ settings: StreamSettings) -> [UInt8] {
+        var records: [UInt8] = []
+        for _ in 0..<Self.maxChecks where records.count < min(Self.sliceBytes, settings.maxEntryBytes / 4) {
+            let key = store.bookmarks.withLock { bookmarks in
+                pass.remaining = min(pass.remaining, bookmarks.keys.count)
+                return pass.remaining > 0 ? bookmarks.keys[pass.remaining - 1] : nil
+            }
+            guard let key else { break }
+            let start = records.count
+            var needsMore = step(root: key, in: store, settings, records: &records)
+            // Only forged records can cause an entry that no replica would accept.
+            if StreamEntry.headerBytes + records.count > settings.maxEntryBytes {
+                records.removeLast(records.count - start)
+                needsMore = false
+            }
+            pass.steps += 1
+            // A collection's next step must see the writes of this one.
+            if needsMore, pass.steps < Self.maxStepsInARow { break }
+            (pass.remaining, pass.steps, pass.repeats) = (pass.remaining - 1, 0, pass.repeats || needsMore)
+            if needsMore { break }
+        }
+        return records
+    }
+
+    /// Returns whether the collection needs another step.
+    private func step(root key: [UInt8], in store: ShardStore, _ settings: StreamSettings, records: inout [UInt8])
+        -> Bool
+    {
+        func value(of key: [UInt8]) -> Bytes? {
+            key.withUnsafeBytes { store.liveRecord($0, hash: settings.pool.hash($0))?.value }
+        }
+        guard value(of: key) != nil, let root = key.withUnsafeBytes(TreeRecordKey.init) else {
+            store.bookmarks.withLock { $0.remove(key) }
+            return false
+        }
+        let (keyPrefix, treePrefix) = (
+            RecordSpace.key.prefix(in: root.partition), RecordSpace.tree.prefix(in: root.partition)
+        )
+        return TreeCollector.step(root.id, shape: shape, maxValueBytes: settings.cluster.storedLimits.maxValueBytes) {
+            value(of: ($1 == .key ? keyPrefix : treePrefix) + $0)
+        } write: { name, value in
+            (treePrefix + name).withUnsafeBytes { key in
+                let record = value.map { StreamEntry.Record(key: key, value: $0, kind: .live) }
+                records.append(record ?? StreamEntry.Record(key: key))
+            }
+        }
+    }
+}
+
+extension ShardStore {
+    /// Keeps the bookmarks up to date. Call it for each record that is stored.
+    @inline(__always)
+    func bookmarkIfRoot(_ key: UnsafeRawBufferPointer, kind: RecordKind) {
+        if TreeRecordKey.mayBeRoot(key) { updateBookmark(key, kind: kind) }
+    }
+
+    @inline(never)
+    private func updateBookmark(_ key: UnsafeRawBufferPointer, kind: RecordKind) {
+        guard TreeRecordKey(key)?.isRoot == true else { return }
+        let key = Array(key)
+        bookmarks.withLock { kind == .live ? $0.insert(key) : $0.remove(key) }
+    }
+
+    /// The key of the large collection to which a root or a page belongs, as the key of its head's record.
+    func owner(of record: TreeRecordKey) -> [UInt8]? {
+        record.rootKey.withUnsafeBytes { key in
+            let hash = pool.hash(key)
+            stripe(hash).lock()
+            defer { stripe(hash).unlock() }
+            return liveRecord(key, hash: hash).flatMap { TreeRoot(decoding: $0.value) }
+        }.map { RecordSpace.key.prefix(in: record.partition) + $0.owner }
+    }
+}

@@ -1,0 +1,99 @@
+package import KVWire
+
+/// Identifies the records of one large collection within its partition, whatever the collection's key is called.
+///
+/// In `RecordSpace.tree`, the root record is named by the id, as 20 hexadecimal digits. A page's name continues with a
+/// dot and the page's number.
+package struct TreeID: Hashable, Sendable {
+    static var digitCount: Int { 20 }
+    static var headBytes: Int { ValueType.headerBytes + 4 + digitCount }
+
+    /// The version of the Run that has created the collection.
+    package let version: UInt64
+    /// Distinguishes the collections that one Run creates.
+    let index: UInt16
+
+    init(version: UInt64, index: UInt16) { (self.version, self.index) = (version, index) }
+
+    /// Returns the id in the name of a root or a page, or nil if the name has another form.
+    package init?(recordName name: Bytes) {
+        guard
+            name.count == Self.digitCount || name.count > Self.digitCount && name[Self.digitCount] == UInt8(ascii: "."),
+            name.count <= Self.digitCount + 17,
+            let version = Self.number(name.part(0..<16)), let index = Self.number(name.part(16..<Self.digitCount))
+        else { return nil }
+        self.init(version: version, index: UInt16(index))
+    }
+
+    /// Returns the id in a *head*, or nil for any other value. A head is what the key of a large collection holds: the
+    /// header of its type, an item count of 0, and the id.
+    package init?(head value: Bytes) {
+        let (type, content) = ValueType.split(value)
+        guard type != .string, value.count == Self.headBytes, content.loadUnaligned(as: UInt32.self) == 0
+        else { return nil }
+        self.init(recordName: content.part(4..<content.count))
+    }
+
+    func withHead(of type: ValueType, _ body: (Bytes) -> Void) {
+        ([0, 0, 0, 0] + rootName).withUnsafeBytes { content in
+            type.withValue(contentBytes: content.count, fill: { $0.write(content) }, body)
+        }
+    }
+
+    package var rootName: [UInt8] {
+        var name: [UInt8] = []
+        name.reserveCapacity(Self.digitCount + 8)
+        Self.append(version, digits: 16, to: &name)
+        Self.append(UInt64(index), digits: 4, to: &name)
+        return name
+    }
+
+    func name(ofPage number: Int) -> [UInt8] {
+        var name = rootName
+        name.append(UInt8(ascii: "."))
+        Self.append(UInt64(number), digits: (Int.bitWidth - number.leadingZeroBitCount + 3) / 4, to: &name)
+        return name
+    }
+
+    private static func append(_ number: UInt64, digits: Int, to name: inout [UInt8]) {
+        let alphabet = Bytes(literal: "0123456789abcdef")
+        for place in (0..<digits).reversed() { name.append(alphabet[Int(number >> UInt64(4 * place) & 15)]) }
+    }
+
+    private static func number(_ digits: Bytes) -> UInt64? {
+        var number: UInt64 = 0
+        for digit in digits {
+            switch digit {
+            case UInt8(ascii: "0")...UInt8(ascii: "9"): number = number << 4 | UInt64(digit - UInt8(ascii: "0"))
+            case UInt8(ascii: "a")...UInt8(ascii: "f"): number = number << 4 | UInt64(digit - UInt8(ascii: "a") + 10)
+            default: return nil
+            }
+        }
+        return number
+    }
+}
+
+/// The parts of the whole key of a root or a page, such as `{db0}!t00000002000000170000.3f`.
+public struct TreeRecordKey {
+    package let partition: RedisPartition
+    package let id: TreeID
+    package let isRoot: Bool
+
+    /// Returns nil for the key of any other record.
+    package init?(_ key: Bytes) {
+        guard let end = key.prefix(12).firstIndex(of: UInt8(ascii: "}")), key[end...].starts(with: "}!t".utf8),
+            let id = TreeID(recordName: key.part(end + 3..<key.count)),
+            let partition = RedisPartition(ofRecord: key)
+        else { return nil }
+        (self.partition, self.id, isRoot) = (partition, id, key.count == end + 3 + TreeID.digitCount)
+    }
+
+    /// The whole key of the collection's root record.
+    package var rootKey: [UInt8] { RecordSpace.tree.prefix(in: partition) + id.rootName }
+
+    /// A test for the write path, which lets every root pass, and hardly any other key.
+    @inlinable @inline(__always)
+    public static func mayBeRoot(_ key: UnsafeRawBufferPointer) -> Bool {
+        key.count > 22 && key[key.count &- 22] == UInt8(ascii: "!")
+    }
+}
