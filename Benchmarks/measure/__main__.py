@@ -30,7 +30,7 @@ from report import Report
 FIGURES = (
     "requests instructions memory growth expiry storage durability client moves events faults protection experiments"
     " placement stability replication copies isolation tls grpc registry calls reference scaling failovers redis-cpu"
-    " slow-disk overload nodes"
+    " redis-collections slow-disk overload nodes"
 ).split()
 """The modules of figures/: each is a command, and has PARTS by name."""
 RECORDED = ["simulation", "chaos", "drill", "fuzz", "fuzz-address-sanitizer", "threads"]

@@ -35,6 +35,11 @@ TARGETS = {
         Target(f"Redis port, CPU / Valkey's: {name}", f"^{re.escape(name)} ", RATIO, load.target)
         for name, load in REDIS_LOADS.items()
     ],
+    "redis-collections": [
+        Target("CPU of a sliding window of 100,000 / of 100", "", "large / 100", 2),
+        Target("Its logged bytes, KiB", "", "logged, KiB; target 24", 24),
+        Target("Memory of a sorted set of 100,000 UUIDs / Valkey's", "", RATIO, 1.5),
+    ],
     "replication": [
         Target("CPU of a Set / Valkey's, 1 × 1", "^1 × 1 ", RATIO, 1.4),
         Target("CPU of a Set / Valkey's, 16 × 1", "^16 × 1 ", RATIO, 1.1),

@@ -84,7 +84,13 @@ package struct SimulatedHistory: Sendable {
         (report.readGap, report.writeGap) = (load.counts.readGap, load.counts.writeGap)
         let longestDelay = cluster.network.conditions.delayMilliseconds.upperBound
         calls.stop()
-        let ending = ConvergenceChecker(scenario: scenario, cluster: cluster, checkers: checkers, load: load)
+        let ending = ConvergenceChecker(
+            scenario: scenario,
+            cluster: cluster,
+            checkers: checkers,
+            load: load,
+            calls: calls
+        )
         let settledAfter = ending.check(clients, person: faults.person)
         let map = cluster.map ?? scenario.lastMap
         checkers.verdict.report(.wrongAnswer, calls.finish(map))

@@ -2,6 +2,7 @@ internal import KVCore
 internal import KVDiskLog
 internal import KVMembership
 internal import KVRegistry
+internal import KVRedis
 internal import KVSecurity
 package import KVNode
 package import KVSharding
@@ -85,6 +86,7 @@ package final class SimulatedProcess {
             environment: environment,
             report: report
         )
+        node.redis.configure(shape: .tiny)
         let rules = hasTokens ? AccessRules(SimulatedToken.accessList) : nil
         loops = (0..<loopCount).map { [node] _ in Loop(node, rules, environment) }
     }

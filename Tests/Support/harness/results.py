@@ -16,7 +16,7 @@ PAGES = {
     "redis": ("Redis compatibility", ["redis"]),
     "replication": ("Replication", ["replication", "nodes", "calls", "copies"]),
     "requests": ("The cost of a request", ["requests", "instructions", "growth", "isolation", "tls", "grpc"]),
-    "storage": ("Memory and disks", ["memory", "expiry", "storage", "durability", "slow-disk"]),
+    "storage": ("Memory and disks", ["memory", "redis-collections", "expiry", "storage", "durability", "slow-disk"]),
     "clients": ("Clients", ["client", "protection", "overload", "grpc-faults"]),
     "faults": ("Failovers", ["faults", "registry", "stability"]),
     "operations": ("Operations", ["events", "moves", "placement", "containers", "dashboard", "other"]),

@@ -17,7 +17,8 @@ from time import monotonic
 import report
 import steps
 import upgrade
-from access import Access
+import window
+from access import Access, connect_redis
 from drill import Drill
 from harness import HarnessError
 from ledger import REDIS_WRITES
@@ -25,8 +26,8 @@ from load import Load
 
 from shardkv import ShardKVError
 
-FULL = {"size": 2 << 30, "clients": 200, "rate": 1000, "seconds": 3.0, "wait_seconds": 300}
-SMALL = {"size": 32 << 20, "clients": 100, "rate": 600, "seconds": 0.5, "wait_seconds": 120}
+FULL = {"size": 2 << 30, "clients": 200, "rate": 1000, "seconds": 3.0, "wait_seconds": 300, "window_size": 100_000}
+SMALL = {"size": 32 << 20, "clients": 100, "rate": 600, "seconds": 0.5, "wait_seconds": 120, "window_size": 5000}
 
 
 def size(text: str) -> int:
@@ -77,6 +78,8 @@ def run(drill: Drill) -> None:
             drill.cluster = first_cluster.enter_context(drill.new_cluster("first"))
             access = Access.to(drill.cluster)
             drill.data_bytes = drill.bulk.load(access)
+            with connect_redis(drill.cluster) as port:
+                window.load(port, drill.options.window_size)
             drill.load = first_cluster.enter_context(Load(access, drill.options.clients, drill.options.rate))
         with_disks = steps.SMALL if drill.options.small else steps.UNDER_LOAD
         actions = steps.WITHOUT_DISKS if drill.options.without_disks else with_disks

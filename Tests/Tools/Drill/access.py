@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any, NamedTuple
 
+import redis
 from harness import Cluster
 
 from shardkv import Options
@@ -29,3 +30,9 @@ class Access(NamedTuple):
     def batch_options(self) -> Options:
         """For large batches, which wait for a busy server and do not give up."""
         return self.options(timeout=120, attempt_timeout=5, connect_timeout=10, retry_floor=10_000)
+
+
+def connect_redis(cluster: Cluster, database: int = 0) -> redis.Redis:
+    access, node = Access.to(cluster), next(node for node in cluster.nodes.values() if node.process.is_running)
+    security = {"ssl": True, "ssl_ca_certs": str(access.authority), "password": access.token}
+    return redis.Redis(node.host, node.redis_port, db=database, socket_timeout=60, **security)

@@ -11,9 +11,10 @@ from time import monotonic
 
 import redis
 import values
-from access import LONG_TTL_SECONDS, Access
+import window
+from access import LONG_TTL_SECONDS, Access, connect_redis
 from drill import READ_KEYS, Drill
-from harness import Cluster, HarnessError, export_into_redis, real_redis
+from harness import HarnessError, export_into_redis, real_redis
 from ledger import Kind, Violation
 from redis_user import DATABASE
 
@@ -57,7 +58,7 @@ def export_into_valkey(drill: Drill) -> None:
     cluster = drill.cluster
     cluster.run("redis", "shard", SHARDED_DATABASE)
     for database in (ORDINARY_DATABASE, SHARDED_DATABASE):
-        with _connect(cluster, database) as ours:
+        with connect_redis(cluster, database) as ours:
             _write_all_types(ours)
     with tempfile.TemporaryDirectory() as folder, real_redis(Path(folder, "valkey")) as port:
         backup, began_at = Path(folder, "backup"), monotonic()
@@ -66,18 +67,13 @@ def export_into_valkey(drill: Drill) -> None:
         drill.ledger.record(drill.load.pause())
         export_into_redis(backup, port, "--native-database", NATIVE_DATABASE)
         for database in (ORDINARY_DATABASE, SHARDED_DATABASE):
-            with _connect(cluster, database) as ours, redis.Redis(port=port, db=database) as theirs:
+            with connect_redis(cluster, database) as ours, redis.Redis(port=port, db=database) as theirs:
                 drill.note(_compare_databases(ours, theirs))
         with redis.Redis(port=port, db=NATIVE_DATABASE) as native, redis.Redis(port=port) as first:
             drill.note(_check_bulk(drill, native))
             drill.note(_check_ledger(drill, native, first, as_of=began_at))
+            drill.note(window.check(first, drill.options.window_size))
     drill.load.resume(cluster)
-
-
-def _connect(cluster: Cluster, database: int) -> redis.Redis:
-    access, node = Access.to(cluster), next(iter(cluster.nodes.values()))
-    security = {"ssl": True, "ssl_ca_certs": str(access.authority), "password": access.token}
-    return redis.Redis(node.host, node.redis_port, db=database, socket_timeout=60, **security)
 
 
 def _write_all_types(client: redis.Redis) -> None:

@@ -13,7 +13,8 @@ from pathlib import Path
 from time import monotonic
 from typing import NamedTuple
 
-from access import Access
+import window
+from access import Access, connect_redis
 from bulk import Bulk
 from harness import ROOT, Cluster, HarnessError, Node, SimulatedDisk, eventually
 from ledger import Kind, Ledger, Violation, check_audit
@@ -145,6 +146,8 @@ class Drill:
                 self.note(self.ledger.check_values(found, part, read_at=monotonic(), as_of=as_of or monotonic()))
             for bank in BANK_NAMES:
                 self.note(check_audit(audit_of(bank, client.transact([], then=read_accounts(bank)).results)))
+        with connect_redis(cluster) as port:
+            self.note(window.check(port, self.options.window_size))
         sample = () if is_complete else (next(self._samples) % SAMPLE_STRIDE, SAMPLE_STRIDE)
         self.note(self.bulk.check(access, *sample))
         for problem in cluster.problems():

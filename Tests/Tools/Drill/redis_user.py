@@ -10,6 +10,7 @@ from typing import Any
 
 import redis.asyncio
 import values
+import window
 from access import LONG_TTL_SECONDS, Access
 from ledger import IN_DOUBT, Event, Failure, Increment, Write
 
@@ -43,7 +44,7 @@ class RedisUser:
                 if not self._connection.is_connected:
                     self._connection.host, self._connection.port = self._random.choice(addresses)
                     await self._connection.connect()
-                await self._random.choice([self._log_in, self._count, self._transfer])()
+                await self._random.choice([self._log_in, self._count, self._transfer, self._move_window])()
             except (redis.ConnectionError, redis.TimeoutError):
                 # No command was sent. A load balancer would choose another node.
                 await self._connection.disconnect(nowait=True)
@@ -64,6 +65,10 @@ class RedisUser:
     async def _transfer(self) -> None:
         command = ["EVAL", TRANSFER, 2, *self._random.sample(self._accounts, 2), self._random.randrange(1, 1000)]
         self._events.append(Increment(DATABASE + b":transfers", *await self._outcome(*command)))
+
+    async def _move_window(self) -> None:
+        outcome = await self._outcome("EVAL", window.MOVE, 2, window.KEY, window.COUNTER)
+        self._events.append(Increment(DATABASE + b":" + window.COUNTER, *outcome))
 
     async def _outcome(self, *command: object) -> tuple[Any, float]:
         """The reply to a write and the time of its acknowledgement, or else None and IN_DOUBT."""

@@ -30,7 +30,8 @@ def page(drill: Drill, failure: Exception | None) -> str:
     ] + ["`--without-disks`"] * options.without_disks
     events = ", ".join(f"{count:,} {name}" for name, count in sorted(drill.ledger.counts.items()))
     about = f"""[The drill](../testing.md#the-drill) ran on the reference cluster{" with " * bool(departures)}\
-{", ".join(departures)}. It loaded {drill.bulk.count:,} sessions of {drill.data_bytes / 2**20:,.0f} MiB in all. Then \
+{", ".join(departures)}. It loaded {drill.bulk.count:,} sessions of {drill.data_bytes / 2**20:,.0f} MiB in all, and a \
+sorted set of {options.window_size:,} members that keeps changing. Then \
 {options.clients} clients worked through the steps below, and the ledger recorded {events or "nothing"}. Servers, etcd \
 and clients shared one machine. Violations are counted once for each key."""
     verdict = "**It passed.**" if has_passed(drill, failure) else "**It failed.**"

@@ -53,7 +53,7 @@ final class FuzzSecurity: Sendable {
             "--tls-ca", certificates.authority, "--tls-mode", node == Self.lenientNode ? "prefer" : "require",
             "--tokens", tokenFile.path, "--threads", "\(node + 1)",
             "--grpc-listen", "127.0.0.1:\(ports[node].grpc)", "--admin-listen", "127.0.0.1:\(ports[node].admin)",
-            "--redis-listen", "127.0.0.1:\(ports[node].redis)",
+            "--redis-listen", "127.0.0.1:\(ports[node].redis)", "--redis-tiny-pages",
             "--max-connections", "48", "--max-connection-memory", "2MiB", "--max-value-bytes", "256KiB",
         ]
     }

@@ -36,6 +36,8 @@ struct Asker {
         case 10:
             let value = [UInt8](repeating: 1, count: fuzzer.pick([10, 10, 3000, 70_000, 250_000]))
             return Request(method: .set, payload: SetRequest(key: hotKey, value: value).encoded())
+        case 11 where fuzzer.chance(0.1):
+            return Request(method: .transact, payload: ForgedTree.request(&fuzzer).encoded())
         default:
             // A wrong token would take the permissions away.
             // Random settings or policies would make the cluster refuse the requests that check it.

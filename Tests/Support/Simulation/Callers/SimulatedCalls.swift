@@ -1,5 +1,6 @@
 internal import KVCore
 internal import KVHistory
+internal import KVNode
 internal import KVSharding
 internal import KVWire
 
@@ -55,6 +56,7 @@ final class SimulatedCalls {
     private var sessionDoubts: [CallHistory.Doubt] = []
     private var lastSeen: [UInt8] = []
     private var counter: Int64 = 0
+    private var window = CollectionModel()
     /// The session that several callers renew with slack, and the answered Touch that promises it the longest life.
     private var sliding: (key: [UInt8], promise: Span?)?
     /// The keys that a scan must show, and when their Sets began.
@@ -76,6 +78,7 @@ final class SimulatedCalls {
                 loop(readByRun)
                 loop(swapByRun)
             }
+            loop { self.random.chance(0.4) ? self.readWindow($0) : self.changeWindow($0) }
         }
         for work in scenario.work {
             switch work {
@@ -240,6 +243,47 @@ final class SimulatedCalls {
                 done()
             }
         }
+    }
+
+    private func changeWindow(_ done: @escaping () -> Void) {
+        let change = window.nextChange(&random)
+        write(change.request) { [self] end, span in
+            if case .done = end { window.apply(change) }
+            if case .unknown = end { window.startAgain(at: span.end) }
+            done()
+        }
+    }
+
+    private func readWindow(_ done: @escaping () -> Void) {
+        write(window.read) { [self] end, span in
+            defer { done() }
+            guard case .done(let response) = end, let fault = window.fault(in: response) else { return }
+            history.doubts.append(.init(fault.text, Span(window.since, span.end), needsOlderRecords: fault.isTorn))
+            window.startAgain(at: span.end)
+        }
+    }
+
+    /// All replicas serve again. Checks the large collections, and deletes them. Then no replica may keep a page.
+    func finishCollections(_ map: ShardMap) {
+        guard scenario.usesRedis else { return }
+        readWindow {}
+        stop()
+        var isDeleted = false
+        write(window.deletion) { end, _ in if case .done = end { isDeleted = true } }
+        stop()
+        func pageCount() -> Int {
+            let records = map.shards.flatMap { shard in
+                map.members(of: shard).flatMap { cluster.processes[$0]?.node.observedValues(of: shard) ?? [] }
+            }
+            return records.count { $0.key.starts(with: "{db0}!t".utf8) }
+        }
+        for _ in 1...40 where isDeleted {
+            if pageCount() == 0 { return }
+            cluster.run(milliseconds: 500)
+        }
+        let text =
+            isDeleted ? "\(pageCount()) pages of deleted collections remain" : "the collections cannot be deleted"
+        history.doubts.append(.init(text, Span(0, cluster.instant()), needsOlderRecords: true))
     }
 
     private static func redisKey(_ key: [UInt8]) -> String {
@@ -430,6 +474,11 @@ final class SimulatedCalls {
                 switch result {
                 case .success(let response): end(.done(response))
                 case .failure(let error):
+                    if error.message.contains("damaged collection") {
+                        let span = Span(0, cluster.instant())
+                        history.doubts.append(.init("a collection lacks pages", span, needsOlderRecords: true))
+                        return end(.unknown)
+                    }
                     if error.code == .deadlineExceeded || error.reason == .indeterminate { isInDoubt = true }
                     if error.code == .unknown || isInDoubt && error.reason == .tooOld { return end(.unknown) }
                     if error.reason == .tooOld {

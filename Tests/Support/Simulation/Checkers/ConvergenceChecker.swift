@@ -12,6 +12,7 @@ struct ConvergenceChecker {
     let cluster: SimulatedCluster
     let checkers: Checkers
     let load: SimulatedLoad
+    let calls: SimulatedCalls
 
     private var lease: UInt64 { scenario.leaseMilliseconds }
 
@@ -43,6 +44,8 @@ struct ConvergenceChecker {
             return nil
         }
         let settledAfter = cluster.now - healedAt
+        // Replicas can be compared only when no primary deletes pages any more.
+        calls.finishCollections(map)
         // A replica may just have been dropped.
         if scenario.planning == nil { cluster.run(milliseconds: 2 * lease) }
         if settle(map) { failures += differences(map) }
