@@ -196,11 +196,9 @@ package struct StoredCollection {
     }
 
     private func makeLarge(in pages: PageCache, version: UInt64) throws -> TreeID {
-        let large = try pages.makeCollection(of: type, at: key, version: version)
-        for item in items {
-            try type == .list ? large.put(element: item.name, .before(rank: large.count)) : large.put(item)
-        }
-        return large.pages.id
+        let tree = try pages.makeTree(of: type, at: key, version: version)
+        try LargeCollection.build(from: items, in: tree)
+        return tree.id
     }
 
     /// Reads a large collection from its records, and returns it in the form of one record, of any size.

@@ -133,13 +133,12 @@ def test_a_restore_replaces_a_later_state_as_a_whole(cluster: Cluster, client: r
     assert client.keys() == [b"logins"] and 3000 < client.ttl("logins") <= 3600
     assert client.zrange("logins", 0, -1) == names
 
-    cluster.run("delete", next(key for key in reversed(sorted(tree_records(cluster))) if "." in key))
+    newest = max(key for key in tree_records(cluster) if "." not in key)
+    cluster.run("delete", "--prefix", f"{newest}.", "--yes")
     cluster.run("backup", tmp_path / "damaged")
     with pytest.raises(HarnessError, match="lacks pages"):
         cluster.run("restore", tmp_path / "damaged", "--database", 0, "--yes")
-    # The pages below a missing one are out of the collector's reach.
     client.flushdb()
-    cluster.run("delete", "--prefix", "{db0}!t", "--yes")
 
 
 @pytest.mark.long

@@ -39,7 +39,7 @@ enum SetOperation {
         func score(of item: StoredCollection.Item, from index: Int) -> Double {
             scores?.weighted(sources[index].type == .set ? 1 : item.score, ofSource: index) ?? 0
         }
-        if self == .union {
+        if self == .union, sources.count > 1 {
             for (index, source) in sources.enumerated() {
                 try source.visit(0..<source.count) { item in
                     var sum = score(of: item, from: index)

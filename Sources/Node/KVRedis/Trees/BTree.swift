@@ -136,13 +136,8 @@ struct BTree {
         let (left, right) = keepsRight ? (sibling, page) : (page, sibling)
         left.replace(left.entries.indices, with: entries[..<middle])
         right.replace(right.entries.indices, with: entries[middle...])
-        var separator = entries[middle].key
-        if page.height == 0 {
-            let common = zip(entries[middle - 1].key, separator).prefix { $0 == $1 }.count
-            separator = separator.part(0..<min(common + 1, separator.count))
-        } else {
-            right.setKey(.empty, at: 0)
-        }
+        let separator = Self.separator(before: middle, of: entries, height: page.height)
+        if page.height > 0 { right.setKey(.empty, at: 0) }
         parent.replace(
             index..<index + 1,
             with: [
@@ -152,6 +147,39 @@ struct BTree {
         )
         try split(right, at: index + 1, of: parent)
         try split(left, at: index, of: parent)
+    }
+
+    /// The key for the parent of a page that begins with this entry. Between leaves, it is as short as possible.
+    private static func separator(before index: Int, of entries: [Entry], height: Int) -> Bytes {
+        let key = entries[index].key
+        guard height == 0, index > 0 else { return key }
+        let common = zip(entries[index - 1].key, key).prefix { $0 == $1 }.count
+        return key.part(0..<min(common + 1, key.count))
+    }
+
+    /// Builds a tree level by level, which is several times faster than inserting, and returns its top page's number.
+    /// - Parameter entries: at least one, in order. Their bytes must be copies that the cache owns.
+    static func build(from entries: [Entry], in pages: TreePages) throws -> Int {
+        var (level, height) = (entries, 0)
+        let maxBytes = pages.cache.shape.pageBytes * 7 / 8
+        repeat {
+            var (parents, start) = ([Entry](), 0)
+            while start < level.count {
+                var (end, bytes) = (start + 1, level[start].bytes)
+                while end < level.count, bytes + level[end].bytes <= maxBytes || height > 0 && end == start + 1 {
+                    (end, bytes) = (end + 1, bytes + level[end].bytes)
+                }
+                let page = try pages.add(height: height)
+                try pages.cache.noteChange(pages: 0, entries: end - start)
+                page.replace(0..<0, with: level[start..<end])
+                if height > 0 { page.setKey(.empty, at: 0) }
+                let key = separator(before: start, of: level, height: height)
+                parents.append(Entry(key: key, child: page.number, count: page.count))
+                start = end
+            }
+            (level, height) = (parents, height + 1)
+        } while level.count > 1
+        return level[0].child
     }
 
     // MARK: Removing

@@ -22,14 +22,43 @@ final class LargeCollection {
     /// The tree that is ordered by the hashes of names. Except in a sorted set, it is `items`.
     private let index: BTree
 
-    static func treeCount(of type: ValueType) -> Int { type == .zset ? 2 : 1 }
-
     init(_ pages: TreePages) throws {
         let (type, tops) = (pages.root.type, pages.root.tops)
-        guard tops.count == Self.treeCount(of: type) else { throw ExceededLimit.damagedTree }
+        guard tops.count == (type == .zset ? 2 : 1) else { throw ExceededLimit.damagedTree }
         let items = BTree(pages: pages, slot: 0)
         count = try items.count
         (self.pages, self.type, self.items, index) = (pages, type, items, BTree(pages: pages, slot: tops.count - 1))
+    }
+
+    /// Fills a new root with pages for these items. There must be at least one, and only a list may have duplicates.
+    static func build(from items: [Item], in pages: TreePages) throws {
+        let (type, cache) = (pages.root.type, pages.cache)
+        guard items.count <= cache.shape.maxItems else { throw ExceededLimit(.collection, cache.shape.maxItems) }
+        func addTree(_ makeEntry: (Item) throws -> BTree.Entry) throws {
+            var entries = try items.map { item in
+                try cache.spend(WorkBudget.hashSteps + (item.name.count + item.value.count) / 8)
+                return try makeEntry(item)
+            }
+            if type != .list { entries.sort { $0.key.compare($1.key) < 0 } }
+            let top = try BTree.build(from: entries, in: pages)
+            pages.root.tops.append(top)
+        }
+        if type == .list { return try addTree { BTree.Entry(key: .empty, value: try cache.copy($0.name)) } }
+        if type == .zset {
+            try addTree {
+                BTree.Entry(
+                    key: try withKey(ordered($0.score), bytes: 8, $0.name, cache.copy),
+                    value: sign(of: $0.score)
+                )
+            }
+        }
+        try addTree { item in
+            let key = try withKey(NameHash.of(item.name), bytes: NameHash.bytes, item.name, cache.copy)
+            let value =
+                try type == .zset
+                ? withUnsafeBytes(of: item.score.bitPattern.littleEndian, cache.copy) : cache.copy(item.value)
+            return BTree.Entry(key: key, value: value)
+        }
     }
 
     // MARK: By rank
@@ -111,8 +140,7 @@ final class LargeCollection {
         try withUnsafeBytes(of: item.score.bitPattern.littleEndian) { score in
             try withIndexKey(of: item.name) { try index.put(key: $0, value: score, .byKey) }
         }
-        let sign = item.score == 0 && item.score.sign == .minus ? Bytes(literal: "-") : .empty
-        try withKey(of: item) { try items.put(key: $0, value: sign, .byKey) }
+        try withKey(of: item) { try items.put(key: $0, value: Self.sign(of: item.score), .byKey) }
         try recount()
     }
 
@@ -227,6 +255,10 @@ final class LargeCollection {
     private static func split(_ key: Bytes, numberBytes: Int) throws -> (number: UInt64, name: Bytes) {
         guard key.count >= numberBytes else { throw ExceededLimit.damagedTree }
         return (key.prefix(numberBytes).reduce(0) { $0 << 8 | UInt64($1) }, key.part(numberBytes..<key.count))
+    }
+
+    private static func sign(of score: Double) -> Bytes {
+        score == 0 && score.sign == .minus ? Bytes(literal: "-") : .empty
     }
 
     /// A number that sorts as the score does. -0 equals 0.

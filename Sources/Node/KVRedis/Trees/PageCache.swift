@@ -60,19 +60,16 @@ final class PageCache {
         return try LargeCollection(pages)
     }
 
-    /// Creates an empty collection. Its id consists of the Run's version and an index that no earlier script or command
-    /// of the Run has used.
-    func makeCollection(of type: ValueType, at key: Bytes, version: UInt64) throws -> LargeCollection {
+    /// Creates the root of a collection. Its id consists of the Run's version and an index that no earlier script or
+    /// command of the Run has used.
+    func makeTree(of type: ValueType, at key: Bytes, version: UInt64) throws -> TreePages {
         var id: TreeID
         repeat {
             guard nextIndex < .max else { throw ExceededLimit(.work) }
             id = TreeID(version: version, index: nextIndex)
             nextIndex += 1
         } while id.rootName.withUnsafeBytes(read) != nil
-        let pages = keep(TreePages(id, TreeRoot(owner: Array(key), type: type), isNew: true, in: self))
-        let tops = try (0..<LargeCollection.treeCount(of: type)).map { _ in try pages.add(height: 0).number }
-        pages.root.tops = tops
-        return try LargeCollection(pages)
+        return keep(TreePages(id, TreeRoot(owner: Array(key), type: type), isNew: true, in: self))
     }
 
     /// Writes all changes. The cache must not be used afterwards.

@@ -22,10 +22,10 @@ struct CollectionModel {
 
     /// Adds some members. Sometimes it first trims the window, or deletes it.
     mutating func nextChange(_ random: inout SeededRandom) -> Change {
-        let numbers = lastNumber + 1...lastNumber + random.number(1...8)
+        let numbers = lastNumber + 1...lastNumber + random.number(1...16)
         lastNumber = numbers.upperBound
         var (commands, kept) = ([[String]](), members)
-        if members.count > random.number(5...40) {
+        if members.count > random.number(5...30) {
             let count = random.number(1...members.count)
             kept.removeFirst(count)
             commands =
