@@ -57,7 +57,7 @@ private final class GuardedKeyspace: Keyspace {
             #expect([trees[0], trees[3]].contains { name.starts(with: Bytes(literal: $0)) })
             treeWrites += 1
         } else {
-            #expect(space == .key && name.text == "write" || space == .message && name.text.hasPrefix("5:write"))
+            #expect(space == .key && name.text == "write" || space == .message && name.text.hasPrefix("write\0"))
         }
         writes += 1
     }
