@@ -240,21 +240,19 @@ package struct StoredCollection {
         var reader = ValueReader(rest: content)
         let count = try reader.length()
         guard count > 0, count <= min(content.count / 4, maxItems) else { throw ValueReader.damaged }
-        return try Array(unsafeUninitializedCapacity: count + 1) { items, decoded in
-            while decoded < count {
-                var item = Item(name: try reader.take(reader.length()))
-                if type == .hash { item.value = try reader.take(reader.length()) }
-                if type == .zset {
-                    item.score = try reader.score()
-                    guard decoded > 0 ? items[decoded - 1].precedes(item) : !item.score.isNaN else {
-                        throw ValueReader.damaged
-                    }
-                }
-                items.initializeElement(at: decoded, to: item)
-                decoded += 1
+        var items: [Item] = []
+        items.reserveCapacity(count + 1)
+        for _ in 0..<count {
+            var item = Item(name: try reader.take(reader.length()))
+            if type == .hash { item.value = try reader.take(reader.length()) }
+            if type == .zset {
+                item.score = try reader.score()
+                guard items.last?.precedes(item) ?? !item.score.isNaN else { throw ValueReader.damaged }
             }
-            guard reader.rest.isEmpty else { throw ValueReader.damaged }
+            items.append(item)
         }
+        guard reader.rest.isEmpty else { throw ValueReader.damaged }
+        return items
     }
 
     private func encode(to writer: inout ValueWriter) {
