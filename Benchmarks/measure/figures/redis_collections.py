@@ -2,10 +2,10 @@
 
 The reference cluster has fewer shards here. Members are UUIDs. A request to a sliding window drops the oldest entry,
 counts the rest, adds one, and renews the expiry. Its CPU time is that of all three servers and their child processes.
-The logged bytes are all that one node writes to its disk, including checkpoints. Runs alternate, and a ratio is the
-median of all pairs, followed by their range. Memory is what one node allocates for records, beside Valkey's
-`used_memory`. A trim is timed at the client, and includes the commit. Instructions are counted at one node without a
-disk, with 16 commands in flight.
+The logged bytes are all that one replica passes to the system's write calls, including checkpoints.
+Runs alternate, and a ratio is the median of all pairs, followed by their range. Memory is what one node allocates for
+records, beside Valkey's `used_memory`. A trim is timed at the client, and includes the commit. Instructions are counted
+at one node without a disk, with 16 commands in flight.
 """
 
 from __future__ import annotations
@@ -78,7 +78,8 @@ def fill(client: Any, key: str, count: int, kind: str = "sorted set") -> None:
 
 
 def written_bytes(node: harness.Node) -> int:
-    return int(re.findall(r"(?m)^write_bytes: (\d+)", Path(f"/proc/{node.process.id}/io").read_text())[0])
+    """The kernel's `write_bytes` would not do: it counts whole folios of the page cache, which may be far larger."""
+    return int(re.findall(r"(?m)^wchar: (\d+)", Path(f"/proc/{node.process.id}/io").read_text())[0])
 
 
 def window(report: Report, options: Namespace) -> None:
@@ -96,9 +97,12 @@ def window(report: Report, options: Namespace) -> None:
             if abs(count - size) > 64:
                 raise MeasureError(f"a window of {size} has {count} entries")
 
+        own_port = client.get_connection_kwargs()["port"]
+        replica = next(node for node in cluster.nodes.values() if node.redis_port != own_port)
+
         def totals() -> tuple[float, int]:
             seconds = sum(cpu_seconds_with_children(node.process.id) for node in cluster.nodes.values())
-            return seconds, written_bytes(cluster.nodes["n2"])
+            return seconds, written_bytes(replica)
 
         def run(size: int, is_script: bool, clients: int) -> Result:
             before = totals()

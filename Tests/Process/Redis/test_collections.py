@@ -143,16 +143,16 @@ def test_a_restore_replaces_a_later_state_as_a_whole(cluster: Cluster, client: r
 
 @pytest.mark.long
 def test_an_index_of_100000_logins_moves_and_drains(cluster: Cluster, client: redis.Redis) -> None:
-    def written() -> int:
-        counters = Path(f"/proc/{cluster.nodes['n2'].process.id}/io").read_text()
-        return int(re.findall(r"(?m)^write_bytes: (\d+)", counters)[0])
+    def written() -> list[int]:
+        counters = (Path(f"/proc/{node.process.id}/io").read_text() for node in cluster.nodes.values())
+        return [int(re.findall(r"(?m)^wchar: (\d+)", text)[0]) for text in counters]
 
     names, costs = fill(client, "expiries", 100_000), []
     for index, name in enumerate(names[::2000]):
         before = written()
         client.zadd("expiries", {name: 100_000 + index})
-        costs.append(written() - before)
-    assert sorted(costs)[len(costs) // 2] <= 32 << 10
+        costs.append(sorted(new - old for new, old in zip(written(), before, strict=True))[1])
+    assert 0 < sorted(costs)[len(costs) // 2] <= 24 << 10
     with pytest.raises(redis.ResponseError, match="nothing was written"):
         client.pipeline().incr("n").zrange("expiries", 0, -1).execute()
     assert not client.exists("n") and "reply" in str(cluster.problems("redis_limit"))
