@@ -49,7 +49,12 @@ let package = Package(
         // Layers 1 and 2: formats and data structures
         .module("Shared/KVCore"),
         .target(name: "KVRevision", path: "Sources/Shared/KVRevision", plugins: ["EmbedRevision"]),
-        .plugin(name: "EmbedRevision", capability: .buildTool(), exclude: ["write-revision.sh"]),
+        .plugin(
+            name: "EmbedRevision",
+            capability: .buildTool(),
+            path: "Sources/Build/EmbedRevision",
+            exclude: ["write-revision.sh"]
+        ),
         .module("Shared/KVWire", ["CKeyValueProto", "KVCore"]),
         .module("Shared/KVSharding", ["KVCore"]),
         .module("Shared/KVSecurity", ["COpenSSL", "KVCore"]),

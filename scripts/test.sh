@@ -20,10 +20,10 @@ install_missing protoc-c:protobuf-c-compiler protoc:protobuf-compiler shellcheck
 export SHARDKV_FUZZ_ITERATIONS=${SHARDKV_FUZZ_ITERATIONS:-2000}
 
 step "lint"
-check swift format lint --strict --parallel -r --configuration .swift-format Package.swift Plugins Sources Tests \
+check swift format lint --strict --parallel -r --configuration .swift-format Package.swift Sources Tests \
     examples/swift clients/swift-server/{Package.swift,Sources,Tests}
 check shellcheck -x scripts/*.sh clients/python/tools/*.sh .ci/run packaging/shardkv-install \
-    Plugins/*/*.sh Tests/Tools/Drill/*.sh
+    Sources/Build/*/*.sh Tests/Tools/Drill/*.sh
 
 step "generated sources"
 check scripts/generate-proto.sh --check

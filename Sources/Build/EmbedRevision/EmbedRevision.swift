@@ -6,7 +6,7 @@ import PackagePlugin
 struct EmbedRevision: BuildToolPlugin {
     func createBuildCommands(context: PluginContext, target: any Target) -> [Command] {
         let root = context.package.directoryURL
-        let script = root.appending(path: "Plugins/EmbedRevision/write-revision.sh")
+        let script = root.appending(path: "Sources/Build/EmbedRevision/write-revision.sh")
         let output = context.pluginWorkDirectoryURL.appending(path: "SourceRevision.swift")
         let sources = context.package.sourceModules.filter { $0.directoryURL.path.hasPrefix(root.path + "/Sources/") }
         return [
