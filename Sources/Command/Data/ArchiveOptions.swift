@@ -1,4 +1,5 @@
 import ArgumentParser
+import Glibc
 import KVWire
 
 /// The arguments with which `restore` and `export` name their directories, and select keys from them.
@@ -45,7 +46,7 @@ struct ArchiveOptions: ParsableArguments {
     /// - Throws: if a directory is damaged without `--allow-damage`, or the options select no key.
     func open() throws(CommandFailure) -> (archive: RecordArchive, survey: RecordArchive.Survey) {
         for directory in directories {
-            if directory.isURL {
+            if directory.isRemotePath, access(directory, F_OK) != 0 {
                 throw CommandFailure(
                     "\(directory) is not a directory: download the backup first, such as with rclone copy"
                 )
@@ -71,9 +72,6 @@ struct ArchiveOptions: ParsableArguments {
 }
 
 extension String {
-    /// Whether the string begins with a scheme, as `s3://bucket` does, and so is not meant as a path.
-    var isURL: Bool {
-        let scheme = prefix { $0.isLetter || $0.isNumber || "+-".contains($0) }
-        return !scheme.isEmpty && dropFirst(scheme.count).hasPrefix("://")
-    }
+    /// Whether a colon comes before the first slash, as in `s3://bucket` or `host:folder`. That is the rule of rsync.
+    var isRemotePath: Bool { prefix { $0 != "/" }.contains(":") }
 }

@@ -17,8 +17,9 @@ struct BackupCommand: AsyncParsableCommand {
             Reads each shard from one of its in-sync replicas while the cluster runs. The backup is a point-in-time \
             snapshot of each shard, so it holds whole transactions, and every write that returned before it began. The \
             directory must be new or empty. shardkv log check verifies a backup, and shows its date and cluster. \
-            shardkv status shows the age of the last good backup: one that was finished and copied, without --stale, \
-            and with the permission administer.
+            shardkv status shows the age of the last good backup: one that was finished and copied, with the \
+            permission administer, and is not doubtful. A backup is doubtful with --stale, or while the cluster \
+            reports a loss. With --keep, it then displaces only other doubtful ones.
 
             The command adapts to the network's speed, and retries through pauses and failovers. After an \
             interruption, run it again: it replaces an unfinished backup of the same cluster.
@@ -75,34 +76,42 @@ struct BackupCommand: AsyncParsableCommand {
         let directory: String?
     }
 
+    /// A finished backup.
+    private struct Backup {
+        var path: String
+        let label: BackupLabel
+        let count: Int
+        /// Whether it may lack acknowledged writes.
+        let isDoubtful: Bool
+    }
+
     func validate() throws {
         if let keep, keep < 1 { throw ValidationError("--keep must be 1 or more") }
     }
 
     func run() async throws {
-        guard !directory.isURL else {
+        guard !directory.isRemotePath else {
             throw CommandFailure(
                 "\(directory) is not a directory: back up to a local one, and upload it with --copy, such as "
-                    + #"--copy 'rclone copy "$BACKUP" "REMOTE:BUCKET/$BACKUP_NAME"'"#
+                    + #"--copy 'rclone copy "$BACKUP" "REMOTE:BUCKET/$BACKUP_NAME"'. "#
+                    + "For a local name with a colon, put ./ before it"
             )
         }
         let backup = try await take()
         let document = Document(records: backup.count, directory: keep == nil ? nil : backup.path)
         try json.print(document, or: "\(backup.count) records in \(backup.path)\n")
         if let copyCommand { try Self.copyOffSite(backup.path, by: copyCommand) }
-        if !stale { await record(backup.label) }
+        if !backup.isDoubtful { await record(backup.label) }
     }
 
     /// Writes the backup into the directory, or with --keep into the series that it holds.
-    private func take() async throws(CommandFailure) -> (path: String, label: BackupLabel, count: Int) {
-        guard let keep else {
-            let (label, count) = try await write(to: directory)
-            return (directory, label, count)
-        }
+    private func take() async throws(CommandFailure) -> Backup {
+        guard let keep else { return try await write(to: directory) }
         let series = try BackupSeries(directory)
         do throws(CommandFailure) {
-            let (label, count) = try await write(to: series.unfinishedPath)
-            return (try series.add(label, keeping: keep), label, count)
+            var backup = try await write(to: series.unfinishedPath)
+            backup.path = try series.add(backup.label, isDoubtful: backup.isDoubtful, keeping: keep)
+            return backup
         } catch {
             // The failed backup may have filled a disk that a node shares.
             try? series.discardUnfinished()
@@ -110,7 +119,7 @@ struct BackupCommand: AsyncParsableCommand {
         }
     }
 
-    private func write(to path: String) async throws(CommandFailure) -> (label: BackupLabel, count: Int) {
+    private func write(to path: String) async throws(CommandFailure) -> Backup {
         try await options.withClient { client throws(CommandFailure) in
             try await Transfer.run(transferOptions) { transfer throws(CommandFailure) in
                 let (map, cluster) = try await transfer.persist { _ throws(CommandFailure) in
@@ -132,9 +141,21 @@ struct BackupCommand: AsyncParsableCommand {
                     transfer.reach(Double(shard) / Double(map.numShards))
                 }
                 try backup.finish()
-                return (label, count)
+                let isDoubtful = stale ? true : await warnOfLoss(client, map)
+                return Backup(path: path, label: label, count: count, isDoubtful: isDoubtful)
             }
         }
+    }
+
+    /// Prints a warning if the cluster reports a loss that no operator has acknowledged, and returns whether it does.
+    private func warnOfLoss(_ client: ShardKVClient, _ map: ShardMap) async -> Bool {
+        let status = await ClusterStatus.ask(client, map, timeout: options.plainTimeout)
+        let problems = status.statuses.flatMap(\.problems)
+        guard problems.contains(where: { $0.kind == Problem.Kind.recordsLost.rawValue }) else { return false }
+        StandardStream.note(
+            "warning: the cluster reports a loss, so this backup does not count as good: see shardkv status"
+        )
+        return true
     }
 
     private static func copyOffSite(_ path: String, by command: String) throws(CommandFailure) {
@@ -142,9 +163,13 @@ struct BackupCommand: AsyncParsableCommand {
         let resolved = realpath(path, nil)
         defer { free(resolved) }
         let absolute = resolved.map { String(cString: $0) } ?? path
-        // Standard output is kept for the result, which may be JSON.
-        let script =
-            "export BACKUP=\(absolute.quotedForShell); export BACKUP_NAME=\"${BACKUP##*/}\"; exec >&2\n\(command)"
+        // Standard output is kept for the result, which may be JSON. Any step that fails is a failure of the copy, as
+        // in `tar … | ssh …`. Debian's sh cannot notice that in a pipeline.
+        let script = """
+            export BACKUP=\(absolute.quotedForShell); export BACKUP_NAME="${BACKUP##*/}"; exec >&2
+            set -- -e -c \(command.quotedForShell)
+            if command -v bash >/dev/null; then exec bash -o pipefail "$@"; else exec /bin/sh "$@"; fi
+            """
         let code = Shell.exitCode(of: script)
         guard code != 0 else { return }
         let outcome = code.map { "exited with code \($0)" } ?? "was killed, or there is no /bin/sh"

@@ -1,15 +1,23 @@
 import Glibc
 import KVDiskLog
 
+#if canImport(FoundationEssentials)
+    import FoundationEssentials
+#else
+    import Foundation
+#endif
+
 /// The folder of `shardkv backup --keep`: a series of backups, each in a directory that is named after its time.
 ///
-/// A backup is written and removed under the name `unfinished`. So whatever is interrupted, every directory with a date
-/// is a whole backup.
+/// A backup is written and removed under the name `shardkv-unfinished`. So whatever is interrupted, every directory
+/// with a date is a whole backup. A *doubtful* backup may lack acknowledged writes. Its name says so, and it never
+/// displaces another kind, so a schedule that goes on after a loss cannot rotate out the backups from before.
 struct BackupSeries {
     private static let nameFormat = "%Y-%m-%dT%H-%M-%SZ"
     /// The form of a name, with a zero for each digit.
     private static let namePattern = "0000-00-00T00-00-00Z"
-    private static let unfinishedName = "unfinished"
+    private static let doubtfulSuffix = "-doubtful"
+    private static let unfinishedName = "shardkv-unfinished"
 
     private let path: String
     /// Its lock keeps a second `shardkv backup` out of the folder.
@@ -39,7 +47,8 @@ struct BackupSeries {
             let name = withUnsafeBytes(of: &entry.pointee.d_name) {
                 String(decoding: $0.prefix { $0 != 0 }, as: UTF8.self)
             }
-            if String(name.map { $0.isNumber ? "0" : $0 }) == namePattern { names.append(name) }
+            let pattern = String(name.map { $0.isNumber ? "0" : $0 })
+            if pattern == namePattern || pattern == namePattern + doubtfulSuffix { names.append(name) }
         }
         return names.sorted()
     }
@@ -47,28 +56,27 @@ struct BackupSeries {
     /// Gives the finished backup its name, and then removes the oldest backups of the same cluster.
     /// - Parameter count: how many backups of that cluster stay, including the new one.
     /// - Returns: the new backup's path.
-    func add(_ label: BackupLabel, keeping count: Int) throws(CommandFailure) -> String {
+    func add(_ label: BackupLabel, isDoubtful: Bool, keeping count: Int) throws(CommandFailure) -> String {
         let older = Self.names(in: path)
-        let name = Self.name(for: label.takenAt, beside: older)
+        let name = Self.name(for: label.takenAt, beside: older) + (isDoubtful ? Self.doubtfulSuffix : "")
         try rename(Self.unfinishedName, to: name)
         // Backups of other clusters stay, so that an empty successor cannot rotate out those of a lost cluster.
         let identity = LogIdentity(cluster: label.cluster, node: LogIdentity.backupNode)
-        for old in older.filter({ self.identity(of: $0) == identity }).dropLast(count - 1) {
+        let rivals = older.filter {
+            (!isDoubtful || $0.hasSuffix(Self.doubtfulSuffix)) && self.identity(of: $0) == identity
+        }
+        for old in rivals.dropLast(count - 1) {
             try rename(old, to: Self.unfinishedName)
             try discardUnfinished()
         }
         return "\(path)/\(name)"
     }
 
-    /// Removes the directory at `unfinishedPath`, if there is one.
+    /// Removes the directory at `unfinishedPath`, if there is one. It follows no link.
     func discardUnfinished() throws(CommandFailure) {
         guard access(unfinishedPath, F_OK) == 0 else { return }
-        do throws(DiskError) {
-            let disk = try FileDisk(path: unfinishedPath, creates: false)
-            for name in try disk.names() { try disk.remove(name) }
-        } catch { throw CommandFailure("can't remove \(unfinishedPath): \(error)") }
-        guard rmdir(unfinishedPath) == 0 else {
-            throw CommandFailure("can't remove \(unfinishedPath): \(String(cString: strerror(errno)))")
+        do { try FileManager.default.removeItem(atPath: unfinishedPath) } catch {
+            throw CommandFailure("can't remove \(unfinishedPath): \(error)")
         }
     }
 
@@ -78,13 +86,17 @@ struct BackupSeries {
         func name(after seconds: UInt64) -> String {
             CalendarTime(milliseconds: time.milliseconds + 1000 * seconds).formatted(nameFormat)
         }
-        let lastTaken = (0..<60).last { names.contains(name(after: $0)) }
+        let taken = Set(names.map { String($0.prefix(namePattern.count)) })
+        let lastTaken = (0..<60).last { taken.contains(name(after: $0)) }
         return name(after: lastTaken.map { $0 + 1 } ?? 0)
     }
 
-    /// Returns nil if the directory is unreadable, or another command such as `restore` is reading it.
+    /// Returns nil for a link to a backup that is kept elsewhere, for an unreadable directory, and for one that another
+    /// command such as `restore` is reading.
     private func identity(of name: String) -> LogIdentity? {
-        try? LogReplay(disk: FileDisk(path: "\(path)/\(name)", creates: false), identity: nil).report.identity
+        var entry = stat()
+        guard lstat("\(path)/\(name)", &entry) == 0, entry.st_mode & S_IFMT == S_IFDIR else { return nil }
+        return try? LogReplay(disk: FileDisk(path: "\(path)/\(name)", creates: false), identity: nil).report.identity
     }
 
     private func rename(_ name: String, to newName: String) throws(CommandFailure) {

@@ -90,12 +90,14 @@ extension ProcessTests {
                 try FileManager.default.contentsOfDirectory(atPath: path).sorted()
             }
 
-            let remote = try await cluster.run("backup", "s3://bucket/monday")
-            #expect(remote.exitCode == 2 && remote.errors.contains("--copy"), "\(remote)")
+            for place in ["s3://bucket/monday", "offsite:bucket/monday"] {
+                let remote = try await cluster.run("backup", place)
+                #expect(remote.exitCode == 2 && remote.errors.contains("--copy"), "\(remote)")
+            }
             // A backup of another cluster, a stranger's folder, and the remains of an interrupted run.
             let (foreign, other) = ("2001-01-01T00-00-00Z", try await Cluster.own(.nodes(1), .shards(1)))
             try #require(try await other.run("backup", "\(series)/\(foreign)").exitCode == 0)
-            try #require(try await other.run("backup", "\(series)/unfinished").exitCode == 0)
+            try #require(try await other.run("backup", "\(series)/shardkv-unfinished").exitCode == 0)
             #expect(mkdir("\(series)/notes", 0o700) == 0 && mkdir(copies, 0o700) == 0)
 
             let uncopied = try await cluster.run("backup", series, "--keep", "2", "--copy", "exit 7")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import shutil
 import time
 from pathlib import Path
@@ -96,6 +97,42 @@ def test_the_disks_are_enough_and_a_node_that_was_left_out_joins_anew(etcd_membe
         assert fencing_token(cluster) > token
         assert cluster.problems("records_lost") == []
         restart(cluster, "n2")
+
+
+def test_a_series_of_backups_outlives_a_loss(tmp_path: Path) -> None:
+    """The schedule goes on after the only node has lost its disk."""
+    series, archived = tmp_path / "series", tmp_path / "archived"
+    with Cluster(1, policy=SHARDS | {"replicas": 1}, etcd_members=0) as cluster:
+
+        def back_up(*options: str) -> Path:
+            return Path(json.loads(cluster.run("backup", series, "--keep", 1, "--json", *options))["directory"])
+
+        cluster.run("set", "order", "paid")
+        # Neither a link to an archived backup, nor a stranger's folder, belongs to the series.
+        link, foreign = back_up(), series / "unfinished"
+        link.symlink_to(link.rename(archived))
+        foreign.mkdir()
+        with pytest.raises(HarnessError, match="was not copied"):
+            back_up("--copy", 'mkdir "$BACKUP/checksums"; false | cat; true')
+        good = back_up()
+        back_up("--stale")
+        recorded = eventually("status has a backup", lambda: cluster.status()["last_backup_at_ms"])
+
+        cluster.kill()
+        shutil.rmtree(cluster.nodes["n1"].data)
+        cluster.start()
+        eventually("the shards go on", lambda: cluster.run("recover", "--without-disks", "--yes"), 60, pause=0.5)
+        cluster.wait_ready(90)
+        back_up()
+        doubtful = back_up()
+        assert doubtful.name.endswith("-doubtful")
+        assert set(series.iterdir()) == {link, foreign, good, doubtful}
+        assert cluster.status()["last_backup_at_ms"] == recorded
+        assert "1 records" in cluster.run("restore", archived, "--dry-run")
+
+        cluster.run("restore", good)
+        cluster.run("recover", "--acknowledge", "--yes")
+        assert {back_up(), link, foreign} == set(series.iterdir())
 
 
 def test_fencing_tokens_grow_in_a_standby(tmp_path: Path) -> None:
