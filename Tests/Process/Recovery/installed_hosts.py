@@ -69,6 +69,13 @@ class Site(Resources):
     def install(self, folder: Path | None = None) -> str:
         return self.setup("install", "--ssh", self.folder / "bin/login", "--wait", "2m", folder=folder)
 
+    def notes_of_install(self) -> str:
+        """Installs the folder, and returns what the command has written to standard error."""
+        words = ["setup", "install", self.cluster, "--ssh", self.folder / "bin/login", "--wait", "2m"]
+        with Process(server_program(), *words, environment={"SITE": str(self.folder)}) as install:
+            assert install.finish() == 0, install.errors
+            return install.errors
+
     def install_by_hand(self, host: str, folder: Path) -> str:
         variables = {"SITE": str(self.folder)}
         return call(self.folder / "bin/login", host, "/usr/sbin/shardkv-install", folder, environment=variables)

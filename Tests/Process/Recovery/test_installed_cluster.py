@@ -77,6 +77,15 @@ def test_an_older_folder_undoes_no_revocation() -> None:
             site.install(older)
         with pytest.raises(HarnessError, match="code 12"):
             site.install_by_hand(site.hosts[1], older / "hosts/n2")
+        # A new host would accept the older folder's tokens, and forward their requests.
+        with_new_host = shutil.copytree(older, site.folder / "with-new-host", symlinks=True)
+        site.setup("add", site.spare_hosts[0], folder=with_new_host)
+        for host in site.hosts:
+            (site.folder / host / "unreachable").touch()
+        with pytest.raises(HarnessError, match="only new hosts answer"):
+            site.install(with_new_host)
+        for host in site.hosts:
+            (site.folder / host / "unreachable").unlink()
         site.install()
         eventually("the token is revoked", lambda: is_revoked(site))
 
@@ -88,6 +97,18 @@ def test_an_older_folder_undoes_no_revocation() -> None:
         assert "node.pem" in site.install(older)
         assert is_revoked(site)
         assert len(site.starts) == 6
+
+
+@pytest.mark.long
+def test_a_host_that_has_lost_its_settings_keeps_its_data() -> None:
+    with Site() as site:
+        settings = site.folder / site.hosts[0] / "etc/shardkv"
+        settings.rename(site.folder / "lost")
+        with pytest.raises(HarnessError, match="copy the folder's file secret there"):
+            site.install()
+        settings.mkdir()
+        shutil.copy(site.cluster / "operator/secret", settings)
+        assert "n1: installed" in site.install()
 
 
 def test_a_new_program_is_started_in_turn() -> None:
@@ -151,6 +172,21 @@ def test_a_rotation_replaces_all_that_a_host_knew() -> None:
         intruder = ["--node", "n9", "--data-dir", site.folder / "n9", "--cluster-secret-file", leaked / "secret"]
         with pytest.raises(HarnessError, match="has another secret"):
             call(server_program(), "server", *registry, *intruder, timeout=60)
+
+
+@pytest.mark.long
+def test_a_rotation_does_not_claim_to_revoke_a_host_that_left_meanwhile() -> None:
+    with Site() as site:
+        site.setup("rotate")
+        site.install()
+        site.switch_off(site.hosts[1])
+        site.setup("replace", site.hosts[1], site.spare_hosts[0])
+        assert "may have the last copy" in site.notes_of_install()
+        for _ in range(2):
+            site.setup("rotate")
+            notes = site.notes_of_install()
+        assert f"n2 ({site.hosts[1]}) left meanwhile" in notes
+        assert "stage 1 of 3" in site.setup("rotate")
 
 
 @pytest.mark.long

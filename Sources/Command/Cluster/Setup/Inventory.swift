@@ -122,7 +122,12 @@ struct Inventory: Codable, Equatable {
             hosts[hosts.count - 1].member = member
             hosts.remove(at: index)
         }
-        retired.append(old)
+        retire(old)
+    }
+
+    private mutating func retire(_ host: Host) {
+        retired.append(host)
+        rotation?.departedHosts.append(host.label)
     }
 
     /// Replaces all members of etcd at once. The new ones found an empty etcd on the same hosts.
@@ -141,7 +146,7 @@ struct Inventory: Codable, Equatable {
         guard hosts[index].member == nil else {
             throw CommandFailure("\(hosts[index].label) runs a member of etcd: use shardkv setup replace")
         }
-        retired.append(hosts.remove(at: index))
+        retire(hosts.remove(at: index))
     }
 
     /// - Parameter name: a host's address, or else its node's name.

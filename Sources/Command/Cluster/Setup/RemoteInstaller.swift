@@ -19,6 +19,8 @@ struct RemoteInstaller {
         case etcdIsOutdated = 11
         /// The folder does not descend from the installed one, and nothing was changed.
         case folderIsOutdated = 12
+        /// A check has passed, but the host has no history, and so cannot tell whether the folder is outdated.
+        case hostIsNew = 13
     }
 
     /// A shell command that takes a host and a remote command, as ssh does.

@@ -43,6 +43,12 @@ struct Rollout {
         let hosts = inventory.hosts.filter { !inventory.joiners.contains($0) }
         // Ask all hosts before any is changed, because one that was down may not know of the newest folder.
         let checked = try run(.check, onEach: hosts)
+        if !checked.isEmpty, checked.count < hosts.count, checked.allSatisfy({ $0.outcome == .hostIsNew }) {
+            throw CommandFailure(
+                "nothing was changed: only new hosts answer, and they cannot tell whether this folder is the newest. "
+                    + "Repair the login to the others, then install again"
+            )
+        }
         var installed = try run(.install, onEach: checked.map(\.host))
         let missed = hosts.filter { !installed.map(\.host).contains($0) }
         // If no host has accepted the folder, it may be outdated, and must not change etcd's members.
@@ -216,8 +222,9 @@ struct Rollout {
                 if error.isTransient { throw error }
             }
             StandardStream.note(
-                "\(host.label) has left the cluster: shut it down, and erase its disks. Its keys stay valid until "
-                    + "shardkv setup rotate"
+                "\(host.label) has left the cluster: shut it down. Keep its disks until shardkv status is ready and "
+                    + "reports no loss, because they may have the last copy. Its keys stay valid until a new "
+                    + "shardkv setup rotate has been completed"
             )
         }
         try folder.update { $0.retired = [] }

@@ -1,4 +1,5 @@
 import KVSecurity
+import KVSharding
 
 /// The replacement of both CAs and of the cluster's secret, in stages that are installed one after the other. Hosts in
 /// neighbouring stages accept each other, so there is no outage.
@@ -23,6 +24,8 @@ struct Rotation: Codable, Equatable {
     private(set) var stage = Stage.trust
     /// Whether all hosts run with this stage.
     var isInstalled = false
+    /// The labels of the hosts that have left since the rotation began. They may know the new keys too.
+    var departedHosts: [String] = []
 
     /// Begins a rotation, and generates the new files.
     /// - Parameter own: the folder `operator/`.
@@ -65,6 +68,9 @@ struct Rotation: Codable, Equatable {
         return switch stage {
         case .trust: "stage 1 of 3 is installed. Give all clients operator/ca.pem, which has both CAs; \(next)"
         case .use: "stage 2 of 3 is installed. Give clients with a certificate the new one from clients/; \(next)"
+        case .revoke where !departedHosts.isEmpty:
+            "stage 3 of 3 is installed, but \(departedHosts.listed) left meanwhile, and may know the new keys. Give all "
+                + "clients operator/ca.pem; \(next), through all three stages"
         case .revoke: "the old keys are revoked. Give all clients operator/ca.pem, which has only the new CA"
         }
     }
