@@ -1,11 +1,14 @@
 #define _GNU_SOURCE
 #include "linux_calls.h"
 
+#include <fcntl.h>
 #include <malloc.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <stdint.h>
+#include <sys/stat.h>
 #include <sys/syscall.h>
+#include <time.h>
 #include <unistd.h>
 
 int linux_accept4(int listener, int flags) { return accept4(listener, 0, 0, flags); }
@@ -29,6 +32,16 @@ bool linux_is_retransmitting(int socket) {
     if (getsockopt(socket, IPPROTO_TCP, TCP_INFO, &info, &length) != 0) return false;
     // Segments sent again, timeouts, and probes. TCP counts probes when this machine's firewall or routes stop it.
     return info.tcpi_retrans > 0 || info.tcpi_retransmits > 0 || info.tcpi_probes > 0;
+}
+
+bool linux_is_removed(int file) {
+    struct statx status;
+    return statx(file, "", AT_EMPTY_PATH, STATX_NLINK, &status) == 0 && status.stx_nlink == 0;
+}
+
+bool linux_take_semaphore(sem_t *semaphore, unsigned long long deadline) {
+    struct timespec time = {.tv_sec = (time_t)(deadline / 1000000000), .tv_nsec = (long)(deadline % 1000000000)};
+    return sem_clockwait(semaphore, CLOCK_MONOTONIC, &time) == 0;
 }
 
 void linux_name_thread(pthread_t thread, const char *name) { pthread_setname_np(thread, name); }

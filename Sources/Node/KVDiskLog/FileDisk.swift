@@ -1,3 +1,4 @@
+import CLinux
 import Glibc
 
 /// A `Disk` backed by a real directory. A file lock keeps other processes out.
@@ -144,8 +145,7 @@ private final class SystemFile: DiskFile {
 
     func flush() throws(DiskError) {
         if fdatasync(descriptor) != 0 { throw DiskError(errno, "flush \(name)") }
-        var status = stat()
-        if fstat(descriptor, &status) == 0, status.st_nlink == 0 { throw DiskError("flush \(name)", "it was removed") }
+        if linux_is_removed(descriptor) { throw DiskError("flush \(name)", "it was removed") }
     }
 
     func evict(_ range: Range<Int>) {

@@ -11,6 +11,7 @@ struct Epoll: Sendable {
     static let quiet = EPOLLONESHOT.rawValue
     static let readable = EPOLLIN.rawValue
     static let writable = EPOLLOUT.rawValue
+    static let edgeTriggered = EPOLLET.rawValue
     /// The events for a failed or fully closed socket. They are reported even without being requested.
     static let broken = EPOLLERR.rawValue | EPOLLHUP.rawValue
 

@@ -39,7 +39,7 @@ final class LoopMailbox: Sendable, LateAnswers {
         wakeup = eventfd(0, Int32(EFD_NONBLOCK) | Int32(EFD_CLOEXEC))
         // All properties are set, so `deinit` runs after this error and closes `epoll`.
         if wakeup < 0 { throw ServerError(.system, "eventfd: \(String(cString: strerror(errno)))") }
-        epoll.add(wakeup, events: Epoll.readable, token: Self.wakeupToken)
+        epoll.add(wakeup, events: Epoll.readable | Epoll.edgeTriggered, token: Self.wakeupToken)
     }
 
     deinit {
@@ -65,11 +65,8 @@ final class LoopMailbox: Sendable, LateAnswers {
         _ = write(wakeup, &one, MemoryLayout<UInt64>.size)
     }
 
-    func clearWakeup() {
-        var count: UInt64 = 0
-        _ = read(wakeup, &count, MemoryLayout<UInt64>.size)
-        _ = isRung.exchange(false, ordering: .sequentiallyConsistent)
-    }
+    /// Each write to the eventfd makes one event, so the loop need not read it.
+    func clearWakeup() { _ = isRung.exchange(false, ordering: .sequentiallyConsistent) }
 
     /// Hands a connection over to this loop. The connection is queued before it is registered with epoll, and the loop
     /// drains the queue before it handles events, so the loop never sees an event of a connection it has not adopted.

@@ -153,8 +153,8 @@ struct ServerLoop: ~Copyable {
         return hasWorked
     }
 
-    /// Lets the handler finish the pass, and sends its output to other nodes and to clients. The mailbox's eventfd has
-    /// been reset by now, so anything that arrives later wakes the loop again.
+    /// Lets the handler finish the pass, and sends its output to other nodes and to clients. The mailbox's wake-up has
+    /// been cleared by now, so anything that arrives later wakes the loop again.
     /// - Returns: the longest time that the handler can wait for the next pass, in milliseconds.
     @inline(__always)
     private mutating func endPass(_ handler: some RequestHandler) -> Int {

@@ -69,41 +69,43 @@ struct DataDirectory: Sendable {
     func run(_ node: Node) async {
         let threads = NIOThreadPool(numberOfThreads: 2)
         threads.start()
-        let wakeup = FlushWakeup()
-        node.onWaitingForDisk { wakeup.ring() }
+        let (flushes, checkpoints) = (Wakeup(), Wakeup())
+        node.onWaitingForDisk { flushes.ring() }
         await withTaskGroup(of: Void.self) { group in
+            group.addTask { await Self.work(on: threads, wokenBy: flushes) { node.flushLog() } }
             group.addTask {
-                await withTaskCancellationHandler {
-                    _ = try? await threads.runIfActive {
-                        linux_set_time_slice(Self.timeSliceMicroseconds)
-                        var next = SteadyClock.stopwatch.nanoseconds(since: .zero)
-                        while wakeup.wait(until: next) {
-                            next =
-                                SteadyClock.stopwatch.nanoseconds(since: .zero) + UInt64(Self.flushMilliseconds)
-                                * 1_000_000
-                            node.flushLog()
-                        }
-                        node.flushLog()
-                    }
-                } onCancel: {
-                    wakeup.stop()
-                }
-            }
-            group.addTask {
-                while !Task.isCancelled {
-                    try? await Task.sleep(for: .milliseconds(Self.flushMilliseconds))
-                    try? await threads.runIfActive {
-                        linux_set_time_slice(Self.timeSliceMicroseconds)
-                        // A checkpoint that a shutdown interrupts is deleted after the next start.
-                        Self.repeatWithPauses { !wakeup.isStopped && log.tidy() }
-                        Self.repeatWithPauses { !wakeup.isStopped && node.advanceCheckpoint() }
-                        Self.repeatWithPauses { !wakeup.isStopped && log.tidy() }
-                    }
+                await Self.work(on: threads, wokenBy: checkpoints) {
+                    // A checkpoint that a shutdown interrupts is deleted after the next start.
+                    Self.repeatWithPauses { !checkpoints.isStopped && log.tidy() }
+                    Self.repeatWithPauses { !checkpoints.isStopped && node.advanceCheckpoint() }
+                    Self.repeatWithPauses { !checkpoints.isStopped && log.tidy() }
                 }
             }
         }
         node.onWaitingForDisk(nil)
         try? await threads.shutdownGracefully()
+    }
+
+    /// Occupies a thread until the task is cancelled. It runs `round` when the wake-up rings, and at the latest
+    /// `flushMilliseconds` after the last round began. A last round follows the cancellation.
+    private static func work(
+        on threads: NIOThreadPool,
+        wokenBy wakeup: Wakeup,
+        _ round: @escaping @Sendable () -> Void
+    ) async {
+        await withTaskCancellationHandler {
+            _ = try? await threads.runIfActive {
+                linux_set_time_slice(timeSliceMicroseconds)
+                var next = SteadyClock.stopwatch.nanoseconds(since: .zero)
+                while wakeup.wait(until: next) {
+                    next = SteadyClock.stopwatch.nanoseconds(since: .zero) + UInt64(flushMilliseconds) * 1_000_000
+                    round()
+                }
+                round()
+            }
+        } onCancel: {
+            wakeup.stop()
+        }
     }
 
     /// Repeats `step` until it returns false. It regularly yields the core between steps, so that the kernel is
@@ -125,37 +127,21 @@ struct DataDirectory: Sendable {
     }
 }
 
-/// Wakes the flushing thread: immediately when a write waits for the disk, and otherwise periodically.
+/// Wakes a thread that works in rounds, such as the one that flushes when a write waits for the disk.
 ///
 /// A `DispatchSemaphore` waits by the wall clock, so setting that clock back would suspend the periodic flushes.
-private final class FlushWakeup: @unchecked Sendable {
-    private let mutex = UnsafeMutablePointer<pthread_mutex_t>.allocate(capacity: 1)
-    private let condition = UnsafeMutablePointer<pthread_cond_t>.allocate(capacity: 1)
+private final class Wakeup: @unchecked Sendable {
+    private let semaphore = UnsafeMutablePointer<sem_t>.allocate(capacity: 1)
     private let isRinging = Atomic(false)
     private let stopped = Atomic(false)
 
-    init() {
-        var attributes = pthread_condattr_t()
-        pthread_condattr_init(&attributes)
-        pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC)
-        pthread_cond_init(condition, &attributes)
-        pthread_mutex_init(mutex, nil)
-    }
+    init() { sem_init(semaphore, 0, 0) }
 
-    deinit {
-        condition.deallocate()
-        mutex.deallocate()
-    }
+    deinit { semaphore.deallocate() }
 
     var isStopped: Bool { stopped.load(ordering: .sequentiallyConsistent) }
 
-    func ring() {
-        if isRinging.exchange(true, ordering: .sequentiallyConsistent) { return }
-        // After this, the thread either has yet to read the flag, or is waiting for the signal.
-        pthread_mutex_lock(mutex)
-        pthread_mutex_unlock(mutex)
-        pthread_cond_signal(condition)
-    }
+    func ring() { if !isRinging.exchange(true, ordering: .sequentiallyConsistent) { sem_post(semaphore) } }
 
     func stop() {
         stopped.store(true, ordering: .sequentiallyConsistent)
@@ -164,13 +150,7 @@ private final class FlushWakeup: @unchecked Sendable {
 
     /// Blocks until `ring`, `stop` or that time of `SteadyClock.stopwatch`. Returns false once `stop` has been called.
     func wait(until nanoseconds: UInt64) -> Bool {
-        var deadline = timespec(tv_sec: Int(nanoseconds / 1_000_000_000), tv_nsec: Int(nanoseconds % 1_000_000_000))
-        pthread_mutex_lock(mutex)
-        while !isRinging.load(ordering: .sequentiallyConsistent) {
-            if pthread_cond_timedwait(condition, mutex, &deadline) != 0 { break }
-        }
-        pthread_mutex_unlock(mutex)
-        isRinging.store(false, ordering: .sequentiallyConsistent)
+        if linux_take_semaphore(semaphore, nanoseconds) { isRinging.store(false, ordering: .sequentiallyConsistent) }
         return !isStopped
     }
 }

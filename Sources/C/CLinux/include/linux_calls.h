@@ -3,6 +3,7 @@
 #define LINUX_CALLS_H
 
 #include <pthread.h>
+#include <semaphore.h>
 #include <stdbool.h>
 #include <sys/epoll.h>
 #include <sys/eventfd.h>
@@ -21,6 +22,13 @@ ssize_t linux_send(int socket, const void *bytes, size_t count);
 
 // Whether TCP has sent bytes again that the other machine still has not acknowledged.
 bool linux_is_retransmitting(int socket);
+
+// Whether an open file has lost its last name. Unlike fstat, it does not ask for the file's times: since Linux 6.13,
+// that makes the next write change the inode, which the next flush may then have to write too.
+bool linux_is_removed(int file);
+
+// As sem_timedwait, but the deadline is in nanoseconds of CLOCK_MONOTONIC. Returns whether it took the semaphore.
+bool linux_take_semaphore(sem_t *semaphore, unsigned long long deadline);
 
 // Names a thread for ps and top; at most 15 bytes.
 void linux_name_thread(pthread_t thread, const char *name);
