@@ -434,9 +434,14 @@ struct LinkMonitor: Sendable {
     func isLost(_ node: String) -> Bool { self[node]?.isLost ?? true }
 
     /// Whether the peer has just started: its heartbeats arrive, but it has not yet answered one from this node.
-    func isStarting(_ node: String) -> Bool {
-        self[node].map { $0.contactAt == .zero && $0.requestReceivedAt > .zero && !$0.isLost } ?? false
+    func isStarting(_ node: String) -> Bool { self[node].map(isStarting) ?? false }
+
+    private func isStarting(_ link: Link) -> Bool {
+        link.contactAt == .zero && link.requestReceivedAt > .zero && !link.isLost
     }
+
+    /// For each peer, whether it is in contact or starting.
+    var contacts: [Bool] { links.map { isAnswering($0) && !isDown($0) || isStarting($0) } }
 
     func statuses(_ roster: Roster, of isChosen: (String) -> Bool) -> [PeerStatus] {
         links.filter { isChosen($0.node) }.map { link in

@@ -242,3 +242,10 @@ package struct MembershipStatus: Sendable {
             .map(\.shard)
     }
 }
+
+/// A summary of what `MembershipStatus.canServe` depends on. Comparing two of them visits no shard.
+package struct ServingConditions: Sendable, Equatable {
+    let change: UInt64
+    let revision: UInt64
+    let contacts: [Bool]
+}

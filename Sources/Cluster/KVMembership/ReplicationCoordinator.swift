@@ -97,6 +97,10 @@ package struct ReplicationCoordinator: Sendable {
 
     package var status: MembershipStatus { MembershipStatus(known, replicas, planning) }
 
+    package var servingConditions: ServingConditions {
+        ServingConditions(change: changeCount, revision: registryRevision, contacts: known.links.contacts)
+    }
+
     /// The incarnation (restart number) since which the node has lost no data. Unless it was passed to `init`, it is
     /// this process's own incarnation, or nil until the process has registered.
     package var intactSince: UInt64? {

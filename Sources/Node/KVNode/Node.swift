@@ -346,9 +346,12 @@ package final class Node: Sendable {
     /// The problems that this node can detect on its own, in the order of `shardkv status`.
     package var problems: [Problem] { reporter.problems }
 
-    /// Whether the node is ready for traffic. Read it several times a second, because reading also measures how long
-    /// the node has been unable to serve.
+    /// Whether the node is ready for traffic. Read it whenever it may have changed, because reading also measures how
+    /// long the node has been unable to serve.
     package var readiness: Readiness { reporter.readiness }
+
+    /// Whether `readiness` may have changed since the last call. It is cheap enough for every tick.
+    package func readinessMayHaveChanged() -> Bool { reporter.readinessMayHaveChanged() }
 
     package var replicationGauges: ReplicationGauges { reporter.replicationGauges }
 

@@ -67,8 +67,6 @@ package final class NodeServer: Sendable {
 
     /// How often the node checks that the registry accepts writes.
     private static let registryMilliseconds = 1000
-    /// How often readiness is recomputed while the node is ready.
-    private static let readinessMilliseconds = 500
 
     let watchdog = Watchdog()
     private let configuration: Configuration
@@ -87,6 +85,8 @@ package final class NodeServer: Sendable {
     private let revision: UInt64
     /// Yields when the registry shows that this process must exit.
     private let dismissals = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
+    /// Yields when the node's readiness may have changed.
+    private let readinessChanges = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
 
     /// Joins the cluster, opens the ports, and starts to answer requests.
     package static func start(_ configuration: Configuration, logger: Logger) async throws(StartFailure) -> NodeServer {
@@ -173,6 +173,7 @@ package final class NodeServer: Sendable {
         server.every(milliseconds: ReplicationTimes.tick) { [self, memory = MemoryFollower(configuration.memory)] in
             memory.follow(node, server)
             node.tick()
+            if node.readinessMayHaveChanged() { readinessChanges.continuation.yield() }
         }
         let lastCopies = await withTaskGroup(of: Void.self) { group in
             if configuration.shardMapPath != nil {
@@ -233,14 +234,12 @@ package final class NodeServer: Sendable {
         node.setProblems(security.refresh(neighbours), from: "security")
     }
 
-    /// Passes the node's readiness to the ports' health checks. It polls faster while the node is not ready.
+    /// Passes the node's readiness to the ports' health checks.
     private func followReadiness() async {
-        // Computing readiness visits every shard, so a node with many shards polls less often.
-        let soon = min(max(Int(ReplicationTimes.tick), node.shardCount / 10), Self.readinessMilliseconds)
-        while !Task.isCancelled {
-            let isReady = node.readiness.isReady
-            server.setServing(isReady)
-            await Self.pause(isReady ? Self.readinessMilliseconds : soon)
+        for await _ in readinessChanges.stream {
+            server.setServing(node.readiness.isReady)
+            // Computing readiness visits every shard, so a node with many shards does it less often.
+            await Self.pause(min(node.shardCount / 10, 500))
         }
     }
 
@@ -298,9 +297,10 @@ package final class NodeServer: Sendable {
 
     private func followFile() async { await mapFollower.poll(for: node, with: publisher) }
 
+    /// Runs `body` at the multiples of the period, so that the server's timers share their wake-ups.
     private func repeatEvery(_ milliseconds: Int, _ body: () async -> Void) async {
         while !Task.isCancelled {
-            await Self.pause(milliseconds)
+            await Self.pause(milliseconds - Int(environment.now.milliseconds % UInt64(milliseconds)))
             await body()
         }
     }

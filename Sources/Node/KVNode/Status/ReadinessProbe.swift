@@ -22,6 +22,8 @@ final class ReadinessProbe: Sendable {
         var hasStarted = false
         /// When the node became unable to serve, or nil if it can serve.
         var unableSince: MonotonicTime?
+        /// The conditions at the last call of `mayHaveChanged`.
+        var conditions: ServingConditions?
     }
 
     private let node: NodeContext
@@ -30,8 +32,17 @@ final class ReadinessProbe: Sendable {
 
     init(_ node: NodeContext, membership: MembershipDriver) { (self.node, self.membership) = (node, membership) }
 
-    /// Returns the node's readiness. Call it several times a second, because it also measures how long the node has
-    /// been unable to serve.
+    /// Whether `check` may have a new result since the last call. It is false while a ready node's cluster is calm.
+    func mayHaveChanged() -> Bool {
+        let conditions = membership.withCoordinator { $0.servingConditions }
+        return history.withLock { history in
+            exchange(&history.conditions, with: conditions) != conditions || !history.hasStarted
+                || history.unableSince != nil
+        }
+    }
+
+    /// Returns the node's readiness, and visits every shard for that. Call it whenever it `mayHaveChanged`, because it
+    /// also measures how long the node has been unable to serve.
     func check(isDraining: Bool) -> Readiness {
         if isDraining { return Readiness(obstacles: ["the node is draining"]) }
         let hasStarted = history.withLock { $0.hasStarted }

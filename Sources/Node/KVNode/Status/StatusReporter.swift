@@ -55,6 +55,8 @@ final class StatusReporter: Sendable {
 
     var readiness: Readiness { probe.check(isDraining: inputs.withLock { $0.isDraining }) }
 
+    func readinessMayHaveChanged() -> Bool { probe.mayHaveChanged() }
+
     /// Whether the planner places the shards, instead of a map file.
     private var isPlanned: Bool { membership.read { $0.policy != nil } }
 
