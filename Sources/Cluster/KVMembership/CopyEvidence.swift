@@ -47,8 +47,6 @@ struct CopyEvidence {
         }
     }
 
-    var hasVoucher: Bool { !vouchers.isEmpty }
-
     /// The nodes of the holders that may have flushed a committed entry beyond `version`. A former member has none
     /// from the view in which it left, or from a later one.
     func missingHolders(beyond version: Version) -> [String] {

@@ -87,7 +87,7 @@ struct RecoveryPlan: Sendable {
             && (isDurable && isLossless || !known.keeps(.absentMembers))
             && present >= roster.map?.minMembers(of: shard) ?? 1
 
-        let needsDisks = (isDurable ? !isLossless : !evidence.hasVoucher) && known.keeps(.missingDisks)
+        let needsDisks = !isLossless && known.keeps(.missingDisks)
         let better = evidence.lastMembers + former.filter { $0.leftIn > 0 }.map(\.replica)
         let missing = better.filter { needsDisks && !writeOffs.missingDisks && $0.hasDisk && !roster.hasCopy($0) }
         missingDisks = Set(missing.map(\.node)).subtracting(writeOffs.nodes).sorted()

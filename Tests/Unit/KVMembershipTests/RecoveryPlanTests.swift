@@ -89,13 +89,16 @@ import Testing
         #expect(outcome(plan(view, ["n1": at(5, 2), "n2": at(0, 0)], without: ["n3"])) == "misses n2")
     }
 
-    @Test mutating func missingVolumesAreAwaitedUnlessADiskVouches() {
+    @Test mutating func missingVolumesAreAwaitedUnlessNothingIsLost() {
         known.restart("n1", "n2", hasDisk: false)
         known.restart("n3")
         let reports = ["n1": at(0, 0), "n2": at(0, 0), "n3": at(4, 2)]
         #expect(outcome(plan(.make(5, ["n1", "n2"], former: ["n3": 5]), reports)) == "misses n1 and n2")
         #expect(outcome(plan(.make(5, all), reports)) == "misses n1 and n2", "one disk of three proves nothing")
-        #expect(outcome(plan(.make(5, all, durable: false), reports)) == "n3 recentWrites")
+        let logged = ShardView.make(5, all, durable: false)
+        #expect(outcome(plan(logged, reports)) == "misses n1 and n2", "they may have closed their logs")
+        #expect(outcome(plan(logged, reports, without: ["n1", "n2"])) == "n3 recentWrites")
+        #expect(outcome(plan(.make(5, ["n3"], former: ["n1": 5], durable: false), reports)) == "misses n1")
         #expect(outcome(plan(.make(5, ["n1", "n3"]), reports)) == "n3", "both of two members flush")
     }
 
