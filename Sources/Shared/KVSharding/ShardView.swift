@@ -151,12 +151,17 @@ package struct ShardView: Sendable, Hashable {
     /// The number of gaps that a view remembers. A copy that missed more recoveries catches up without a backup.
     private static let maxGaps = 8
 
-    /// Returns the least number of a view that is made at this time: the seconds since 2026. A write's version begins
-    /// with its view's number, so a new view's versions exceed those of any earlier view, even one that the cluster has
-    /// forgotten, or one of another cluster. The cap of 2^31 leaves room for later views if the clock is far ahead.
+    /// The number at which the clock stops counting, in the year 2094. It leaves room for later views if a clock is far
+    /// ahead.
+    package static let lastClockNumber: UInt64 = 1 << 35
+
+    /// Returns the least number of a view that is made at this time: the sixteenths of a second since 2026. A write's
+    /// version begins with its view's number, so a new view's versions exceed those of any earlier view, even one that
+    /// the cluster has forgotten, or one of another cluster.
     package static func leastNumber(wallMilliseconds: UInt64) -> UInt64 {
-        let start: UInt64 = 1_767_225_600
-        return min(max(wallMilliseconds / 1000, start + 2) - start, 1 << 31)
+        let start: UInt64 = 1_767_225_600_000
+        let elapsed = max(wallMilliseconds, start) - start
+        return max(2, min(elapsed / 1000 * 16 + elapsed % 1000 * 16 / 1000, lastClockNumber))
     }
 
     /// A shard's first view.

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import shutil
-import time
 from pathlib import Path
 
 import pytest
@@ -14,7 +13,6 @@ from harness import Cluster, HarnessError, eventually
 from shardkv import Client, Options
 
 SHARDS = {"shards": 6}
-START_OF_2026 = 1_767_225_600
 
 
 def client_of(cluster: Cluster) -> Client:
@@ -26,11 +24,6 @@ def client_of(cluster: Cluster) -> Client:
 def fencing_token(cluster: Cluster) -> int:
     with client_of(cluster) as client, client.lock("report", wait=30, ttl=60) as lock:
         return lock.token
-
-
-def wait_for_the_clock(token: int) -> None:
-    """A burst of views runs ahead of the clock by some seconds. No operator is faster."""
-    time.sleep(max(0, (token >> 32) + 1 + START_OF_2026 - time.time()))
 
 
 def restart(cluster: Cluster, name: str) -> None:
@@ -143,7 +136,6 @@ def test_fencing_tokens_grow_in_a_standby(tmp_path: Path) -> None:
             site.run("backup", tmp_path / "backup")
             restart(site, "n1")
             last = fencing_token(site)
-        wait_for_the_clock(last)
         standby.run("restore", tmp_path / "backup")
         assert fencing_token(standby) > last
 
@@ -169,7 +161,6 @@ def test_snapshots_of_all_disks(has_etcd: bool) -> None:
         for node in cluster.nodes.values():
             shutil.rmtree(node.data)
             (node.folder / "snapshot").rename(node.data)
-        wait_for_the_clock(last)
         cluster.start()
         if not has_etcd:
             wait_until_listening(cluster, *ALL)

@@ -77,7 +77,7 @@ package struct RequestFuzzer: Sendable {
     private mutating func hear(_ payload: [UInt8], depth: Int) {
         for field in FieldWalk(payload) {
             switch field {
-            case .fixed64(let number) where number >> 32 == 0: Self.keep(number, in: &views, atMost: 8)
+            case .fixed64(let number) where number >> 36 == 0: Self.keep(number, in: &views, atMost: 8)
             case .fixed64(let number): Self.keep(number, in: &versions, atMost: Self.heardMax)
             case .bytes(let bytes) where depth == 0:
                 if (1..<100).contains(bytes.count) { Self.keep(bytes, in: &heard, atMost: Self.heardMax) }
@@ -189,7 +189,7 @@ package struct RequestFuzzer: Sendable {
 
     private mutating func version() -> UInt64 {
         if random.chance(0.5), !versions.isEmpty { return pick(versions) }
-        return view() << 32 | UInt64(random.number(0...20))
+        return view() << 28 | UInt64(random.number(0...20))
     }
 
     private mutating func edge() -> UInt64 {
@@ -220,7 +220,7 @@ package struct RequestFuzzer: Sendable {
     /// A run of a Store. Its lengths are mostly right, and its entries follow each other.
     private mutating func run() -> [UInt8] {
         let view = view()
-        var last = pick([view << 32, view << 32 | 1, version()])
+        var last = pick([view << 28, view << 28 | 1, version()])
         let commit = random.chance(0.8) ? last : version()
         var entries: [UInt8] = []
         for _ in 0..<random.number(0...4) {

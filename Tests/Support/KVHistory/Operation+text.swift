@@ -14,7 +14,7 @@ extension Operation: CustomStringConvertible {
     package var description: String {
         let life = ttlMilliseconds == 0 ? "" : " for \(ttlMilliseconds) ms"
         let result = outcome == .done ? "" : ": \(outcome)"
-        let number = version == 0 ? "" : ", version \(version >> 32).\(UInt32(truncatingIfNeeded: version))"
+        let number = version == 0 ? "" : ", version \(version >> 28).\(version % (1 << 28))"
         return "[\(span) \(client) \(what)\(life)\(result)\(number)]"
     }
 

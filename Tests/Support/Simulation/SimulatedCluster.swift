@@ -14,12 +14,12 @@ internal import Synchronization
 /// same run.
 package final class SimulatedCluster: @unchecked Sendable {
     /// The time at the start, in milliseconds.
-    package static let beginning: UInt64 = 1_000_000
+    package let beginning: UInt64
 
     package var random: SeededRandom
     package var network: Network
     package var registry: SimulatedRegistry
-    package private(set) var now = SimulatedCluster.beginning
+    package private(set) var now: UInt64
     package internal(set) var processes: [String: SimulatedProcess] = [:] {
         didSet { indexProcesses() }
     }
@@ -130,8 +130,10 @@ package final class SimulatedCluster: @unchecked Sendable {
         network: Network = Network(),
         times: ReplicationTimes = ReplicationTimes(),
         isLocal: Bool = false,
-        isLogging: Bool = true
+        isLogging: Bool = true,
+        beginning: UInt64 = 1_000_000
     ) {
+        (self.beginning, now) = (beginning, beginning)
         random = SeededRandom(seed: seed)
         identity = ClusterIdentity(name: "simulated", shardCount: shardCount, hashTags: hashTags, secret: "secret")
         self.network = network
@@ -508,7 +510,7 @@ package final class SimulatedCluster: @unchecked Sendable {
     }
 
     package func log(_ event: @autoclosure () -> String) {
-        if isLogging { events.append("\(now - Self.beginning): \(event())") }
+        if isLogging { events.append("\(now - beginning): \(event())") }
     }
 
     /// Every shard is served by the nodes that the map wants, and by nobody else.

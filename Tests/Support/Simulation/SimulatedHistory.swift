@@ -47,7 +47,9 @@ package struct SimulatedHistory: Sendable {
             network: Network(scenario.network),
             times: ReplicationTimes(lease: scenario.leaseMilliseconds),
             isLocal: scenario.isLocal,
-            isLogging: isLogging
+            isLogging: isLogging,
+            // Early in 2026, so that the numbers of views follow the clock.
+            beginning: 1_767_226_600_000
         )
         defer { cluster.stop() }
         cluster.clocks = scenario.clocks
@@ -110,7 +112,7 @@ package struct SimulatedHistory: Sendable {
         report.failedCalls = load.counts.failedReads + load.counts.failedWrites
         report.losses = cluster.losses.count { $0.remains != .all } - cluster.invisibleLosses.count
         report.views = cluster.viewCount
-        report.milliseconds = cluster.awake - SimulatedCluster.beginning
+        report.milliseconds = cluster.awake - cluster.beginning
         report.events = cluster.events
         return report
     }

@@ -34,7 +34,7 @@ enum StreamBytes {
         let n2 = Replicas().n2
         let runs = StreamBytes.run(view: 2, Self.entry) + StreamBytes.run(view: 3, [])
         let positions = try n2.call(StoreRequest(runs: runs, now: 0)).positions
-        #expect(positions == StreamBytes.words(2, 2 << 32 | 2, 0, 0, 0, 0))
+        #expect(positions == StreamBytes.words(2, 2 << 28 | 2, 0, 0, 0, 0))
         #expect(n2.record([1])?.value == [2, 3])
     }
 

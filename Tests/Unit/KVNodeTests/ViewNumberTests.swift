@@ -12,7 +12,7 @@ import Testing
 
     private func view(of server: Server) -> UInt64 { server.node.replicas.withStream(1) { $0.view } }
 
-    @Test func aPrimaryThatHasUsedHalfOfTheCountGetsANewView() throws {
+    @Test func aPrimaryThatHasUsedAQuarterOfTheCountGetsANewView() throws {
         let server = Server(shardCount: 1)
         func write() throws -> Version {
             _ = try server.call(SetRequest(key: [1], value: [1]))
@@ -23,11 +23,11 @@ import Testing
             server.node.runHousekeeping()
         }
         let first = view(of: server)
-        let half = UInt32.max / 2
-        server.node.replicas.withStream(1) { $0.tail.skip(to: Version(view: first, count: half - 1)) }
-        let atHalf = try write()
+        let quarter = Version.maxCount / 4
+        server.node.replicas.withStream(1) { $0.tail.skip(to: Version(view: first, count: quarter - 1)) }
+        let atQuarter = try write()
         keepHouse()
-        #expect(atHalf == Version(view: first, count: half) && view(of: server) == first)
+        #expect(atQuarter == Version(view: first, count: quarter) && view(of: server) == first)
 
         _ = try write()
         keepHouse()
@@ -37,20 +37,20 @@ import Testing
         #expect(view(of: server) == first + 1, "one new view is enough")
     }
 
-    @Test func aShardsFirstViewHasTheSecondsSince2026() {
+    @Test func aShardsFirstViewFollowsTheClock() {
         let server = Server(shardCount: 1, owned: [])
         server.now = MonotonicTime(milliseconds: newYear + 86_400_999)
         server.world.publish(Server.map(1, owned: [1]))
         server.node.registryChanged(server.world.entries)
-        #expect(view(of: server) == 86_400)
+        #expect(view(of: server) == 16 * 86_400 + 15)
     }
 
-    /// Requests use 0 and 1 for "no view", and a version has 32 bits for the number.
+    /// Requests use 0 and 1 for "no view", and a version has 36 bits for the number.
     @Test func aWrongClockGivesAUsableFirstNumber() {
-        let early: [UInt64] = [0, newYear - 1000, newYear, newYear + 1000]
+        let early: [UInt64] = [0, newYear - 1000, newYear, newYear + 125]
         for wall in early { #expect(ShardView.leastNumber(wallMilliseconds: wall) == 2) }
-        let half: UInt64 = 1 << 31
-        let late: [UInt64] = [newYear + (half + 1) * 1000, UInt64.max]
+        let half: UInt64 = 1 << 35
+        let late: [UInt64] = [newYear + (half / 16 + 1) * 1000, UInt64.max]
         for wall in late { #expect(ShardView.leastNumber(wallMilliseconds: wall) == half) }
     }
 }

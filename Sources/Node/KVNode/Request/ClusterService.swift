@@ -128,17 +128,15 @@ struct ClusterService {
 
     /// Makes the shard's future versions greater than those of a backup. It fails as "not ready" until that is done.
     ///
-    /// The upper half of a version is its view's number, so this raises the view number. View numbers follow the
-    /// seconds since 2026; a number many years ahead of that is implausible, and is rejected.
+    /// The upper part of a version is its view's number, so this raises the view number. View numbers follow the
+    /// clock; a number many years ahead of that is implausible, and is rejected.
     func raiseVersions(_ request: RaiseVersionsRequest) throws(RPCError) -> RaiseVersionsResponse {
         try node.check(shard: request.shard)
         let (view, isPrimary) = node.replicas.withStream(request.shard) { ($0.view, $0.role.isPrimary) }
         guard isPrimary else { throw Refusal.wrongView(shard: request.shard).error(method: .raiseVersions, node: node) }
         if view > request.above.view { return RaiseVersionsResponse() }
-        let limit = Version(
-            view: min(1 << 31, ShardView.leastNumber(wallMilliseconds: node.clock.wall.milliseconds) + 1 << 28),
-            count: 0
-        )
+        let present = ShardView.leastNumber(wallMilliseconds: node.clock.wall.milliseconds)
+        let limit = Version(view: min(ShardView.lastClockNumber, present + 1 << 32), count: 0)
         guard request.above < limit else {
             throw RPCError(
                 .invalidArgument,

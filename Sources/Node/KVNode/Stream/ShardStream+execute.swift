@@ -205,7 +205,8 @@ extension ShardStream {
     /// Whether there is memory for another undelivered entry, and a version number for it in the current view.
     @inline(__always)
     var hasRoom: Bool {
-        settings.budget.admits(shardBytes: tail.byteCount) && (last.count < .max - 1 << 24 || last.view < view)
+        settings.budget.admits(shardBytes: tail.byteCount)
+            && (last.count < Version.maxCount - 1 << 24 || last.view < view)
     }
 
     /// Whether this replica may append an entry that no write has asked for. Such entries would only pile up while

@@ -81,8 +81,8 @@ extension ShardStream {
         housekeeping.sweep = (last, housekeeping.sweep.last <= readable ? 1 : housekeeping.sweep.count + 1)
     }
 
-    /// Whether the primary has used half of the version numbers of its view, and should ask for a new view number.
-    var needsNewView: Bool { role.isPrimary && last.view == view && last.count > .max / 2 }
+    /// Whether the primary has used a quarter of the versions of its view, and should ask for a new view number.
+    var needsNewView: Bool { role.isPrimary && last.view == view && last.count > Version.maxCount / 4 }
 
     /// Frees old call results, snapshots and buffers. It is called once every `Housekeeping.period`.
     mutating func runHousekeeping(_ context: StreamContext) {

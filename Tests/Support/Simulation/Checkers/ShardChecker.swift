@@ -333,6 +333,6 @@ final class ShardChecker {
     private func describe(_ write: Acknowledgement) -> String {
         let keys = tree.names(of: tree.entries[write.version]?.keys ?? [])
         return "the \(write.isDurable ? "durable " : "")write \(write.version.place) of \(keys) "
-            + "(\(write.isRead ? "read" : "acknowledged") at \(write.instant / 1000 - SimulatedCluster.beginning))"
+            + "(\(write.isRead ? "read" : "acknowledged") at \(write.instant / 1000 - cluster.beginning))"
     }
 }
