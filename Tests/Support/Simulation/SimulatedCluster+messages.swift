@@ -54,6 +54,8 @@ extension SimulatedCluster {
                 if !darkMachines.contains(name) { fail(.indeterminate, "the connection to \(name) is lost") }
                 return
             }
+            // A process that dies may have sent an entry to only some of its followers.
+            if Request.method == .store, checkers != nil, let asker, !lives(asker), random.chance(0.5) { return }
             let isFirst = !hasArrived
             hasArrived = true
             let call = isFirst ? connected.begin { fail(.indeterminate, "the connection to \(name) is lost") } : 0
