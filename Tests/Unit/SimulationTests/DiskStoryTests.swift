@@ -74,6 +74,8 @@ import Testing
         cluster.replaceDisk("n1")
         cluster.flushesUnasked = true
         restart(cluster, ["n1", "n2"])
+        cluster.run(milliseconds: 2000)
+        for name in ["n1", "n2"] { _ = cluster.recover(1, without: "", on: name) }
         #expect(cluster.run(atMost: 10_000) { cluster.isSettled(both) }, story(cluster))
         #expect(cluster.get("key", on: "n1") == "nothing", story(cluster))
     }
