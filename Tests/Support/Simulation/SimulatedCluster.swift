@@ -469,7 +469,7 @@ package final class SimulatedCluster: @unchecked Sendable {
         views[shard]?.members.filter { living($0.process) != nil }.map(\.node) ?? []
     }
 
-    func shard(of key: [UInt8]) -> Int { key.withUnsafeBytes { identity.routing.shard(of: $0) } }
+    package func shard(of key: [UInt8]) -> Int { key.withUnsafeBytes { identity.routing.shard(of: $0) } }
 
     /// One key with this prefix for each shard, in their order.
     func keyOfEachShard(prefix: String) -> [[UInt8]] {

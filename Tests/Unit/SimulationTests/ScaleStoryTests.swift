@@ -50,6 +50,46 @@ import Testing
         #expect(cluster.view(of: 1)?.members.map(\.node) == ["n1", "n2"].filter { $0 != sick })
     }
 
+    /// Counts the requests and answers between nodes. The planner places 81 shards, and each node
+    /// gets the same load: 16 Sets at once, ten times a second.
+    private func messagesForASet(nodeCount: Int) throws -> (all: Double, withoutHeartbeats: Double) {
+        let (cluster, nodes) = (SimulatedCluster(seed: 1, shardCount: 81, isLogging: false), names(1...nodeCount))
+        defer { cluster.stop() }
+        cluster.hasDisks = true
+        cluster.network.conditions.delayMilliseconds = 1...1
+        cluster.setPolicy(ClusterPolicy(nodeCount: nodeCount, shardCount: 81, replicas: 3))
+        nodes.forEach(cluster.start)
+        try #require(cluster.run(atMost: 20_000) { cluster.map.map(cluster.isSettled) ?? false })
+        cluster.run(milliseconds: 4000)
+        let keys = Dictionary(grouping: (0..<3000).map { Array("key\($0)".utf8) }) {
+            cluster.view(of: cluster.shard(of: $0))?.primary?.node
+        }
+        var (messages, heartbeats, sets) = (0, 0, 0)
+        cluster.network.holds = { packet in
+            if packet.link.from != "client", packet.link.to != "client" { messages += 1 }
+            if packet.method == .heartbeat { heartbeats += 1 }
+            return false
+        }
+        for _ in 0..<20 {
+            for node in nodes {
+                for key in try #require(keys[node]).prefix(16) {
+                    cluster.send(SetRequest(key: key, value: [1]), from: "client", to: node, timeoutMilliseconds: 100) {
+                        if case .success = $0 { sets += 1 }
+                    }
+                }
+            }
+            cluster.run(milliseconds: 100)
+        }
+        #expect(sets == 20 * 16 * nodeCount)
+        return (Double(messages) / Double(sets), Double(messages - heartbeats) / Double(sets))
+    }
+
+    @Test func twentySevenNodesReplicateASetWithAsFewMessagesAsNine() throws {
+        let (nine, many) = (try messagesForASet(nodeCount: 9), try messagesForASet(nodeCount: 27))
+        print("messages for a Set: \(nine) at 9 nodes, \(many) at 27")
+        #expect(many.withoutHeartbeats <= 1.05 * nine.withoutHeartbeats)
+    }
+
     @Test func twentySevenNodesSurviveADeathUnderLoad() {
         var scenario = Scenario(seed: 1, plannedNodes: 27)
         scenario.keepOnly(.death)
