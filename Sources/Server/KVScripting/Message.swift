@@ -18,6 +18,7 @@ enum MessageKind: Int {
     /// The server's refusal of `needRecord`. Field: the reason, a `KeyObstacle`.
     case obstacle
     /// The server's answer to `needTreeRecord`. Fields: whether it exists, and if so its value, expiry and version.
+    /// A root is followed by the names and records of the pages that the worker will probably need.
     case treeRecord
 
     /// The worker's first message. Fields: its private memory in bytes, and why it could not enter its sandbox, which

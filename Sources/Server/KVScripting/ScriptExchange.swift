@@ -9,6 +9,8 @@ struct ScriptExchange {
     /// The records named in KEYS are sent along with the script until the request reaches this size. The worker
     /// requests the remaining records on demand.
     private static var prefetchBytes: Int { 256 << 10 }
+    /// The most bytes of a root and of the pages that are sent along with it.
+    private static var edgeBytes: Int { 24 << 10 }
     /// The most writes that one script may make, which bounds the time to apply them.
     private static var maxChanges: Int { 1 << 16 }
 
@@ -99,16 +101,32 @@ struct ScriptExchange {
     /// The records of a large collection look absent unless the script may read the key that their root names.
     private func answer(treeRecord name: Bytes) throws(ExchangeFailure) {
         guard let id = TreeID(recordName: name) else { throw .violation }
-        let isAllowed = root(of: id).map { ownerIsAllowed(inRoot: $0, writing: false) } ?? false
-        let record = isAllowed ? keyspace.find(name, in: .tree) : nil
+        guard let root = root(of: id).flatMap(TreeRoot.init(decoding:)), isAllowed(root, writing: false) else {
+            return channel.begin(.treeRecord).add(KeyspaceRecord?.none)
+        }
+        let record = keyspace.find(name, in: .tree)
         try requireRoom(for: record?.value.count ?? 0)
-        channel.begin(.treeRecord).add(record)
+        let answer = channel.begin(.treeRecord)
+        answer.add(record)
+        guard name.elementsEqual(id.rootName) else { return }
+        // Each of these pages would otherwise cost a round trip.
+        root.visitEdges(of: id) { name in
+            guard let page = keyspace.find(name, in: .tree), answer.output.count + page.value.count <= Self.edgeBytes
+            else { return nil }
+            answer.add(name)
+            answer.add(page)
+            return page.value
+        }
     }
 
     private func root(of id: TreeID) -> Bytes? { id.rootName.withUnsafeBytes { keyspace.find($0, in: .tree)?.value } }
 
     private func ownerIsAllowed(inRoot root: Bytes, writing: Bool) -> Bool {
-        TreeRoot(decoding: root)?.owner.withUnsafeBytes { obstacle(to: $0, writing: writing) == nil } ?? false
+        TreeRoot(decoding: root).map { isAllowed($0, writing: writing) } ?? false
+    }
+
+    private func isAllowed(_ root: TreeRoot, writing: Bool) -> Bool {
+        root.owner.withUnsafeBytes { obstacle(to: $0, writing: writing) == nil }
     }
 
     /// Refuses a large field before it is copied.

@@ -36,6 +36,27 @@ package struct TreeRoot: Equatable {
     /// Whether no page is left, so that the record can be deleted.
     var isEmpty: Bool { tops.isEmpty && detached.isEmpty }
 
+    /// Visits the pages that most commands need: the top of each tree, and the paths to the first and the last item.
+    /// - Parameter read: gets the name of a page, and returns its record, or nil to leave out the pages below it.
+    package func visitEdges(of id: TreeID, _ read: (_ name: Bytes) -> Bytes?) {
+        func page(_ number: Int) -> Page? {
+            // Leaves need no decoding, because they have no children.
+            id.name(ofPage: number).withUnsafeBytes(read).flatMap {
+                $0.first == 0 ? nil : try? Page(number: number, decoding: $0)
+            }
+        }
+        for number in tops.dropFirst() { _ = id.name(ofPage: number).withUnsafeBytes(read) }
+        guard let top = tops.first.flatMap(page) else { return }
+        for isFirst in [true, false] {
+            var parent = top
+            while let entry = isFirst ? parent.entries.first : parent.entries.last, let child = page(entry.child),
+                child.height < parent.height
+            {
+                parent = child
+            }
+        }
+    }
+
     var encoded: [UInt8] {
         var bytes: [UInt8] = []
         bytes.append(number: Int(type.rawValue))

@@ -43,7 +43,7 @@ final class BorrowedKeyspace: Keyspace {
     /// The most recently used entry. It saves the dictionary lookup for the many scripts that use only one key.
     private var lastUsed: Entry?
     private var overwritten: [CopiedBytes?] = []
-    private var treeRecords: [CopiedBytes] = []
+    private var treeRecords: [[UInt8]: (value: CopiedBytes, version: UInt64)] = [:]
     /// The changes that have no entry: messages, and the records of large collections.
     private let queued = MessageWriter(output: OutputBuffer(capacity: 4 << 10))
 
@@ -75,7 +75,7 @@ final class BorrowedKeyspace: Keyspace {
     func clear() {
         entries.removeAll(keepingCapacity: entries.count < 64)
         lastUsed = nil
-        if !treeRecords.isEmpty { treeRecords = [] }
+        if !treeRecords.isEmpty { treeRecords = [:] }
         queued.output.clear()
     }
 
@@ -95,7 +95,7 @@ final class BorrowedKeyspace: Keyspace {
     }
 
     func find(_ name: Bytes, in space: RecordSpace) -> KeyspaceRecord? {
-        if space == .tree { return fetch(treeRecord: name) }
+        if space == .tree { return find(treeRecord: Array(name)) }
         let entry = entry(name, in: space)
         return entry.value.map { KeyspaceRecord(value: $0.bytes, expiresAt: entry.expiresAt, version: entry.version) }
     }
@@ -115,15 +115,25 @@ final class BorrowedKeyspace: Keyspace {
         replace(entry(name, in: space), with: nil, expiresAt: 0)
     }
 
-    private func fetch(treeRecord name: Bytes) -> KeyspaceRecord? {
-        channel.begin(.needTreeRecord).add(name)
+    private func find(treeRecord name: [UInt8]) -> KeyspaceRecord? {
+        if treeRecords[name] == nil { fetch(treeRecord: name) }
+        return treeRecords[name].map { KeyspaceRecord(value: $0.value.bytes, expiresAt: 0, version: $0.version) }
+    }
+
+    private func fetch(treeRecord name: [UInt8]) {
+        // Decoded pages point into the copies, so none is ever replaced.
+        func keep(_ record: KeyspaceRecord?, as name: [UInt8]) {
+            if let record, treeRecords[name] == nil { treeRecords[name] = (CopiedBytes(record.value), record.version) }
+        }
+        name.withUnsafeBytes { channel.begin(.needTreeRecord).add($0) }
         do {
             var answer = try channel.exchange()
-            guard try answer.kind() == .treeRecord, var record = try answer.record() else { return nil }
-            let copy = CopiedBytes(record.value)
-            treeRecords.append(copy)
-            record.value = copy.bytes
-            return record
+            guard try answer.kind() == .treeRecord else { return }
+            keep(try answer.record(), as: name)
+            while !answer.isAtEnd {
+                let name = Array(try answer.bytes())
+                keep(try answer.record(), as: name)
+            }
         } catch { _exit(1) }
     }
 
