@@ -6,6 +6,8 @@ internal import KVWire
 ///
 /// A command counts as running only while it has a pending call. The completion of its last call must therefore reply
 /// or start another call; otherwise the next command would begin with this one unanswered.
+///
+/// A subscriber has a call for each of its channels, so nothing here may search through all calls.
 final class Calls {
     enum Purpose {
         /// A step of the current command.
@@ -31,15 +33,17 @@ final class Calls {
 
     private var calls: [UInt32: Call] = [:]
     /// The ids of the calls that are ready for the node to take. Those in `delayed` become ready at `retryDelayed`.
+    /// Both may have cancelled calls, which `peek` skips.
     @exclusivity(unchecked) private var ready: ArraySlice<UInt32> = []
     @exclusivity(unchecked) private var delayed: [UInt32] = []
     @exclusivity(unchecked) private var cancelled: [UInt32] = []
     @exclusivity(unchecked) private var blockingCount = 0
+    @exclusivity(unchecked) private var waitingCount = 0
     private var lastID = Pipeline.requestID
     @exclusivity(unchecked) private(set) var heldBytes = 0
 
     var isCommandUnderWay: Bool { blockingCount > 0 }
-    var isCommandWaiting: Bool { calls.values.contains { $0.purpose == .waiting } }
+    var isCommandWaiting: Bool { waitingCount > 0 }
     var hasReady: Bool { !ready.isEmpty }
     var hasDelayed: Bool { !delayed.isEmpty }
 
@@ -62,8 +66,7 @@ final class Calls {
             completion(Result { () throws(RPCError) in try Request.Response(decoding: result.get()) })
         }
         calls[lastID] = call
-        heldBytes += call.heldBytes
-        if purpose != .subscription { blockingCount += 1 }
+        count(call, by: 1)
         if isDelayed { delayed.append(lastID) } else { ready.append(lastID) }
         return lastID
     }
@@ -71,8 +74,6 @@ final class Calls {
     /// Cancels a call without running its completion.
     func cancel(_ id: UInt32) {
         remove(id)
-        ready.removeAll { $0 == id }
-        delayed.removeAll { $0 == id }
         cancelled.append(id)
     }
 
@@ -83,6 +84,7 @@ final class Calls {
 
     /// Returns the next request, which is valid until it is answered.
     func peek(connection: UInt64) -> RequestFrame? {
+        while let id = ready.first, calls[id] == nil { ready.removeFirst() }
         guard let id = ready.first, let call = calls[id] else { return nil }
         let (payload, timeout) = (call.payload.stableBytes, call.timeoutMilliseconds)
         return RequestFrame(routing: call.method, id: id, payload, connection: connection, timeout: timeout)
@@ -99,9 +101,13 @@ final class Calls {
     }
 
     private func remove(_ id: UInt32) {
-        guard let call = calls.removeValue(forKey: id) else { return }
-        heldBytes -= call.heldBytes
-        if call.purpose != .subscription { blockingCount -= 1 }
+        if let call = calls.removeValue(forKey: id) { count(call, by: -1) }
+    }
+
+    private func count(_ call: Call, by change: Int) {
+        heldBytes += change * call.heldBytes
+        if call.purpose != .subscription { blockingCount += change }
+        if call.purpose == .waiting { waitingCount += change }
     }
 }
 

@@ -10,10 +10,19 @@ final class Subscriptions {
         var readers: [FeedReader] = []
     }
 
+    /// A connection's readers end in one step, which takes about 10 µs for each and must not get the node dropped.
+    private static let maxReaders = 20_000
+    private static let tooMany = ErrorReply(
+        "ERR a connection may have \(maxReaders) subscriptions: use more connections, or a pattern",
+        limit: .request
+    )
+
     private let client: Client
+    /// A subscription without a reader counts as one.
+    private var readerCount = 0
     @exclusivity(unchecked) private var subscriptions: [Topic.Name: Subscription] = [:]
     /// The subscribed topics that cover `Topic.switchMaster`.
-    @exclusivity(unchecked) private var sentinelTopics: [Topic] = []
+    @exclusivity(unchecked) private var sentinelTopics: [Topic.Name: Topic] = [:]
     /// The last announced master address of each database.
     private var masters: [NodeAddress?] = []
 
@@ -38,6 +47,7 @@ final class Subscriptions {
                 if subscriptions[name] == nil {
                     let topic = try Topic(name, requested: client.port.requestedEvents.classes.withLock { $0 })
                     let sources = try topic.sources(selected: client.database)
+                    guard readerCount + sources.count <= Self.maxReaders else { throw Self.tooMany }
                     guard sources.isEmpty else {
                         return open(sources[...], of: Subscription(topic: topic)) { self.subscribe(to: names) }
                     }
@@ -78,10 +88,11 @@ final class Subscriptions {
     private func add(_ subscription: Subscription) {
         subscriptions[subscription.topic.name] = subscription
         client.subscriptionBytes += subscription.topic.heldBytes
+        readerCount += max(1, subscription.readers.count)
         for reader in subscription.readers { reader.poll() }
         guard subscription.topic.hearsSwitches else { return }
         if sentinelTopics.isEmpty { masters = client.port.discovery.masters }
-        sentinelTopics.append(subscription.topic)
+        sentinelTopics[subscription.topic.name] = subscription.topic
     }
 
     // MARK: Unsubscribing
@@ -102,8 +113,9 @@ final class Subscriptions {
     private func remove(_ name: Topic.Name) {
         guard let subscription = subscriptions.removeValue(forKey: name) else { return }
         client.subscriptionBytes -= subscription.topic.heldBytes
+        readerCount -= max(1, subscription.readers.count)
         for reader in subscription.readers { reader.cancel() }
-        if subscription.topic.hearsSwitches { sentinelTopics.removeAll { $0.name == name } }
+        sentinelTopics[name] = nil
     }
 
     // MARK: Replies
@@ -115,7 +127,7 @@ final class Subscriptions {
             guard let old = previous[database], let new = masters[database], old != new else { continue }
             for name in client.port.discovery.masterNames(of: database) {
                 let message = Array("\(name) \(old.host) \(old.port) \(new.host) \(new.port)".utf8)
-                for topic in sentinelTopics { topic.push(message, on: Topic.switchMaster, to: client.reply) }
+                for topic in sentinelTopics.values { topic.push(message, on: Topic.switchMaster, to: client.reply) }
             }
         }
     }

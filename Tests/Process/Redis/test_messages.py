@@ -235,3 +235,13 @@ def test_subscribers_and_cluster_clients_see_a_failover(own: Cluster) -> None:
     assert (node["flags"], node["slots"], node["connected"]) == ("master,fail", [], False)
     assert int(client.execute_command("CLUSTER INFO")["cluster_current_epoch"]) > epoch
     assert client.info("replication")["connected_slaves"] == 1
+
+
+@pytest.mark.long
+def test_a_connection_has_a_limited_number_of_subscriptions() -> None:
+    policy = {"shards": 2, "replicas": 1}
+    with Cluster(1, redis=True, etcd_members=0, policy=policy) as single, Wire(single) as wire:
+        wire.send(" ".join(["SUBSCRIBE", *map(str, range(20_001))]), "UNSUBSCRIBE")
+        assert "may have 20000 subscriptions" in read(wire, 20_001)[-1]
+        assert read(wire, 20_000)[-1].endswith(" :0]")
+        assert wire.ask("SUBSCRIBE news") == ["[subscribe news :1]"]
