@@ -33,20 +33,39 @@ struct CollectionRestore {
         }
     }
 
+    /// How many pages an insertion writes depends on the collection, and the limit on the cluster's settings. So the
+    /// insertions become smaller whenever one is refused.
     private func fill(_ temporary: [UInt8]) async throws(CommandFailure) {
-        var insertions: [RedisKey.Command] = []
+        var (insertions, wordsPerItem) = ([RedisKey.Command](), 1)
         value.withUnsafeBytes { value in
             guard let collection = StoredCollection(decoding: value) else { return }
+            if collection.type == .hash || collection.type == .zset { wordsPerItem = 2 }
             RedisKey.insertions(of: collection, at: temporary) { insertions.append($0) }
         }
-        let renewal = RedisKey.command("EXPIRE", temporary, Self.temporarySeconds)
-        for (index, insertion) in insertions.enumerated() {
-            // The first renewal tells whether the earlier items are still there.
-            guard try await send([renewal, insertion, renewal]).first == Array((index == 0 ? "0" : "1").utf8) else {
-                var failure = CommandFailure("the temporary key \(Quoting.excerpt(temporary)) was deleted or expired")
-                failure.isTransient = true
-                throw failure
+        var (maxWords, isFirst) = (Int.max, true)
+        for insertion in insertions {
+            var rest = insertion.dropFirst(2)
+            while case let words = rest.prefix(maxWords), !words.isEmpty {
+                do throws(CommandFailure) {
+                    try await insert(Array(insertion.prefix(2) + words), into: temporary, isFirst: isFirst)
+                    (rest, isFirst) = (rest.dropFirst(words.count), false)
+                } catch {
+                    guard error.isTooLarge, words.count > wordsPerItem else { throw error }
+                    maxWords = words.count / wordsPerItem / 2 * wordsPerItem
+                }
             }
+        }
+    }
+
+    private func insert(_ insertion: RedisKey.Command, into temporary: [UInt8], isFirst: Bool)
+        async throws(CommandFailure)
+    {
+        let renewal = RedisKey.command("EXPIRE", temporary, Self.temporarySeconds)
+        // The first renewal tells whether the earlier items are still there.
+        guard try await send([renewal, insertion, renewal]).first == Array((isFirst ? "0" : "1").utf8) else {
+            var failure = CommandFailure("the temporary key \(Quoting.excerpt(temporary)) was deleted or expired")
+            failure.isTransient = true
+            throw failure
         }
     }
 

@@ -20,8 +20,8 @@ struct RedisKey: Sendable {
         [Array(name.utf8), key] + words.map { Array($0.utf8) }
     }
 
-    /// The commands that add a collection's items to a key, in order. Each has few enough items that its changes fit
-    /// into one Run.
+    /// The commands that add a collection's items to a key, in order. Each has few enough items that its changes
+    /// usually fit into one Run.
     static func insertions(of collection: StoredCollection, at key: [UInt8], _ body: (Command) -> Void) {
         let name =
             switch collection.type {

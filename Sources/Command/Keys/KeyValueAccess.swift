@@ -111,5 +111,6 @@ extension CommandFailure {
         }
         isTransient = error.isRetryable
         isUnavailable = error.code == .unavailable
+        isTooLarge = error.code == .resourceExhausted && !error.isRetryable && !error.isIndeterminate
     }
 }

@@ -11,6 +11,8 @@ struct CommandFailure: Error, CustomStringConvertible {
     var isTransient = false
     /// The cause is a call that failed with the status UNAVAILABLE.
     var isUnavailable = false
+    /// The cause is a write that was refused for its size or for lack of memory, so a smaller one may succeed.
+    var isTooLarge = false
 
     init(_ message: String, exitCode: Int32 = 2) {
         self.message = message

@@ -196,3 +196,16 @@ def test_a_full_node_can_trim_and_delete() -> None:
         eventually(
             "the memory is free", lambda: small.nodes["n1"].metric('memory_part_bytes{part="records"}') < 4 << 20
         )
+
+
+@pytest.mark.long
+def test_a_restore_adapts_to_a_small_size_limit(tmp_path: Path) -> None:
+    policy = {"shards": 4, "replicas": 1, "max_value_bytes": "64KiB", "max_key_bytes": "1KiB"}
+    with Cluster(1, redis=True, etcd_members=0, policy=policy) as small, connect(small) as client:
+        names = [f"{number:0200}".encode() for number in range(1500)]
+        for first in range(0, len(names), 10):
+            client.zadd("logins", {name: int(name) for name in names[first : first + 10]})
+        small.run("backup", tmp_path / "backup")
+        client.flushdb()
+        small.run("restore", tmp_path / "backup", "--yes")
+        assert dict(client.zscan_iter("logins", count=1000)) == {name: int(name) for name in names}
