@@ -153,6 +153,30 @@ struct LargeCollectionTests {
         #expect(pages > 20 && Set(found).count == found.count && Set(found).isSuperset(of: (0..<100).map { "m\($0)" }))
     }
 
+    @Test func aLargeItemHasAPageOfAScanToItself() throws {
+        let (database, value) = (Database(), String(repeating: "x", count: 200_000))
+        try fill("HSET k", 0..<50, in: database)
+        try database.words("HSET k first \(value) second \(value)")
+        var (cursor, found) = ("0", 0)
+        repeat {
+            let words = try database.words("HSCAN k \(cursor) COUNT 1000")
+            (cursor, found) = (words[0], found + words.count / 2)
+            #expect(words.count == 3 || words.allSatisfy { $0.utf8.count < 100 })
+        } while cursor != "0"
+        #expect(found == 52)
+    }
+
+    /// A step that exceeded its budget would give up the sweep, and the names would stay.
+    @Test func aStepOfTheSweepChecksFewNamesIfTheyAreLarge() throws {
+        let padding = String(repeating: "x", count: 20_000)
+        for number in 0..<8 { try database.words("ZADD k \(number) \(number)\(padding)") }
+        try database.words("ZREMRANGEBYRANK k 1 -1")
+        var steps = 0
+        while database.collectOnce() { steps += 1 }
+        #expect(steps >= 7)
+        #expect(database.treeRecords.count == 3)
+    }
+
     @Test func popsReturnEachMemberOnce() throws {
         try fill("SADD k", 0..<300)
         let popped = try database.words("SPOP k", "SPOP k 5", "SPOP k 200")

@@ -12,8 +12,36 @@ import Synchronization
 /// shard that has bookmarks, the primary makes a pass over them. So it does nothing where there are no such
 /// collections. Its entries belong to no call, and are not subject to the memory limit.
 final class TreeSweeper {
+    /// The pause between two passes over a shard.
+    ///
+    /// A pass costs in proportion to the number of collections, so it waits until its share of time or of memory is
+    /// used up: 1 ms or 1 KiB for each collection. That bounds both the idle cost and the garbage.
+    struct Pause {
+        private let end: MonotonicTime
+        private let allowedGrowth: Int
+        /// The shard's newest version when the last pass began. Only a later write can have made garbage.
+        private let checked: Version
+        private var leastAllocatedBytes = Int.max
+
+        init(collections: Int, checked: Version, now: MonotonicTime) {
+            (end, allowedGrowth, self.checked) = (now + UInt64(collections), collections << 10, checked)
+        }
+
+        /// - Parameters:
+        ///   - newest: the shard's newest version.
+        ///   - allocatedBytes: the memory of this node's records.
+        ///   - isShortOfMemory: whether a replica is full, or nearly so.
+        mutating func isOver(now: MonotonicTime, newest: Version, allocatedBytes: Int, isShortOfMemory: Bool) -> Bool {
+            leastAllocatedBytes = min(leastAllocatedBytes, allocatedBytes)
+            let needsMemory = isShortOfMemory || allocatedBytes - leastAllocatedBytes > allowedGrowth
+            return now >= end || needsMemory && newest != checked
+        }
+    }
+
     private struct Pass {
         let shard: Int
+        /// The shard's newest version when the pass began.
+        let start: Version
         /// The number of bookmarks that remain. The last of them is being collected.
         var remaining: Int
         /// The steps that this collection has had in a row.
@@ -33,8 +61,7 @@ final class TreeSweeper {
     private let shape: TreeShape
     /// The passes under way, which take turns.
     private var passes: [Pass] = []
-    /// For each shard, when its next pass may begin. The pause is 1 ms for each collection, which bounds the idle cost.
-    private var dueAt: [Int: MonotonicTime] = [:]
+    private var pauses: [Int: Pause] = [:]
 
     init(_ loop: LoopContext) { (self.loop, shape) = (loop, loop.node.redis.shape) }
 
@@ -42,9 +69,12 @@ final class TreeSweeper {
     func notice(_ stream: borrowing ShardStream, now: MonotonicTime) {
         let shard = stream.shard
         guard stream.role.isPrimary, let count = stream.store?.bookmarks.withLock({ $0.keys.count }), count > 0,
-            now >= dueAt[shard] ?? .zero, !passes.contains(where: { $0.shard == shard })
+            !passes.contains(where: { $0.shard == shard })
         else { return }
-        passes.append(Pass(shard: shard, remaining: count))
+        let (newest, allocated, limit) = (stream.last, loop.pool.allocatedBytes, loop.pool.limitBytes)
+        let isShort = stream.role.isFull || limit > 0 && allocated > limit - limit / 4
+        let isDue = pauses[shard]?.isOver(now: now, newest: newest, allocatedBytes: allocated, isShortOfMemory: isShort)
+        if isDue ?? true { passes.append(Pass(shard: shard, start: newest, remaining: count)) }
     }
 
     /// Does one slice of work, and returns the milliseconds until the next one, or nil if no pass is under way.
@@ -64,9 +94,9 @@ final class TreeSweeper {
             if pass.remaining > 0 {
                 passes.append(pass)
             } else if pass.repeats {
-                passes.append(Pass(shard: pass.shard, remaining: count))
+                passes.append(Pass(shard: pass.shard, start: stream.last, remaining: count))
             } else {
-                dueAt[pass.shard] = now + UInt64(count)
+                pauses[pass.shard] = Pause(collections: count, checked: pass.start, now: now)
             }
             return 1
         }

@@ -37,15 +37,8 @@ enum CollectionCommands {
         let options = collection.isEmpty ? ScanOptions() : try ScanOptions(call)
         var (items, next) = (collection.items, UInt64(0))
         if let large = collection.large {
-            var (visited, bytes) = (0, 0)
-            next = try large.scan(from: cursor) { item in
-                visited += 1
-                if let item {
-                    items.append(item)
-                    bytes += 32 + item.name.count + item.value.count
-                }
-                return visited < options.count && bytes < call.keyspace.maxValueBytes / 8
-            }
+            let maxBytes = call.keyspace.maxValueBytes / 8
+            (items, next) = try large.scan(from: cursor, maxEntries: options.count, maxBytes: maxBytes)
         }
         if let pattern = options.pattern {
             guard let glob = Glob(pattern) else { throw Glob.tooLong }

@@ -144,23 +144,27 @@ final class LargeCollection {
         try recount()
     }
 
-    /// Visits the items in the order of their hashes, from `cursor` on, until `body` returns false. It gets nil for a
-    /// stale entry. Items of one hash stay together, because a cursor cannot tell them apart.
-    /// - Returns: the next cursor, or 0 at the end.
-    func scan(from cursor: UInt64, _ body: (Item?) throws -> Bool) throws -> UInt64 {
-        guard cursor < NameHash.end else { return 0 }
+    /// Returns the items in the order of their hashes, from `cursor` on, and the next cursor, which is 0 at the end.
+    ///
+    /// It stops before the entry that would exceed a limit, even a stale one, so a large item comes alone. But items of
+    /// one hash stay together, because a cursor cannot tell them apart.
+    func scan(from cursor: UInt64, maxEntries: Int, maxBytes: Int) throws -> (items: [Item], next: UInt64) {
+        guard cursor < NameHash.end else { return ([], 0) }
         let start = try Self.withKey(cursor, bytes: NameHash.bytes, .empty, index.find).rank
-        var (lastHash, next) = (UInt64?.none, UInt64(0))
+        var (found, lastHash, next) = ([Item](), UInt64?.none, UInt64(0))
+        var (entries, bytes) = (0, 0)
         try index.visit(start..<index.count) { entry in
             let (hash, item) = try item(inIndex: entry)
-            if let lastHash, hash != lastHash {
+            (entries, bytes) = (entries + 1, bytes + 32 + item.name.count + item.value.count)
+            if let lastHash, hash != lastHash, entries > maxEntries || bytes > maxBytes {
                 next = hash
                 return false
             }
-            if try !body(isStale(item) ? nil : item) { lastHash = hash }
+            lastHash = hash
+            if try !isStale(item) { found.append(item) }
             return true
         }
-        return next
+        return (found, next)
     }
 
     // MARK: Stale entries
@@ -168,17 +172,18 @@ final class LargeCollection {
     private var hasManyStaleEntries: Bool { get throws { try index.count - count > count / 8 } }
 
     /// Checks the next entries of a sorted set's index, from its end downwards, and removes those that are stale.
+    /// It checks fewer if their names are large.
     func sweep(maxEntries: Int) throws {
         let end = min(pages.root.unswept, try index.count)
         let start = max(end - maxEntries, 0)
-        var (rank, stale) = (end, [Int]())
+        var (rank, bytes, stale) = (end, 0, [Int]())
         try index.visit(start..<end, reversed: true) { entry in
-            rank -= 1
+            (rank, bytes) = (rank - 1, bytes + entry.key.count)
             if try isStale(item(inIndex: entry).item) { stale.append(rank) }
-            return true
+            return bytes < maxEntries * pages.cache.shape.pageBytes
         }
-        // The step ends early if the names are so large that it would write too much.
-        var checked = start
+        // The step ends early if it would write too much.
+        var checked = rank
         for rank in stale {
             try index.remove(rank..<rank + 1)
             if pages.cache.isFull {
