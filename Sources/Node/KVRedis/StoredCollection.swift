@@ -29,14 +29,18 @@ package struct StoredCollection {
     /// Bounds the memory for decoding a value that a native client has written.
     private static var maxSmallItems: Int { 1 << 20 }
 
+    /// For collections outside a Run, which are only decoded or encoded.
+    nonisolated(unsafe) private static let unusedBudget = WorkBudget()
+
     package let type: ValueType
     /// The items of a small collection. Commands use `visit` instead.
-    package private(set) var items: [Item] = []
+    package private(set) var items: [Item]
     let large: LargeCollection?
 
     private let key: Bytes
     private let record: KeyspaceRecord?
-    private let budget: WorkBudget
+    /// The interpreter owns it. A strong reference would cost each command a retain and a release.
+    private unowned(unsafe) let budget: WorkBudget
     private var linearSearches = 0
     /// The index of each item by name. It is built after a few linear searches, so that a command with many arguments
     /// does not take quadratic time.
@@ -46,29 +50,32 @@ package struct StoredCollection {
     package init?(decoding value: Bytes) {
         let (type, content) = ValueType.split(value)
         guard type != .string else { return nil }
-        self.init(type, replacing: .empty, budget: WorkBudget())
+        self.init(type, replacing: .empty, budget: Self.unusedBudget)
         guard let items = try? Self.decode(type, content, maxItems: .max) else { return nil }
         self.items = items
     }
 
     /// A small collection, which is empty if the key has no record.
+    @inline(__always)
     init(_ type: ValueType, key: Bytes, record: KeyspaceRecord?, budget: WorkBudget) throws {
         if let record {
             guard case (type, let content) = ValueType.split(record.value) else { throw CommandError.wrongType }
             items = try Self.decode(type, content, maxItems: Self.maxSmallItems)
             try budget.spend(items.count + content.count / 64)
+        } else {
+            items = []
         }
         (self.type, self.key, self.record, self.budget, large) = (type, key, record, budget, nil)
     }
 
     /// - Parameter head: the key's record.
     init(_ large: LargeCollection, key: Bytes, head: KeyspaceRecord, budget: WorkBudget) {
-        (type, self.key, record, self.budget, self.large) = (large.type, key, head, budget, large)
+        (type, items, self.key, record, self.budget, self.large) = (large.type, [], key, head, budget, large)
     }
 
     /// An empty collection that replaces the key's value and expiry when it is stored.
     init(_ type: ValueType, replacing key: Bytes, budget: WorkBudget) {
-        (self.type, self.key, record, self.budget, large) = (type, key, nil, budget, nil)
+        (self.type, items, self.key, record, self.budget, large) = (type, [], key, nil, budget, nil)
     }
 
     var count: Int { large?.count ?? items.count }
@@ -217,7 +224,7 @@ package struct StoredCollection {
             ValueType.split(head).type, PageCache(shape: .standard, maxValueBytes: .max, budget: nil, read: read)
         )
         defer { extendLifetime(cache) }
-        var (whole, contentBytes) = (StoredCollection(type, replacing: key, budget: WorkBudget()), 4)
+        var (whole, contentBytes) = (StoredCollection(type, replacing: key, budget: unusedBudget), 4)
         do {
             guard let id = TreeID(head: head) else { return nil }
             let large = try cache.collection(id, of: type, at: key)
@@ -240,16 +247,19 @@ package struct StoredCollection {
         var reader = ValueReader(rest: content)
         let count = try reader.length()
         guard count > 0, count <= min(content.count / 4, maxItems) else { throw ValueReader.damaged }
-        var items: [Item] = []
-        items.reserveCapacity(count + 1)
-        for _ in 0..<count {
-            var item = Item(name: try reader.take(reader.length()))
-            if type == .hash { item.value = try reader.take(reader.length()) }
-            if type == .zset {
-                item.score = try reader.score()
-                guard items.last?.precedes(item) ?? !item.score.isNaN else { throw ValueReader.damaged }
+        let items = try [Item](unsafeUninitializedCapacity: count + 1) { items, decodedCount in
+            for index in 0..<count {
+                var item = Item(name: try reader.take(reader.length()))
+                if type == .hash { item.value = try reader.take(reader.length()) }
+                if type == .zset {
+                    item.score = try reader.score()
+                    guard index > 0 ? items[index - 1].precedes(item) : !item.score.isNaN else {
+                        throw ValueReader.damaged
+                    }
+                }
+                items.initializeElement(at: index, to: item)
             }
-            items.append(item)
+            decodedCount = count
         }
         guard reader.rest.isEmpty else { throw ValueReader.damaged }
         return items

@@ -4,6 +4,7 @@ enum CollectionCommands {
 
     /// Looks up each item that the arguments name, and calls `reply` with the item, or with nil if it is missing.
     /// - Parameter many: whether to wrap the replies in an array, even for one name.
+    @inline(__always)
     static func look(
         _ call: Call,
         in type: ValueType,
