@@ -108,6 +108,15 @@ struct AccessTests {
         }
     }
 
+    @Test(arguments: ["write", "write,administer"])
+    func onlyAnAdministratorRaisesVersionsAheadOfTheClock(permissions: String) throws {
+        let guarded = try GuardedServer("web \(permissions) certificate")
+        guarded.handler.identified(connection: 7, names: ["web"])
+        let request = RaiseVersionsRequest(shard: 1, above: Version(view: 1000, count: 0))
+        let codes = guarded.send([(.raiseVersions, request.encoded())], connection: 7)
+        #expect(codes == [permissions == "write" ? .permissionDenied : .unavailable])
+    }
+
     /// A routed request is what a port sends that asks nobody.
     @Test(arguments: [0, FrameFlags.routed])
     func nothingIsAllowedWithoutAProof(flags: UInt8) throws {

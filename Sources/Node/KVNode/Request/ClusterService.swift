@@ -126,6 +126,18 @@ struct ClusterService {
         return node.directory.view(of: request.shard) ?? View(shard: request.shard, number: 0, members: [])
     }
 
+    /// Only an administrator may take a shard's versions ahead of the clock, because a later restore could then repeat
+    /// them. Two seconds allow for the caller's clock, and for the views of a rebuild.
+    func checkPermission(for request: RaiseVersionsRequest, on connection: UInt64) throws(RPCError) {
+        let present = ShardView.leastNumber(wallMilliseconds: node.clock.wall.milliseconds + 2000)
+        guard request.above.view > present, loop.access.verdict(on: .changeSettings, of: connection) == .denied
+        else { return }
+        throw RPCError(
+            .permissionDenied,
+            "version \(request.above) is ahead of the clock: check the clocks, or use a token that may administer"
+        )
+    }
+
     /// Makes the shard's future versions greater than those of a backup. It fails as "not ready" until that is done.
     ///
     /// The upper part of a version is its view's number, so this raises the view number. View numbers follow the

@@ -64,6 +64,7 @@ struct ColdMethod: Sendable {
         },
         "kv.AdminService.RaiseVersions": ColdMethod { (handler, frame, now, output) throws(RPCError) in
             let request = try RaiseVersionsRequest(decoding: frame.payload)
+            try ClusterService(handler.loop).checkPermission(for: request, on: frame.connection)
             let isRouted = frame.isRouted && handler.node.isShard(request.shard)
             let primary = isRouted ? handler.node.directory.view(of: request.shard)?.members.first?.node : nil
             if try handler.router.relay(request, frame, to: primary ?? "", now: now) { return nil }
