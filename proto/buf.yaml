@@ -1,4 +1,4 @@
-# For `buf lint proto`, which scripts/test-grpc.sh runs. Each exception names its files and its reason.
+# For `buf lint proto`, which scripts/test.sh grpc runs. Each exception names its files and its reason.
 version: v2
 modules:
   - path: .

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds all release artifacts, and tests each one in a fresh root (scripts/test-package.sh).
+# Builds all release artifacts, and tests each one in a fresh root (scripts/test.sh package).
 #
 #   scripts/package.sh [--deb] [DIRECTORY]
 #
@@ -13,24 +13,23 @@
 # --deb builds only the Debian package, and does not try it.
 # SHARDKV_BINARY=PROGRAM packages that program instead of building one.
 set -euo pipefail
-# shellcheck source=scripts/requirements.sh
-source "$(dirname "$0")/requirements.sh"
-help_if_asked "$@"
+# shellcheck source=scripts/lib/requirements.sh
+source "$(dirname "$(realpath "$0")")/lib/requirements.sh"
+help_if_asked "$0" "$@"
 only_deb=false
 if [ "${1:-}" = --deb ]; then
     only_deb=true
     shift
 fi
-output=$(realpath -m "${1:-$(dirname "$0")/../.build/package}")
+output=$(realpath -m "${1:-$repository/.build/package}")
 program=${SHARDKV_BINARY:+$(realpath "$SHARDKV_BINARY")}
-cd "$(dirname "$0")/.."
+cd "$repository"
 install_missing dpkg-deb:dpkg ldd:libc-bin gzip:gzip patchelf:patchelf umoci:umoci python3:python3-venv
 python3 -c 'import ensurepip' 2>/dev/null || fail "Python's module venv is missing; run apt-get install python3-venv"
 
 if [ -z "$program" ]; then
     step "release build"
-    swift build -c release --product shardkv >&2
-    program=$(swift build -c release --product shardkv --show-bin-path)/shardkv
+    program=$(release_build shardkv)
 fi
 version=$("$program" --version)
 version=${version#shardkv }
@@ -69,7 +68,7 @@ glibc() { grep -ahoE 'GLIBC_2\.[0-9]+' "$@" | sort -Vu | tail -n 1 | cut -d_ -f2
 # Debian's two builds of LuaJIT have the same ABI, and conflict. Requiring one would remove the users of the other.
 depends=("${packaged[@]/#libluajit*/libluajit-5.1-2 | libluajit2-5.1-2}" "libc6 (>= $(glibc "$home"/*))" passwd)
 
-scripts/manual.sh "$program" "$root/usr/share/man/man1"
+scripts/generate.sh manual "$program" "$root/usr/share/man/man1"
 gzip -9n "$root"/usr/share/man/man1/*
 completion() { # SHELL FILE
     mkdir -p "$(dirname "$root/$2")"
@@ -84,7 +83,7 @@ install -D -m 755 -t "$root/usr/sbin" packaging/shardkv-install
 install -D -m 644 -t "$root/usr/share/doc/shardkv/examples" packaging/node.env packaging/prometheus/*.yml
 install -D -m 644 packaging/grafana/dashboard.json "$root/usr/share/doc/shardkv/examples/grafana-dashboard.json"
 install -D -m 644 -t "$root/usr/share/doc/shardkv" CHANGELOG.md docs/operations.md
-install -m 755 scripts/{rolling-restart,requirements}.sh "$root/usr/share/doc/shardkv/examples/"
+install -m 755 scripts/rolling-restart.sh "$root/usr/share/doc/shardkv/examples/"
 install -D -m 644 LICENSE "$root/usr/share/doc/shardkv/copyright"
 install -d -m 755 "$root/etc/shardkv"
 
@@ -123,7 +122,8 @@ mv "$root/usr" "$folder/shardkv-$version"
 tar --owner=0 --group=0 -C "$folder" -czf "$output/$name.tar.gz" "shardkv-$version"
 
 step "image"
-scripts/make-image.sh "$output/$name.tar.gz" "$output/$name.image.tar"
+# shellcheck source=/dev/null
+(source scripts/lib/make-image.sh "$output/$name.tar.gz" "$output/$name.image.tar")
 
 step "wheel"
 # The build leaves files beside its sources.
@@ -135,5 +135,5 @@ python3 -m venv "$folder/environment"
 files=("$name".{tar.gz,deb,image.tar} "shardkv-$version-py3-none-any.whl")
 (cd "$output" && sha256sum "${files[@]}" >SHA256SUMS)
 step
-scripts/test-package.sh "$output" >&2
+scripts/test.sh package "$output" >&2
 printf '%s\n' "${files[@]/#/$output/}" "$output/SHA256SUMS"

@@ -18,10 +18,9 @@
 # runs. SHARDKV_BINARY=PROGRAM runs that program instead of building one.
 set -euo pipefail
 
-root=$(cd "$(dirname "$(realpath "${BASH_SOURCE[0]}")")/.." && pwd)
-# shellcheck source=scripts/requirements.sh
-source "$root/scripts/requirements.sh"
-help_if_asked "$@"
+# shellcheck source=scripts/lib/requirements.sh
+source "$(dirname "$(realpath "$0")")/lib/requirements.sh"
+help_if_asked "$0" "$@"
 
 case ${1:-} in
 "" | -*) fail "usage: scripts/run-cluster.sh SHARDMAP [--release] [--data-dir DIR] [-- SERVER-OPTION…]" ;;
@@ -45,8 +44,9 @@ done
 [ $# -eq 0 ] || shift
 
 has_current_release() {
-    local program=$root/.build/release/shardkv
-    [ -x "$program" ] && [ -z "$(find "$root/Package.swift" "$root/Sources" -type f -newer "$program" -print -quit)" ]
+    local program=$repository/.build/release/shardkv
+    [ -x "$program" ] &&
+        [ -z "$(find "$repository/Package.swift" "$repository/Sources" -type f -newer "$program" -print -quit)" ]
 }
 
 build_note=
@@ -57,18 +57,18 @@ else
     install_missing
     configuration=release
     if $wants_release; then
-        swift build --package-path "$root" --product shardkv -c release >&2
+        swift build --package-path "$repository" --product shardkv -c release >&2
     elif ! has_current_release; then
         configuration=debug
         echo "Building ShardKV. The first build takes a few minutes; later ones take seconds." >&2
-        swift build --package-path "$root" --product shardkv "${compiler_options[@]}" >&2
+        swift build --package-path "$repository" --product shardkv "${compiler_options[@]}" >&2
         build_note="
 This is a debug build, which is many times slower than a release build. For full speed, run:
   $0 $map --release
 "
     fi
-    shardkv=$root/.build/bin/shardkv
-    mkdir -p "$root/.build/bin"
+    shardkv=$repository/.build/bin/shardkv
+    mkdir -p "$repository/.build/bin"
     ln -sf "../$configuration/shardkv" "$shardkv"
 fi
 

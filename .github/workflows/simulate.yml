@@ -25,6 +25,6 @@ jobs:
       - run: apt-get update -q && apt-get install -q -y --no-install-recommends python3-venv python3-dev
       # Each run has a million seeds of its own. It prints them, and those of its violations.
       - name: Check histories with new seeds
-        run: scripts/simulate.sh --minutes "$MINUTES" --seed "${GITHUB_RUN_NUMBER}000000" --jobs "$(nproc)"
+        run: scripts/test.sh simulate --minutes "$MINUTES" --seed "${GITHUB_RUN_NUMBER}000000" --jobs "$(nproc)"
         env:
           MINUTES: ${{ inputs.minutes || 120 }}

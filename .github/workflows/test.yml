@@ -24,7 +24,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        command: [scripts/test.sh, scripts/test-slow.sh --short]
+        command: [scripts/test.sh, scripts/test.sh slow --short]
     steps:
       - uses: actions/checkout@v4
       - run: apt-get update -q && apt-get install -q -y --no-install-recommends python3-venv python3-dev openssl procps

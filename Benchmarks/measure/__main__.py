@@ -62,7 +62,7 @@ def parser() -> argparse.ArgumentParser:
     commands.add_parser("index", help="Writes docs/results/README.md and the README's chart, as each --save does.")
     recorder = commands.add_parser("record", help="Runs a test script, and saves its --result in docs/results.")
     recorder.add_argument("section", choices=RECORDED)
-    recorder.add_argument("script", help="such as scripts/chaos.sh")
+    recorder.add_argument("script", help="such as scripts/test.sh")
     recorder.add_argument("arguments", nargs=argparse.REMAINDER)
     return whole
 

@@ -1,6 +1,6 @@
 # An image on a Debian base, from the tarball of scripts/package.sh:
 #   docker build -f packaging/container/Dockerfile -t shardkv:0.1.0 .build/package
-# scripts/make-image.sh builds a smaller one with the same settings, without Docker.
+# That script also builds a smaller one with the same settings, without Docker.
 FROM debian:bookworm-slim
 ARG VERSION=0.1.0
 ADD shardkv_${VERSION}_*.tar.gz /opt/

@@ -1,13 +1,7 @@
-#!/usr/bin/env bash
 # Writes the manual pages of the program, made of what its --help says: shardkv.1, and shardkv-COMMAND.1 for each
 # command.
-#
-#   scripts/manual.sh PROGRAM DIRECTORY
-set -euo pipefail
-# shellcheck source=scripts/requirements.sh
-source "$(dirname "$0")/requirements.sh"
-help_if_asked "$@"
-[ $# -eq 2 ] || fail "usage: scripts/manual.sh PROGRAM DIRECTORY"
+
+[ $# -eq 2 ] || fail "usage: scripts/generate.sh manual PROGRAM DIRECTORY"
 program=$1
 directory=$2
 version=$("$program" --version)

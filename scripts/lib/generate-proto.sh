@@ -1,21 +1,6 @@
-#!/usr/bin/env bash
 # Regenerates the C sources of the files in proto/ with protoc-c, their Swift values, and the description for
 # gRPC clients that have no stubs.
-#
-#   scripts/generate-proto.sh           writes CKeyValueProto, CGRPCProto, KVWire/Generated and KVGRPC/Resources
-#   scripts/generate-proto.sh --check   changes nothing; fails if what is committed differs
-set -euo pipefail
-# shellcheck source=scripts/requirements.sh
-source "$(dirname "$0")/requirements.sh"
-help_if_asked "$@"
-[ -z "${1:-}" ] || [ "$1" = --check ] || fail "unknown option $1; there is --check"
-cd "$(dirname "$0")/.."
 
-command -v protoc-c >/dev/null || {
-    echo "error: protoc-c is missing; install it with: apt-get install protobuf-c-compiler" >&2
-    exit 1
-}
-command -v protoc >/dev/null || fail "protoc is missing; install it with: apt-get install protobuf-compiler"
 output=$(mktemp -d)
 trap 'rm -rf "$output"' EXIT
 protoc-c --proto_path=proto --c_out="$output" {kv,admin,peer}.proto
@@ -27,7 +12,7 @@ sed 's/reflection\.v1;/reflection.v1alpha;/' proto/grpc/reflection/v1/reflection
 protoc -I proto -I proto/grpc -I "$output" --include_imports --descriptor_set_out="$output/services.protoset" \
     {kv,admin}.proto grpc/health/v1/health.proto grpc/reflection/v1{,alpha}/reflection.proto \
     google/rpc/error_details.proto
-python3 scripts/generate-swift.py "$output" proto/{kv,admin,peer}.proto
+python3 scripts/lib/generate-swift.py "$output" proto/{kv,admin,peer}.proto
 
 for file in Sources/C/CKeyValueProto/{include/{kv,admin,peer}.pb-c.h,{kv,admin,peer}.pb-c.c} \
     Sources/Server/KVGRPC/Resources/services.protoset \
@@ -35,7 +20,7 @@ for file in Sources/C/CKeyValueProto/{include/{kv,admin,peer}.pb-c.h,{kv,admin,p
     Sources/C/CGRPCProto/{include/{health,standard}.pb-c.h,{health,standard}.pb-c.c}; do
     made=$output/$(basename "$file")
     if [ "${1:-}" = --check ]; then
-        diff -u "$file" "$made" || fail "$file is not what proto/ generates; run scripts/generate-proto.sh"
+        diff -u "$file" "$made" || fail "$file is not what proto/ generates; run scripts/generate.sh"
     else
         cmp -s "$made" "$file" || mv "$made" "$file"
     fi

@@ -1,15 +1,9 @@
-#!/usr/bin/env bash
 # Builds the reference of the Swift client with DocC. A warning, such as a broken link, is an error.
-#
-#   scripts/reference.sh [DIRECTORY]   writes a static site there; default: .build/reference
-set -euo pipefail
-# shellcheck source=scripts/requirements.sh
-source "$(dirname "$0")/requirements.sh"
-help_if_asked "$@"
-root=$(realpath "$(dirname "$0")/..")
-output=$(realpath -m "${1:-$root/.build/reference}")
+
+[ $# -le 1 ] || fail "usage: scripts/generate.sh reference [DIRECTORY]"
+output=$(realpath -m "${1:-$repository/.build/reference}")
 [ ! -e "$output" ] || [ -e "$output/metadata.json" ] || fail "$output exists, and DocC would replace it; name a new directory"
-cd "$root"
+cd "$repository"
 command -v docc >/dev/null || fail "docc is missing; it comes with the Swift toolchain"
 
 swift build "${debug_options[@]}" --target ShardKV

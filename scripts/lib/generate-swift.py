@@ -1,4 +1,4 @@
-"""Writes the Swift values of the .proto files, which protobuf-c packs and unpacks. scripts/generate-proto.sh runs it.
+"""Writes the Swift values of the .proto files, which protobuf-c packs and unpacks. scripts/generate.sh runs it.
 
 Usage: generate-swift.py OUTPUT_FOLDER PROTO…
 
@@ -100,7 +100,7 @@ WORDS = {"ms": "Milliseconds", "ttl": "TTL", "id": "ID"}
 # protoc-c appends an underscore to these names, and Swift needs backticks around those.
 C_KEYWORDS = {"auto", "class", "default", "delete", "long", "new", "operator", "private", "public", "register", "short"}
 SWIFT_KEYWORDS = {"class", "default", "in", "internal", "operator", "private", "protocol", "public", "repeat", "where"}
-HEADER = "// Generated from proto/ by scripts/generate-proto.sh. Do not edit.\n// swift-format-ignore-file\n"
+HEADER = "// Generated from proto/ by scripts/generate.sh. Do not edit.\n// swift-format-ignore-file\n"
 
 
 @dataclass

@@ -1,16 +1,8 @@
-#!/usr/bin/env bash
 # Builds a container image from the tarball of scripts/package.sh, without a Docker engine. The image has the tarball
 # and this machine's C library, and no shell. packaging/container/Dockerfile gives the same settings to a Debian base.
 #
-#   scripts/make-image.sh TARBALL IMAGE.tar
-#
-# The result is an OCI archive that also has Docker's manifest. Its name is shardkv:VERSION.
-set -euo pipefail
-# shellcheck source=scripts/requirements.sh
-source "$(dirname "$0")/requirements.sh"
-help_if_asked "$@"
-[[ $# -eq 2 && -f $1 ]] || fail "usage: scripts/make-image.sh TARBALL IMAGE.tar"
-command -v umoci >/dev/null || install_missing umoci:umoci
+# Its arguments are TARBALL and IMAGE.tar. The result is an OCI archive that also has Docker's manifest. Its name is
+# shardkv:VERSION.
 
 folder=$(mktemp -d "${TMPDIR:-/tmp}/shardkv-image.XXXXXX")
 trap 'rm -rf "$folder"' EXIT

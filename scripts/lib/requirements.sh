@@ -1,5 +1,6 @@
-# shellcheck shell=bash
 # Shared by the other scripts: build options, and functions that install dependencies.
+
+repository=$(realpath "$(dirname "${BASH_SOURCE[0]}")/../..")
 
 # All debug builds use these options, because SwiftPM rebuilds everything when they change.
 compiler_options=(-debug-info-format none -Xswiftc -warnings-as-errors)
@@ -150,29 +151,45 @@ provide_redis_server() {
     ln -sf "$(command -v redis-check-rdb)" .build/tools/usr/bin/redis-server
 }
 
-# provide_server exports SHARDKV_BINARY. If that is not set, it makes a release build.
+# provide_grpc_python makes the virtual environment .build/tools/grpc-python. gRPC needs another version of protobuf
+# than the one with which the Python client is tested.
+provide_grpc_python() {
+    [ -x .build/tools/grpc-python/bin/python ] || python3 -m venv .build/tools/grpc-python
+    .build/tools/grpc-python/bin/pip install --quiet --disable-pip-version-check \
+        grpcio grpcio-tools grpcio-reflection grpcio-health-checking grpcio-status buf-bin==1.75.0
+}
+
+# release_build PRODUCT [OPTION…] makes a release build, and prints the program's path. With SHARDKV_ABLATIONS=1 it
+# has the switches that disable rules, and a build folder of its own.
+release_build() {
+    local build=(swift build --package-path "$repository" -c release --product "$@")
+    [ "${SHARDKV_ABLATIONS:-}" != 1 ] || build+=(--scratch-path "$repository/.build/ablations")
+    "${build[@]}" >&2 && echo "$("${build[@]}" --show-bin-path)/$1"
+}
+
+# provide_server [OPTION…] exports SHARDKV_BINARY. If that is not set, it makes a release build.
 provide_server() {
-    if [ -z "${SHARDKV_BINARY:-}" ]; then
-        swift build -c release --product shardkv >&2
-        SHARDKV_BINARY=$(swift build -c release --product shardkv --show-bin-path)/shardkv
-    fi
+    [ -n "${SHARDKV_BINARY:-}" ] || SHARDKV_BINARY=$(release_build shardkv "$@")
     export SHARDKV_BINARY
 }
+
+revision() { git -C "$repository" describe --always --dirty 2>/dev/null || echo unknown; }
 
 provide_prometheus() {
     provide prometheus prometheus
     provide promtool prometheus
 }
 
-# help_if_asked "$@" prints the comment at the head of the script that calls it, and exits, if --help or -h
-# is among the arguments before any --.
+# help_if_asked FILE "$@" prints the comment at the head of a script, and exits, if --help or -h is among the arguments
+# before any --.
 help_if_asked() {
-    local argument
+    local file=$1 argument
+    shift
     for argument in "$@"; do
         case $argument in
         --) return 0 ;;
         -h | --help)
-            sed -n '2,/^[^#]/s/^# \{0,1\}//p' "$0"
+            sed -n '/^#!/d; /^#/!q; s/^# \{0,1\}//p' "$file"
             exit 0
             ;;
         esac

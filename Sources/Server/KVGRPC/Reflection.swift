@@ -13,7 +13,7 @@ enum Reflection {
         var descriptor: [UInt8]
     }
 
-    /// The files of the descriptor set that `scripts/generate-proto.sh` makes.
+    /// The files of the descriptor set that `scripts/generate.sh` makes.
     private static let files: [File] = PackageResources.services_protoset.withUnsafeBytes { bytes in
         unpack(bytes, by: standard__files__unpack) { set in
             UnsafeBufferPointer(start: set.file, count: set.n_file).compactMap { file in

@@ -50,7 +50,7 @@ extension Message {
     }
 }
 
-/// A message type that scripts/generate-swift.py has generated. It converts to and from its protobuf-c struct.
+/// A message type that scripts/lib/generate-swift.py has generated. It converts to and from its protobuf-c struct.
 protocol GeneratedMessage: Message {
     associatedtype CMessage
     static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { get }

@@ -1,4 +1,4 @@
-"""The locks of the example. This takes a minute, so only `scripts/test-grpc.sh --restart` runs it."""
+"""The locks of the example. This takes a minute, so only `scripts/test.sh grpc --restart` runs it."""
 
 import contextlib
 import os

@@ -1,4 +1,4 @@
-"""The image under runc, as the Compose file and the Helm chart describe it. scripts/test-containers.sh runs it.
+"""The image under runc, as the Compose file and the Helm chart describe it. scripts/test.sh containers runs it.
 
 This program stands in for the Docker engine and the kubelet: it gives each container an address, names, volumes and
 limits. The machine's own etcd stands in for etcd's image.
@@ -283,7 +283,7 @@ def main():
     parser.add_argument("--save", action="store_true")
     arguments = parser.parse_args()
     if os.environ.get("SHARDKV_OWN_NETWORK") != "1":
-        raise SystemExit("run scripts/test-containers.sh: this program needs private mounts, to replace /etc/hosts")
+        raise SystemExit("run scripts/test.sh containers: this needs private mounts, to replace /etc/hosts")
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     began = time.monotonic()
     with Network() as network:
@@ -291,7 +291,7 @@ def main():
         for step in (try_dockerfile, try_alone, try_compose, try_chart):
             step(engine)
     if arguments.save:
-        text = f"""`scripts/test-containers.sh --save` ran these steps in {time.monotonic() - began:.0f} s, and wrote
+        text = f"""`scripts/test.sh containers --save` ran these steps in {time.monotonic() - began:.0f} s, and wrote
             this page. The image's archive has {arguments.image.stat().st_size / 1e6:.0f} MB.
             [Containers](../containers.md#what-is-tested) says what the test leaves out."""
         save_page("containers", "The image under runc", text, ["part", "what held"], passed)

@@ -1,4 +1,4 @@
-"""Generated stubs through the faults of the reference cluster. scripts/test-grpc-faults.sh runs it.
+"""Generated stubs through the faults of the reference cluster. scripts/test.sh grpc-faults runs it.
 
 load.py, load.go and load.c print these lines, and exit if an increment fails with another status than UNKNOWN:
 
@@ -212,7 +212,7 @@ def main():
             fencing tokens grew. A contended lock with a TTL of 90 s stayed with its first owner through all faults.
 
             The table has the longest time in which a counter did not move, in seconds; for the fault of one node the
-            limit is {MAX_GAP_SECONDS}. `scripts/test-grpc-faults.sh --save{' --short' * arguments.short}` wrote
+            limit is {MAX_GAP_SECONDS}. `scripts/test.sh grpc-faults --save{' --short' * arguments.short}` wrote
             this page."""
         save_page("grpc-faults", "Generated stubs through faults", text, ["fault", *commands], rows)
     if longest > MAX_GAP_SECONDS:

@@ -1,4 +1,4 @@
-"""Runs the commands of docs/operations.md, as they stand there, on Debian hosts. scripts/test-setup.sh runs it."""
+"""Runs the commands of docs/operations.md, as they stand there, on Debian hosts. scripts/test.sh setup runs it."""
 
 import json
 import re

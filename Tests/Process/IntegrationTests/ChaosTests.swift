@@ -3,8 +3,8 @@ import TestCluster
 import Testing
 
 extension ProcessTests {
-    /// Short runs of chaos on real processes; scripts/chaos.sh makes long ones. SHARDKV_CHAOS=1 turns them on: they
-    /// take minutes.
+    /// Short runs of chaos on real processes; scripts/test.sh chaos makes long ones. SHARDKV_CHAOS=1 turns them on:
+    /// they take minutes.
     @Suite(.serialized)
     struct ChaosTests {
         static let isOn = ProcessInfo.processInfo.environment["SHARDKV_CHAOS"] == "1"

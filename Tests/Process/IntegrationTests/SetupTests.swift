@@ -6,7 +6,7 @@ import Testing
 @testable import ShardKVCommand
 
 extension ProcessTests {
-    /// The folder of `shardkv setup`. scripts/test-setup.sh installs one on hosts.
+    /// The folder of `shardkv setup`. scripts/test.sh setup installs one on hosts.
     @Suite(.serialized)
     final class SetupTests: Sendable {
         private let folder = FileManager.default.temporaryDirectory.appending(path: "it's \(UUID().uuidString)").path

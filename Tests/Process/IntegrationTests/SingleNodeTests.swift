@@ -3,7 +3,7 @@ import TestCluster
 import Testing
 
 extension ProcessTests {
-    /// `shardkv server` without a shard map and a registry. scripts/test-package.sh tries the default port.
+    /// `shardkv server` without a shard map and a registry. scripts/test.sh package tries the default port.
     @Suite(.serialized)
     struct SingleNodeTests {
         @Test(arguments: [false, true]) func itTakesAFirstWriteAndStartsAgain(keepsData: Bool) async throws {

@@ -21,10 +21,7 @@ extension ProcessTests {
         }
 
         /// At once: nothing is built, installed or written before.
-        @Test(arguments: [
-            "run-cluster", "test", "test-slow", "test-python", "chaos", "simulate", "generate-proto", "package",
-            "rolling-restart", "test-page",
-        ])
+        @Test(arguments: ["run-cluster", "rolling-restart", "test", "generate", "package"])
         func scriptsHaveHelp(name: String) async throws {
             let script = Repository.file("scripts/\(name).sh").path
             let help = try await RunningProcess([script, "--help"], executable: "/bin/bash").finish()

@@ -1,4 +1,4 @@
-"""Checks the dashboard in a browser. scripts/test-page.sh runs it."""
+"""Checks the dashboard in a browser. scripts/test.sh page runs it."""
 
 import subprocess
 import sys
@@ -124,7 +124,7 @@ def save(browser_version: str) -> None:
     lines += [f"Headless Chromium keeps the dashboard of n1 open. {len(NAMES)} servers hold {SHARD_COUNT} shards.", ""]
     lines += ["| what happens | what the dashboard shows |", "| --- | --- |"]
     lines += [f"| {step} | {seen} |" for step, seen in results]
-    lines += ["", "## Where this comes from", f"- `scripts/test-page.sh --save`, {time.strftime('%Y-%m-%d')}"]
+    lines += ["", "## Where this comes from", f"- `scripts/test.sh page --save`, {time.strftime('%Y-%m-%d')}"]
     lines += [f"- {version}, {revision()}; {browser_version}", ""]
     save_section("dashboard", "\n".join(lines))
     picture = ROOT / "docs" / "images" / "page.png"

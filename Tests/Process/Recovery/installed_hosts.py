@@ -1,4 +1,4 @@
-"""Hosts for `shardkv setup install` that need no root, SSH or systemd. scripts/test-setup.sh uses real ones.
+"""Hosts for `shardkv setup install` that need no root, SSH or systemd. scripts/test.sh setup uses real ones.
 
 Each host is a folder with a loopback address. The real packaging/shardkv-install runs with its paths moved there, and
 a thread takes the place of systemd.

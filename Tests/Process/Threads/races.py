@@ -1,4 +1,4 @@
-"""Puts servers that were built with ThreadSanitizer under load. scripts/test-threads.sh builds them, and runs this."""
+"""Puts servers that were built with ThreadSanitizer under load. scripts/test.sh threads builds them, and runs this."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ LOADS = {
 GRPC = "gRPC without call ids, at all nodes (responses of any status)"
 REPORT = """# Data races
 
-`scripts/test-threads.sh --seconds {seconds}`, revision {revision}, {date}.
+`scripts/test.sh threads --seconds {seconds}`, revision {revision}, {date}.
 Three servers of a debug build with ThreadSanitizer run with `--threads 2` and data directories. Under load, one is
 killed, restarts and copies its shards. At the end all stop by SIGTERM.
 
@@ -99,7 +99,7 @@ def exercise(cluster: Cluster, load: Load) -> None:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(prog="scripts/test-threads.sh")
+    parser = argparse.ArgumentParser(prog="scripts/test.sh threads")
     parser.add_argument("server", type=Path, help=argparse.SUPPRESS)
     parser.add_argument("--seconds", type=int, default=5)
     parser.add_argument("--result", type=Path)

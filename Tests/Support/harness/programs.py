@@ -40,7 +40,7 @@ def fetch(url: str, body: bytes | None = None, timeout: float = 60) -> bytes:
 
 
 def _requirements(*words: str) -> None:
-    call("bash", "-c", 'cd "$0" && source scripts/requirements.sh && "$@"', ROOT, *words)
+    call("bash", "-c", 'cd "$0" && source scripts/lib/requirements.sh && "$@"', ROOT, *words)
 
 
 def install(*requirements: str) -> None:

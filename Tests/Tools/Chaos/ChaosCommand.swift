@@ -128,7 +128,7 @@ struct ChaosCommand: AsyncParsableCommand {
         let seeds = "\(seed)…\(seed &+ UInt64(totals.runs - 1))"
         tell("seeds \(seeds): \(totals.line)")
         if let result {
-            let head = "# Chaos on real processes\n\nEach row is a call of `scripts/chaos.sh --result`."
+            let head = "# Chaos on real processes\n\nEach row is a call of `scripts/test.sh chaos --result`."
             let row: [(column: String, cell: String)] = [
                 ("revision", revision), ("options", "`\(options) --jobs \(jobs)`\(isRoot ? "" : ", without root")"),
                 ("seeds", seeds),
@@ -196,7 +196,7 @@ struct ChaosCommand: AsyncParsableCommand {
         // Unlike Foundation, cp keeps the holes and the links of the disks' files.
         try await Child(["cp", "-a", directory.path, target.path], log: directory.appendingPathExtension("log")).wait()
         tell("history, schedule and logs: \(target.path)")
-        tell("again: scripts/chaos.sh --seed \(seed) \(options)")
+        tell("again: scripts/test.sh chaos --seed \(seed) \(options)")
     }
 
     /// Prints without buffering, because a run takes a long time.

@@ -1,4 +1,4 @@
-"""Searches for the requests that cost the most CPU time and memory, in all and per byte: scripts/fuzz.sh --costs.
+"""Searches for the requests that cost the most CPU time and memory, in all and per byte: scripts/test.sh fuzz --costs.
 
 It fills the reference cluster to its memory limit, and keeps mutating the most expensive requests of each method. Then
 many connections send those at once, and read no answer.

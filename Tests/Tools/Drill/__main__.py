@@ -1,4 +1,4 @@
-"""The drill. scripts/drill.sh runs it, and describes its options."""
+"""The drill. scripts/test.sh drill runs it, and describes its options."""
 
 from __future__ import annotations
 
@@ -43,7 +43,9 @@ def positive(text: str) -> int:
 
 
 def parse_options() -> argparse.Namespace:
-    parser = argparse.ArgumentParser(prog="scripts/drill.sh", usage="see scripts/drill.sh --help", add_help=False)
+    parser = argparse.ArgumentParser(
+        prog="scripts/test.sh drill", usage="see scripts/test.sh drill --help", add_help=False
+    )
     parser.add_argument("--small", action="store_true")
     parser.add_argument("--without-disks", action="store_true")
     parser.add_argument("--size", type=size)

@@ -61,8 +61,9 @@ def _origin(drill: Drill) -> list[str]:
     minutes = sum(seconds for _, seconds, _ in drill.steps) / 60
     is_own_build = server_program() == (ROOT / ".build/release/shardkv").resolve()
     build = "the release build" if is_own_build else "SHARDKV_BINARY"
+    command = shlex.join(["scripts/test.sh", "drill", *sys.argv[1:]])
     return [
-        f"`{shlex.join(['scripts/drill.sh', *sys.argv[1:]])}`, {time.strftime('%Y-%m-%d')}, {minutes:.1f} minutes",
+        f"`{command}`, {time.strftime('%Y-%m-%d')}, {minutes:.1f} minutes",
         f"{call(server_program(), '--version').strip()}, {build}; revision {revision}",
         f"{os.cpu_count()} cores, Linux {os.uname().release}; load average {os.getloadavg()[1]:.1f}",
     ]

@@ -40,7 +40,7 @@ struct FuzzReport {
     var faults: [String] { tallies.flatMap(\.faults) }
 
     private var command: String {
-        "scripts/fuzz.sh --seconds \(Int(seconds)) --seed \(seed)" + (isSanitized ? " --address-sanitizer" : "")
+        "scripts/test.sh fuzz --seconds \(Int(seconds)) --seed \(seed)" + (isSanitized ? " --address-sanitizer" : "")
     }
 
     /// Markdown.

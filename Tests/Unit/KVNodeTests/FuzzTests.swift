@@ -7,7 +7,7 @@ import Testing
 @testable import KVNode
 
 /// Requests that no client of ours sends, to every method of kv.proto, in one process: a number that meets arithmetic
-/// which traps ends the tests. `scripts/fuzz.sh` sends them to real servers.
+/// which traps ends the tests. `scripts/test.sh fuzz` sends them to real servers.
 @Suite struct FuzzTests {
     /// Of each method, for a seed.
     private static let requests =

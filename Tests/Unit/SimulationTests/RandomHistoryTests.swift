@@ -1,7 +1,7 @@
 import Simulation
 import Testing
 
-/// Random histories with fixed seeds. `scripts/simulate.sh` runs many more.
+/// Random histories with fixed seeds. `scripts/test.sh simulate` runs many more.
 @Suite struct RandomHistoryTests {
     @Test(arguments: 1...8 as ClosedRange<UInt64>) func aHistoryKeepsThePromises(seed: UInt64) {
         let violations = SimulatedHistory(Scenario(seed: seed)).run().findings

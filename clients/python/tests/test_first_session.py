@@ -80,8 +80,17 @@ def test_a_second_run_mentions_the_lost_data_and_prints_no_error(tmp_path: Path)
 
 
 def with_script_functions(commands: str) -> subprocess.CompletedProcess[str]:
-    script = f"set -euo pipefail; source scripts/requirements.sh; {commands}"
+    script = f"set -euo pipefail; source scripts/lib/requirements.sh; {commands}"
     return subprocess.run(["bash", "-c", script], cwd=ROOT, capture_output=True, text=True)
+
+
+def test_each_suite_is_listed_and_has_help() -> None:
+    listed = re.findall(r"^([a-z-]+)  ", with_script_functions("scripts/test.sh --help").stdout, re.MULTILINE)
+    assert sorted(listed) == sorted(file.stem for file in (ROOT / "scripts/lib/suites").iterdir())
+    for suite in set(listed) - {"main"}:
+        assert f"  scripts/test.sh {suite}" in with_script_functions(f"scripts/test.sh {suite} --help").stdout
+    unknown = with_script_functions("scripts/test.sh reddis")
+    assert unknown.returncode == 1 and "no suite 'reddis'" in unknown.stderr
 
 
 def test_a_failed_suite_fails_the_run_but_skips_no_other() -> None:

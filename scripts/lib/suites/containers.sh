@@ -1,26 +1,21 @@
-#!/usr/bin/env bash
 # Runs the image with runc: alone, as the Compose file describes it, and as the pods that a real Kubernetes API server
 # makes of the Helm chart. Needs root, and a few minutes.
 #
-#   scripts/test-containers.sh [IMAGE.tar] [--save]
+#   scripts/test.sh containers [IMAGE.tar] [--save]
 #
 # Without an image it takes the one in .build/package: run scripts/package.sh first. --save writes
 # docs/results/operations.md#containers.
 #
 # PATH must have docker-compose (version 2 or later), helm, kubectl, kube-apiserver and kube-controller-manager. Debian
 # lacks them. conda-forge has them as docker-compose, kubernetes-helm, kubernetes-client and kubernetes-server.
-set -euo pipefail
-# shellcheck source=scripts/requirements.sh
-source "$(dirname "$0")/requirements.sh"
-help_if_asked "$@"
-images=("$(dirname "$0")"/../.build/package/*.image.tar)
+
+images=(.build/package/*.image.tar)
 if [[ $# -gt 0 && $1 != --* ]]; then
-    images=("$1")
+    images=("$(cd "$caller" && realpath -m "$1")")
     shift
 fi
 [ -f "${images[-1]}" ] || fail "there is no image ${images[-1]}: run scripts/package.sh"
 image=$(realpath "${images[-1]}")
-cd "$(dirname "$0")/.."
 for program in docker-compose helm kubectl kube-apiserver kube-controller-manager; do
     command -v $program >/dev/null || fail "$program is missing; see --help"
 done

@@ -1,9 +1,8 @@
-#!/usr/bin/env bash
 # The drill: loads the reference cluster, and puts it through crashes, power cuts, slow, damaged and lost disks, wrong
 # clocks, a rolling restart, lost machines, a lost etcd, an exchange of all machines, restores and an export, while
 # hundreds of clients work. It fails if an acknowledged write, or a value that was read, is missing.
 #
-#   scripts/drill.sh [--small] [--size 2GiB] [--threads N] [--result docs/results/drill.md]
+#   scripts/test.sh drill [--small] [--size 2GiB] [--threads N] [--result docs/results/drill.md]
 #
 #   --small              32 MiB, 100 clients, short pauses and fewer steps, as in CI
 #   --size SIZE          how much data is loaded first (2GiB). It needs 5 times that in memory, and 15 times on disk
@@ -14,24 +13,15 @@
 #   --rate N             calls a second of all clients together, at most (1000)
 #   --shards N           fewer than the default of `shardkv init` suit a debug build
 #   --durability LEVEL   at `logged` the drill must fail
-#   --upgrade-to PROGRAM instead of the faults, an upgrade and a rollback; Tests/Tools/Drill/upgrade.sh builds both
+#   --upgrade-to PROGRAM instead of the faults, an upgrade and a rollback; the suite `upgrade` builds both
 #
-# SHARDKV_BINARY=PROGRAM is the server to test; without it a release build is made. The exit code is 1 if the drill
-# fails. A measurement that misses its target is marked in the report, and does not change the exit code. The
-# servers' logs remain in .build/drill.
-set -euo pipefail
-# shellcheck source=scripts/requirements.sh
-source "$(dirname "$0")/requirements.sh"
-help_if_asked "$@"
-root=$(realpath "$(dirname "$0")/..")
-[ -z "${SHARDKV_BINARY:-}" ] || SHARDKV_BINARY=$(realpath "$SHARDKV_BINARY")
-caller=$PWD
-cd "$root"
+# The exit code is 1 if the drill fails. A measurement that misses its target is marked in the report, and does not
+# change the exit code. The servers' logs remain in .build/drill.
+
 install_missing cc:gcc openssl:openssl
 provide_etcd
 provide_redis_py
 provide_redis_server
 provide_server
-# A relative --result path starts at the caller's directory.
 cd "$caller"
-PYTHONPATH=$root/Tests/Support exec "$root/.build/python/bin/python" "$root/Tests/Tools/Drill" "$@"
+PYTHONPATH=$repository/Tests/Support exec "$repository/.build/python/bin/python" "$repository/Tests/Tools/Drill" "$@"

@@ -1,18 +1,12 @@
-#!/usr/bin/env bash
 # Runs generated stubs in Python, Go and C on the reference cluster, while each node is killed, hangs and is cut off,
 # and all nodes restart. No increment may be lost or doubled, no lock may have two owners, and the fault of one node may
 # cause no gap longer than 5 s. It first runs the examples, and the Ruby of docs/grpc.md. Needs root, and five minutes.
 #
-#   scripts/test-grpc-faults.sh [--short] [--save] [--note TEXT]
+#   scripts/test.sh grpc-faults [--short] [--save] [--note TEXT]
 #
 # --short has one kill and one hang before the restarts.
 # --save writes docs/results/clients.md#grpc-faults, and --note adds a sentence on the build or the machine to it.
-# SHARDKV_BINARY=PROGRAM is the server to test; without it one is built.
-set -euo pipefail
-# shellcheck source=scripts/requirements.sh
-source "$(dirname "$0")/requirements.sh"
-help_if_asked "$@"
-cd "$(dirname "$0")/.."
+
 install_missing protoc:protobuf-compiler go:golang-go protoc-gen-go:protoc-gen-go \
     protoc-gen-go-grpc:protoc-gen-go-grpc /usr/sbin/nft:nftables ip:iproute2 make:make cc:gcc \
     ruby:ruby grpc_ruby_plugin:protobuf-compiler-grpc
@@ -20,8 +14,5 @@ libraries=(golang-google-grpc-dev golang-github-golang-protobuf-1-5-dev golang-g
 dpkg -s "${libraries[@]}" >/dev/null 2>&1 || install_packages "${libraries[@]}"
 provide_etcd
 provide_server
-
-environment=$PWD/.build/tools/grpc-python
-[ -x "$environment/bin/python" ] || python3 -m venv "$environment"
-"$environment/bin/pip" install --quiet --disable-pip-version-check grpcio grpcio-tools
-with_own_network "$environment/bin/python" Tests/Process/Hosts/grpc_faults.py "$@"
+provide_grpc_python
+with_own_network "$PWD/.build/tools/grpc-python/bin/python" Tests/Process/Hosts/grpc_faults.py "$@"

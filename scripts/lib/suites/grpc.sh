@@ -1,32 +1,24 @@
-#!/usr/bin/env bash
 # Tests the gRPC port with third-party programs: grpcio, the C++ stubs of Debian, h2load, and the examples of
 # docs/grpc.md. It also runs `buf lint` on proto/.
 #
-#   scripts/test-grpc.sh [--short | --rest | --restart]
+#   scripts/test.sh grpc [--short | --rest | --restart]
 #
 # --short runs only test_grpc.py, which needs no C++ compiler, and --rest runs only the other files.
 # --restart holds the example's locks through a rolling restart instead.
-# SHARDKV_BINARY=PROGRAM is the server to test; without it one is built.
-set -euo pipefail
-# shellcheck source=scripts/requirements.sh
-source "$(dirname "$0")/requirements.sh"
-help_if_asked "$@"
-cd "$(dirname "$0")/.."
+
 files=(Tests/Process/GRPC/test_*.py)
 case "$*" in
 "") ;;
 --short) files=(test_grpc.py) ;;
 --restart) files=(rolling_restart.py) ;;
 --rest) mapfile -t files < <(printf '%s\n' "${files[@]}" | grep -v /test_grpc.py) ;;
-*) fail "unknown arguments: $*; see --help" ;;
+*) refuse_arguments "$@" ;;
 esac
 install_missing h2load:nghttp2-client
 provide_server
+provide_grpc_python
 
 environment=$PWD/.build/tools/grpc-python
-[ -x "$environment/bin/python" ] || python3 -m venv "$environment"
-"$environment/bin/pip" install --quiet --disable-pip-version-check \
-    grpcio grpcio-tools grpcio-reflection grpcio-health-checking grpcio-status buf-bin==1.75.0
 "$environment/bin/buf" lint proto
 
 # Generates the stubs as docs/grpc.md describes.

@@ -1,38 +1,30 @@
-#!/usr/bin/env bash
 # Lint, generated sources, one debug build without warnings, the unit tests, and the tests of real processes and
-# clients. Each step says how long it took. scripts/test-slow.sh has the rest, such as Tests/slow-tests.txt.
+# clients. Each step says how long it took. The suite `slow` has the rest, such as Tests/slow-tests.txt.
 # Only a failed build ends the run early.
 #
 #   scripts/test.sh [--quick]
 #
 # --quick is for use after each edit: lint, generated sources, the build, and the tests that start no processes.
 # SHARDKV_FUZZ_ITERATIONS=N makes the fuzz tests longer.
-set -euo pipefail
-# shellcheck source=scripts/requirements.sh
-source "$(dirname "$0")/requirements.sh"
-help_if_asked "$@"
+
 case "$*" in
 "" | --quick) quick=${1:-} ;;
-*) fail "unknown arguments: $*; see --help" ;;
+*) refuse_arguments "$@" ;;
 esac
-cd "$(dirname "$0")/.."
 install_missing protoc-c:protobuf-c-compiler protoc:protobuf-compiler shellcheck:shellcheck make:make cc:gcc
 export SHARDKV_FUZZ_ITERATIONS=${SHARDKV_FUZZ_ITERATIONS:-2000}
 
 step "lint"
 check swift format lint --strict --parallel -r --configuration .swift-format Package.swift Sources Tests \
     examples/swift clients/swift-server/{Package.swift,Sources,Tests}
-check shellcheck -x scripts/*.sh clients/python/tools/*.sh .ci/run packaging/shardkv-install \
-    Sources/Build/*/*.sh Tests/Tools/Drill/*.sh
+check shellcheck -x scripts/*.sh scripts/lib/{,suites/}*.sh .ci/run packaging/shardkv-install Sources/Build/*/*.sh
 
 step "generated sources"
-check scripts/generate-proto.sh --check
-check clients/python/tools/generate-proto.sh --check
-check python3 proto/conformance/generator --check
+check scripts/generate.sh --check
 
 step "build"
 swift build --build-tests "${debug_options[@]}"
-# A debug server on a busy machine cannot carry the reference cluster's 256 shards, so test-slow.sh runs that test.
+# A debug server on a busy machine cannot carry the reference cluster's 256 shards, so the suite `slow` runs that test.
 tests=("${swift_tests[@]}" --skip "ReferenceClusterTests|$(slow_test_patterns | paste -sd '|')")
 with_processes='IntegrationTests|KVRegistryTests'
 if [ -n "$quick" ]; then
@@ -47,11 +39,12 @@ provide_etcd
 export SHARDKV_BINARY=$PWD/.build/debug/shardkv SHARDKV_FAKE_CLUSTER=$PWD/.build/debug/shardkv-fake-cluster
 
 clients() {
+    # shellcheck disable=SC2034
     step_name="" failed_steps=()
     step "Python client"
-    check scripts/test-python.sh --short
+    check scripts/test.sh python --short
     step "gRPC port"
-    check scripts/test-grpc.sh --short
+    check scripts/test.sh grpc --short
     step "C client"
     check make -C clients/c --silent check
     finish

@@ -1,16 +1,14 @@
-#!/usr/bin/env bash
 # Tests each artifact of scripts/package.sh in a fresh root that has only its declared dependencies. A server
 # must start there and answer. Also checks the checksums, the systemd unit, the manual and the completions.
 #
-#   scripts/test-package.sh DIRECTORY
+#   scripts/test.sh package DIRECTORY
 #
 # It needs root for chroot. The servers run in their own network namespace.
-set -euo pipefail
-# shellcheck source=scripts/requirements.sh
-source "$(dirname "$0")/requirements.sh"
-help_if_asked "$@"
-[ -f "${1:-}/SHA256SUMS" ] || fail "usage: scripts/test-package.sh DIRECTORY, after scripts/package.sh DIRECTORY"
+
+cd "$caller"
+[ -f "${1:-}/SHA256SUMS" ] || fail "usage: scripts/test.sh package DIRECTORY, after scripts/package.sh DIRECTORY"
 release=$(realpath "$1")
+cd "$repository"
 install_missing umoci:umoci ip:iproute2
 (cd "$release" && sha256sum --check --quiet SHA256SUMS)
 part() { echo "$release/$(grep -o "shardkv.*$1\$" "$release/SHA256SUMS")"; }

@@ -1,24 +1,19 @@
-#!/usr/bin/env bash
 # Tests the Python client in a virtual environment of its own: lint, types, then all tests. It also tests the drill's
 # ledger.
 #
-#   scripts/test-python.sh [--short | --rest]
+#   scripts/test.sh python [--short | --rest]
 #
 # --short skips the mutation tests, and --rest runs only those.
 #
 # SHARDKV_BINARY=PROGRAM is the server to test with, SHARDKV_FAKE_CLUSTER=PROGRAM plays the scenarios
 # (shardkv-fake-cluster); without them those tests are skipped.
-set -euo pipefail
-# shellcheck source=scripts/requirements.sh
-source "$(dirname "$0")/requirements.sh"
-help_if_asked "$@"
+
 case "$*" in
 "") selection=() ;;
 --short) selection=(--ignore tests/test_mutations.py) ;;
 --rest) selection=(tests/test_mutations.py) ;;
-*) fail "unknown arguments: $*; see --help" ;;
+*) refuse_arguments "$@" ;;
 esac
-cd "$(dirname "$0")/.."
 provide_python
 install_missing protoc:protobuf-compiler
 # The tests with servers exchange values with the C client, and call the example's web application.

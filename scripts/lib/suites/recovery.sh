@@ -1,16 +1,11 @@
-#!/usr/bin/env bash
 # Crashes, power cuts and failed disks of real servers, each with a schedule that has once lost data or stopped a shard.
 # Also `shardkv top` and the limits of tokens, which need a loaded cluster too.
 #
-#   scripts/test-recovery.sh [--short] [OPTION OF PYTEST…]
+#   scripts/test.sh recovery [--short] [OPTION OF PYTEST…]
 #
 # --short leaves out the tests that take over a minute or much data. Those that cut the network are skipped without
-# root. SHARDKV_BINARY=PROGRAM is the server to test; without it a release build is made.
-set -euo pipefail
-# shellcheck source=scripts/requirements.sh
-source "$(dirname "$0")/requirements.sh"
-help_if_asked "$@"
-cd "$(dirname "$0")/.."
+# root.
+
 export PATH=$PATH:/usr/sbin
 install_missing cc:gcc openssl:openssl ip:iproute2 nft:nftables
 provide_etcd

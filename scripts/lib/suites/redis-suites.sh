@@ -1,17 +1,11 @@
-#!/usr/bin/env bash
 # Runs Redis' own Tcl suite and the tests of redis-py against the Redis port of a three-node cluster.
 #
-#   scripts/test-redis-suites.sh [--short] [tcl | redis-py | FILE…]     (FILE as in type/hash or test_lock)
+#   scripts/test.sh redis-suites [--short] [tcl | redis-py | FILE…]     (FILE as in type/hash or test_lock)
 #
 # --short leaves out the stress tests.
 # The suites come from Debian 12's source package and from PyPI. Tests/Process/Redis/suites/skipped.toml gives the
 # reason for each case that does not apply. Logs, and the outcome of every case, go to .build/redis-suites.
-# SHARDKV_BINARY=PROGRAM is the server to test; without it a release build is made.
-set -euo pipefail
-# shellcheck source=scripts/requirements.sh
-source "$(dirname "$0")/requirements.sh"
-help_if_asked "$@"
-cd "$(dirname "$0")/.."
+
 install_missing tclsh:tcl
 provide_etcd
 provide_server

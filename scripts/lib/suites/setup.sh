@@ -1,15 +1,9 @@
-#!/usr/bin/env bash
 # Runs the commands of docs/operations.md on fresh Debian hosts with systemd and SSH, each a container with its own
 # network namespace: from the package to a first write, and then each change of the hosts. Needs root, and five minutes.
 #
-#   scripts/test-setup.sh
-#
-# SHARDKV_BINARY=PROGRAM is the program to package; without it one is built.
-set -euo pipefail
-# shellcheck source=scripts/requirements.sh
-source "$(dirname "$0")/requirements.sh"
-help_if_asked "$@"
-cd "$(dirname "$0")/.."
+#   scripts/test.sh setup
+
+[ $# -eq 0 ] || refuse_arguments "$@"
 install_missing mmdebstrap:mmdebstrap systemd-nspawn:systemd-container ip:iproute2 pgrep:procps
 folder=$(mktemp -d "${TMPDIR:-/tmp}/shardkv-test-setup.XXXXXX")
 trap 'as_root rm -rf --one-file-system "$folder"' EXIT

@@ -1,9 +1,8 @@
-#!/usr/bin/env bash
 # Runs the deterministic simulation of whole clusters under faults, and checks their histories.
 #
-#   scripts/simulate.sh [--histories N | --minutes M] [--seed S] [--jobs J] [--result PAGE] [--verbose]
-#   scripts/simulate.sh --each-rule [--histories N]
-#   scripts/simulate.sh --unsafe-off RULE …
+#   scripts/test.sh simulate [--histories N | --minutes M] [--seed S] [--jobs J] [--result PAGE] [--verbose]
+#   scripts/test.sh simulate --each-rule [--histories N]
+#   scripts/test.sh simulate --unsafe-off RULE …
 #
 # Each history runs real nodes and the state machines of the client in one thread, on a simulated network, registry and
 # clock: messages are delayed, lost and duplicated, links cut, processes paused, crashed and restarted, maps changed
@@ -16,22 +15,9 @@
 #
 # The summary counts the operations, the faults, and the checks of each promise. A history with a violation prints its
 # seed, and the exit code is 1. --result adds a row to a Markdown file.
-set -euo pipefail
 
-root=$(cd "$(dirname "$(realpath "${BASH_SOURCE[0]}")")/.." && pwd)
-# shellcheck source=scripts/requirements.sh
-source "$root/scripts/requirements.sh"
-help_if_asked "$@"
-# shellcheck disable=SC2119
 install_missing
-
-build=(swift build --package-path "$root" -c release --product Simulate)
-# The switches that disable rules need a separate build.
-case " $* " in *" --unsafe-off"* | *" --each-rule "*)
-    export SHARDKV_ABLATIONS=1
-    build+=(--scratch-path "$root/.build/ablations")
-    ;;
-esac
-"${build[@]}" >&2
-revision=$(git -C "$root" describe --always --dirty 2>/dev/null || echo unknown)
-exec "$("${build[@]}" --show-bin-path)/Simulate" --revision "$revision" "$@"
+[[ " $* " != *" --unsafe-off"* && " $* " != *" --each-rule "* ]] || export SHARDKV_ABLATIONS=1
+simulate=$(release_build Simulate)
+cd "$caller"
+exec "$simulate" --revision "$(revision)" "$@"

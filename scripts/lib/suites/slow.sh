@@ -1,24 +1,19 @@
-#!/usr/bin/env bash
 # The tests that need a release build or much time: instructions per request, the measuring tool, recovery, the Redis
 # port, the small drill, the C client under sanitizers, simulation, mutation tests, the C++ stubs, fuzzing, chaos, and
 # the Swift tests of Tests/slow-tests.txt. Each step prints its duration.
 #
-#   scripts/test-slow.sh [--short]
+#   scripts/test.sh slow [--short]
 #
 # --short is the form for .ci/run. It makes one release build instead of two, so it runs only 300 random histories,
 # and leaves the rules' mutations to the scripted Swift tests. It also leaves out the long tests of recovery, valgrind
 # and most of the chaos.
 # docs/testing.md has the commands for still longer runs.
-set -euo pipefail
-# shellcheck source=scripts/requirements.sh
-source "$(dirname "$0")/requirements.sh"
-help_if_asked "$@"
+
 case "$*" in
 "") is_short=false fuzz_seconds=300 chaos_tests=ChaosTests ;;
 --short) is_short=true fuzz_seconds=30 chaos_tests=theReferenceClusterKeepsItsPromises ;;
-*) fail "unknown arguments: $*; see --help" ;;
+*) refuse_arguments "$@" ;;
 esac
-cd "$(dirname "$0")/.."
 install_missing make:make cc:gcc valgrind:valgrind
 provide_etcd
 provide_prometheus
@@ -62,10 +57,10 @@ SHARDKV_FUZZ_ITERATIONS=2000 check make -C clients/c --silent check-sanitizers
 $is_short || SHARDKV_FUZZ_ITERATIONS=300 check make -C clients/c --silent check-valgrind
 
 step "recovery"
-check scripts/test-recovery.sh "$@"
+check scripts/test.sh recovery "$@"
 
 step "Redis port"
-check scripts/test-redis.sh "$@"
+check scripts/test.sh redis "$@"
 
 step "rest of the debug build"
 wait "$job" || fail "the debug build failed: $(cat .build/debug-build.log)"
@@ -79,13 +74,13 @@ slow_swift_tests() {
 }
 
 step "slow Swift tests; beside them the rest of the gRPC tests"
-beside .build/grpc.log scripts/test-grpc.sh --rest
+beside .build/grpc.log scripts/test.sh grpc --rest
 check slow_swift_tests
 wait "$job" || failed_steps+=("the gRPC tests: $(cat .build/grpc.log)")
 tail -n 3 .build/grpc.log
 
 step "mutation tests of the Python client"
-SHARDKV_FAKE_CLUSTER=$PWD/.build/debug/shardkv-fake-cluster check scripts/test-python.sh --rest
+SHARDKV_FAKE_CLUSTER=$PWD/.build/debug/shardkv-fake-cluster check scripts/test.sh python --rest
 
 step "reference cluster"
 check "${swift_tests[@]}" --filter 'ReferenceClusterTests|aClusterAndTheStoreForTestsAgree'
@@ -101,7 +96,7 @@ random_histories() {
 beside .build/histories.log random_histories
 
 step "small drill"
-check scripts/drill.sh --small
+check scripts/test.sh drill --small
 
 step "fuzzing"
 check .build/debug/Fuzz --binary "$SHARDKV_BINARY" --seconds "$fuzz_seconds" --seed 1

@@ -1,4 +1,4 @@
-"""Runs third-party test suites against the Redis port: see scripts/test-redis-suites.sh."""
+"""Runs third-party test suites against the Redis port: see scripts/test.sh redis-suites."""
 
 from __future__ import annotations
 

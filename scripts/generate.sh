@@ -1,0 +1,29 @@
+#!/usr/bin/env bash
+# Writes the files that are made from other files.
+#
+#   scripts/generate.sh                            all that git tracks: after a change of proto/
+#   scripts/generate.sh --check                    changes nothing; fails if one of those is out of date
+#   scripts/generate.sh manual PROGRAM DIRECTORY   the manual pages, from the program's --help
+#   scripts/generate.sh reference [DIRECTORY]      the Swift client's API reference (.build/reference)
+#
+# Git tracks the C, Swift and Python sources of the messages, their description for gRPC's reflection, and the
+# conformance vectors.
+set -euo pipefail
+# shellcheck source=scripts/lib/requirements.sh
+source "$(dirname "$(realpath "$0")")/lib/requirements.sh"
+help_if_asked "$0" "$@"
+
+# shellcheck source=/dev/null
+run() { (file=$repository/scripts/lib/generate-$1.sh && shift && source "$file"); }
+
+case "$*" in
+"" | --check)
+    install_missing protoc-c:protobuf-c-compiler protoc:protobuf-compiler python3:python3
+    cd "$repository"
+    run proto "$@"
+    run python "$@"
+    python3 proto/conformance/generator "$@"
+    ;;
+manual | "manual "* | reference | "reference "*) run "$@" ;;
+*) fail "unknown arguments: $*; see --help" ;;
+esac

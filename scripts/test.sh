@@ -1,0 +1,51 @@
+#!/usr/bin/env bash
+# Runs the tests. Each suite first installs or builds what it lacks.
+#
+#   scripts/test.sh [--quick]            the suite `main`
+#   scripts/test.sh SUITE [ARGUMENT…]    `scripts/test.sh SUITE --help` describes the arguments
+#
+# SUITE         WHAT IT TESTS                                               MINUTES   NEEDS
+# main          lint, generated sources, units, real processes, clients     10
+# slow          all other suites of CI, and the slow Swift tests            25 to 60  release build
+# python        the Python client                                           3
+# grpc          the gRPC port, with third-party clients                     2         release build
+# redis         the Redis port, beside a real Redis or Valkey               1 to 30   release build
+# redis-suites  the Redis port, with the tests of Redis and of redis-py     10 to 30  release build
+# recovery      fixed schedules of crashes, power cuts and failed disks     4 to 15   release build
+# simulate      random histories of a simulated cluster                     any       release build
+# chaos         random faults of real servers, under load                   2 a run   release build; root for all faults
+# drill         every disaster in turn, with 2 GiB of data                  3 to 50   release build, 10 GiB of memory
+# upgrade       an upgrade and a rollback under the drill's load            20        two release builds
+# fuzz          malformed requests and connections                          any       release build
+# threads       data races, with ThreadSanitizer                            10        a build of its own
+# grpc-faults   generated stubs in Python, Go and C, under faults           5         release build, root
+# page          the dashboard, in headless Chromium                         2         release build
+# setup         the manual's commands, on hosts with systemd and SSH        5         release build, root
+# package       each part of a release, in a fresh root                     3         scripts/package.sh, root
+# containers    the image, the Compose file and the Helm chart              3         scripts/package.sh, root, Helm
+#
+# The minutes are rough, for two cores, and without the build. SHARDKV_BINARY=PROGRAM tests that program instead of a
+# release build, except in main, slow, simulate and upgrade. docs/testing.md explains the suites.
+set -euo pipefail
+# shellcheck source=scripts/lib/requirements.sh
+source "$(dirname "$(realpath "$0")")/lib/requirements.sh"
+
+case ${1:-} in
+-h | --help) help_if_asked "$0" "$1" ;;
+"" | -*) set -- main "$@" ;;
+esac
+suite=$1
+shift
+file=$repository/scripts/lib/suites/$suite.sh
+[[ $suite != */* && -f $file ]] || fail "there is no suite '$suite'; scripts/test.sh --help lists them"
+help_if_asked "$file" "$@"
+
+refuse_arguments() { fail "unknown arguments: $*; see scripts/test.sh $suite --help"; }
+
+# A suite begins in the repository. If its arguments can be paths, it returns to the caller's directory.
+# shellcheck disable=SC2034
+caller=$PWD
+[ -z "${SHARDKV_BINARY:-}" ] || SHARDKV_BINARY=$(realpath -ms "$SHARDKV_BINARY")
+cd "$repository"
+# shellcheck source=/dev/null
+source "$file"
