@@ -82,7 +82,7 @@ install -D -m 644 -t "$root/usr/lib/systemd/system" packaging/*.service
 install -D -m 755 -t "$root/usr/sbin" packaging/shardkv-install
 install -D -m 644 -t "$root/usr/share/doc/shardkv/examples" packaging/node.env packaging/prometheus/*.yml
 install -D -m 644 packaging/grafana/dashboard.json "$root/usr/share/doc/shardkv/examples/grafana-dashboard.json"
-install -D -m 644 -t "$root/usr/share/doc/shardkv" CHANGELOG.md docs/operations.md
+install -D -m 644 -t "$root/usr/share/doc/shardkv" CHANGELOG.md docs/*.md
 install -m 755 scripts/rolling-restart.sh "$root/usr/share/doc/shardkv/examples/"
 install -D -m 644 LICENSE "$root/usr/share/doc/shardkv/copyright"
 install -d -m 755 "$root/etc/shardkv"

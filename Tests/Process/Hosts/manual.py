@@ -1,4 +1,4 @@
-"""Runs the commands of docs/operations.md, as they stand there, on Debian hosts. scripts/test.sh setup runs it."""
+"""Runs the commands of the manual, as they stand there, on Debian hosts. scripts/test.sh setup runs it."""
 
 import json
 import re
@@ -12,11 +12,12 @@ from harness import ROOT, HarnessError, Machine, Network, eventually, fetch
 
 FIRST = "A secure cluster in five commands"
 INSTALL = "shardkv setup install cluster"
+MANUAL = "".join((ROOT / "docs" / page).read_text() for page in ("install.md", "backups.md"))
 
 
 def blocks(heading):
     """The blocks of commands in a section of the manual."""
-    section = (ROOT / "docs/operations.md").read_text().split(f"# {heading}\n")[1].split("\n##")[0]
+    section = MANUAL.split(f"# {heading}\n")[1].split("\n#")[0]
     return section.split("```\n")[1::2]
 
 

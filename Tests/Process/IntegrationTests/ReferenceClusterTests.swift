@@ -3,7 +3,7 @@ import TestCluster
 import Testing
 
 extension ProcessTests {
-    /// The cluster that docs/operations.md installs: planned, three nodes with disks, etcd, TLS and tokens.
+    /// The cluster that docs/install.md installs: planned, three nodes with disks, etcd, TLS and tokens.
     @Suite struct ReferenceClusterTests {
         @Test func itNeedsATokenAndSurvivesTheLossOfAMachine() async throws {
             let cluster = try await Cluster.started()
