@@ -14,7 +14,7 @@ import Testing
     static let shapes: [(String, nodes: Int, shards: Int, replicas: Int)] = [
         ("single-node", 1, 5, 1), ("single-node-single-shard", 1, 1, 1), ("test-2-node-full", 2, 10, 2),
         ("test-3-node", 3, 10, 2), ("test-3-node-100-shard", 3, 100, 2), ("test-5-node", 5, 10, 3),
-        ("initial-4-node", 4, 8, 2), ("migrated-4-node", 4, 8, 2),
+        ("initial-4-node", 4, 8, 2), ("migrated-4-node", 4, 8, 2), ("migrated-5-node", 5, 10, 3),
     ]
 
     @Test(arguments: shapes)

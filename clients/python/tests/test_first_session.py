@@ -17,6 +17,12 @@ from test_examples import PAGE, ROOT, blocks, play
 
 README = (ROOT / "README.md").read_text(encoding="utf-8")
 MAP = "shardmaps/test-5-node.json"
+MIGRATED_MAP = "shardmaps/migrated-5-node.json"
+
+
+def without_measurements(output: str) -> str:
+    """Drops the counts, rates and times that vary between runs, but not a rate of success of 100 %."""
+    return re.sub(r'(?:(?<=[=/"])|(?<=[=:"] ))(?!100\.0+%)\d[\d.]*', "", output)
 
 
 @pytest.mark.skipif(not BINARY, reason="SHARDKV_BINARY does not name the server's program")
@@ -30,7 +36,9 @@ def test_the_first_session_the_examples_and_the_python_program(tmp_path: Path) -
             return text.replace("test-5-node", f"test-{ports[0]}")
 
         (tmp_path / "shardmaps").mkdir()
-        (tmp_path / here(MAP)).write_text(here((ROOT / MAP).read_text()))
+        for path in (MAP, MIGRATED_MAP):
+            (tmp_path / here(path)).write_text(here((ROOT / path).read_text()))
+        subprocess.run("git init --quiet && git add shardmaps", shell=True, cwd=tmp_path, check=True)
         (tmp_path / ".build").mkdir()
         (tmp_path / ".build/bin").symlink_to(Path(str(BINARY)).resolve().parent)
         environment = os.environ | {"XDG_STATE_HOME": str(tmp_path), "TMPDIR": str(tmp_path)}
@@ -45,12 +53,14 @@ def test_the_first_session_the_examples_and_the_python_program(tmp_path: Path) -
         def printed(*command: str) -> str:
             return subprocess.check_output(command, cwd=tmp_path, env=environment, text=True, timeout=120)
 
-        (session,) = blocks("console", here(README))
-        script = "\n".join(line[2:] for line in session.splitlines() if line.startswith("$ "))
+        session = here("".join(blocks("console", README))).splitlines()
+        script = "\n".join(line[2:] for line in session if line.startswith("$ "))
+        # A shorter load saves time.
+        (tmp_path / "session").write_text(script.replace("sleep 3", "sleep 1").replace("duration 6s", "duration 2s"))
+        expected = without_measurements("\n".join(line for line in session if not line.startswith("$ ")))
+        output = without_measurements(printed("bash", "-e", "session"))
         # Only on a terminal does a line end after a value.
-        expected = "".join(line for line in session.splitlines() if not line.startswith("$ "))
-        (tmp_path / "session").write_text(script)
-        assert re.fullmatch(re.escape(expected).replace("…", ".*"), printed("bash", "-e", "session").replace("\n", ""))
+        assert re.fullmatch(re.escape(expected.replace("\n", "")).replace("…", ".*"), output.replace("\n", ""))
         assert f"export SHARDKV_SHARDMAP={MAP}" in PAGE
         play("".join(blocks("console", PAGE)), {"SHARDKV_SHARDMAP": str(tmp_path / here(MAP))}, tmp_path)
         (restart,) = re.findall(r"`(shardkv server --shardmap [^`]*)`", here(README))
@@ -58,9 +68,9 @@ def test_the_first_session_the_examples_and_the_python_program(tmp_path: Path) -
         node = stack.enter_context(subprocess.Popen(restart.split(), cwd=tmp_path, env=environment))
         stack.callback(node.kill)
         printed("shardkv", "status", "--shardmap", here(MAP), "--wait-ready", "60s")
-        assert README.count("```") == 2 * 4, "a new block needs a test; ReadmeTests.swift runs the Swift block"
+        assert README.count("```") == 2 * 6, "a new block needs a test; ReadmeTests.swift runs the Swift block"
         (program,) = blocks("python", here(README))
-        assert printed(sys.executable, "-c", f"{program}print(color, visits)") == "b'green' 2\n"
+        assert printed(sys.executable, "-c", f"{program}print(color, visits)") == "b'green' 1\n"
 
 
 @pytest.mark.skipif(not BINARY, reason="SHARDKV_BINARY does not name the server's program")
