@@ -3,7 +3,7 @@ import KVSharding
 
 extension Problem {
     /// The kinds in the order in which `shardkv status` prints them: causes come before their consequences.
-    /// docs/operations.md lists them.
+    /// docs/monitor.md lists them.
     package enum Kind: String, Sendable, CaseIterable {
         // Nodes and the network.
         case minority
@@ -517,7 +517,7 @@ extension Problem {
                 ? "start \(nodes.listed); only if the data of \(nodes[0]) is gone for good, continue without it: "
                     + "shardkv recover --without \(nodes[0])"
                 : "a silent node may still run, so check its machine and the network; for a machine that is gone "
-                    + "for good, see \"When a node dies\" in docs/operations.md"
+                    + "for good, see \"When a node dies\" in docs/repair.md"
         )
     }
 

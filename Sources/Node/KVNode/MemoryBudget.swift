@@ -3,7 +3,7 @@ import KVStorage
 import KVWire
 import Synchronization
 
-/// Accounts for all memory that `--max-memory` limits, and decides which allocations to admit (docs/operations.md,
+/// Accounts for all memory that `--max-memory` limits, and decides which allocations to admit (docs/install.md,
 /// "Memory").
 ///
 /// Records cannot be evicted, so their pool has its own limit. All other parts share the *working memory*, which is a

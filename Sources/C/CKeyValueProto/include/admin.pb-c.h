@@ -257,7 +257,7 @@ struct  Kv__EtcdMember
 
 
 /*
- * Something that an operator should know of. docs/operations.md lists the kinds.
+ * Something that an operator should know of. docs/monitor.md lists the kinds.
  */
 struct  Kv__ProblemReport
 {

@@ -34,7 +34,7 @@ struct Rollout {
 
         var description: String {
             "\(host.label) has changes that this folder lacks: make your change in the newest copy of the folder. "
-                + "If that is lost, see docs/operations.md, \"The cluster's folder\""
+                + "If that is lost, see docs/install.md, \"The cluster's folder\""
         }
     }
 

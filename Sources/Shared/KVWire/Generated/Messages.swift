@@ -2515,7 +2515,7 @@ package struct EtcdMember: GeneratedMessage, Hashable {
     }
 }
 
-/// Something that an operator should know of. docs/operations.md lists the kinds.
+/// Something that an operator should know of. docs/monitor.md lists the kinds.
 package struct ProblemReport: GeneratedMessage, Hashable {
     package var kind: String
     /// "critical", "warning" or "notice".
