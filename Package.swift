@@ -16,6 +16,8 @@ let settings: [SwiftSetting] = [
 /// are not repeated.
 let package = Package(
     name: "shardkv",
+    // The client needs `Mutex`, which came with macOS 15. The server runs only on Linux.
+    platforms: [.macOS(.v15)],
     products: [
         .library(name: "ShardKV", targets: ["ShardKV"]),
         .library(name: "ShardKVLifecycle", targets: ["ShardKVLifecycle"]),
@@ -35,6 +37,7 @@ let package = Package(
         // C code and system libraries
         .system("CProtobufC", pkgConfig: "libprotobuf-c", apt: ["libprotobuf-c-dev"]),
         .c("CKeyValueProto", ["CProtobufC"]),
+        .c("CClusterProto", ["CKeyValueProto"]),
         .c("CGRPCProto", ["CProtobufC"]),
         .system("COpenSSL", pkgConfig: "openssl", apt: ["libssl-dev"]),
         .system("CNghttp2", pkgConfig: "libnghttp2", apt: ["libnghttp2-dev"]),
@@ -57,20 +60,21 @@ let package = Package(
         ),
         .module("Shared/KVWire", ["CKeyValueProto", "KVCore"]),
         .module("Shared/KVSharding", ["KVCore"]),
-        .module("Shared/KVSecurity", ["COpenSSL", "KVCore"]),
+        .module("Shared/KVTLS", ["COpenSSL", "KVCore"]),
         .module("Node/KVDiskLog", ["CLinux", "KVCore"]),
         .module("Node/KVStorage", ["CLinux", "KVCore"]),
         .module("Cluster/KVRegistry"),
+        .module("Cluster/KVCluster", ["CClusterProto", "COpenSSL", "KVSharding", "KVWire"]),
 
         // Layer 3: the node, the client, and their I/O
         .module("Cluster/KVRegistries", ["CLinux", "KVCore", "KVRegistry", .nioCore, .nioHTTP1, .nioPosix]),
         .module("Node/KVRedis", ["CFloatText", "COpenSSL", "KVSharding", "KVWire"]),
-        .module("Cluster/KVMembership", ["KVRegistry", "KVSharding", "KVWire"]),
+        .module("Cluster/KVMembership", ["KVCluster", "KVRegistry"]),
         .module("Cluster/KVStatus", ["KVMembership"]),
-        .module("Node/KVNode", ["KVDiskLog", "KVRedis", "KVSecurity", "KVStatus", "KVStorage"]),
+        .module("Node/KVNode", ["KVDiskLog", "KVRedis", "KVStatus", "KVStorage"]),
         .module("Client/KVClient", ["KVSharding", "KVWire"]),
-        .module("Server/KVEventLoop", ["CLinux", "KVSecurity", "KVWire", .logging]),
-        .module("Client/KVConnections", ["KVSecurity", "KVWire", .logging, .nioCore, .nioPosix]),
+        .module("Server/KVEventLoop", ["CLinux", "KVCluster", "KVTLS", .logging]),
+        .module("Client/KVConnections", ["KVTLS", "KVWire", .logging, .nioCore, .nioPosix]),
 
         // Layer 4: the libraries, the ports, and the program
         .module("Client/ShardKV", ["KVClient", "KVConnections", .metrics]),
@@ -95,21 +99,24 @@ let package = Package(
         ),
 
         // Tools, benchmarks and examples
-        .tool("FakeCluster", ["KVSharding", "KVWire", .argumentParser, .nioCore, .nioPosix]),
+        .tool("FakeCluster", ["KVCluster", .argumentParser, .nioCore, .nioPosix]),
         .program("client-benchmark", ["ShardKV"], path: "Benchmarks/Sources/client-benchmark"),
         .program("example-rate-limiter", ["ShardKV"], path: "examples/swift/RateLimiter"),
         .program("example-idempotency", ["ShardKV"], path: "examples/swift/Idempotency"),
         .program("planner-benchmark", ["PlannerModel"], path: "Benchmarks/Sources/planner-benchmark"),
-        .tool("Fuzz", ["Fuzzing", "KVRedis", "KVRegistries", "KVSecurity", "TestCluster", .argumentParser]),
+        .tool("Fuzz", ["Fuzzing", "KVRedis", "KVRegistries", "KVTLS", "TestCluster", .argumentParser]),
         .tool("Simulate", ["Simulation", .argumentParser]),
-        .tool("Chaos", ["KVHistory", "KVRedis", "KVRegistries", "ShardKV", "TestCluster", .argumentParser]),
+        .tool(
+            "Chaos",
+            ["KVCluster", "KVHistory", "KVRedis", "KVRegistries", "ShardKV", "TestCluster", .argumentParser]
+        ),
 
         // Test support
-        .support("PlannerModel", ["KVSharding"]),
+        .support("PlannerModel", ["KVCluster"]),
         .support("ConformanceVectors", ["TestCluster"]),
         .support("TestCluster"),
         .support("KVHistory", ["KVSharding", "KVWire"]),
-        .support("Fuzzing", ["KVHistory"]),
+        .support("Fuzzing", ["KVCluster", "KVHistory"]),
         .program("RegistryWorker", ["KVRegistries"], path: "Tests/Support/RegistryWorker"),
         .support("SimulatedDisk", ["KVDiskLog", "KVSharding"]),
         .support("Simulation", ["KVClient", "KVHistory", "KVNode", "SimulatedDisk"]),
@@ -117,9 +124,10 @@ let package = Package(
         // Tests
         .unitTests("TextTests", ["TestCluster"]),
         .unitTests("KVHistoryTests", ["KVHistory"]),
-        .unitTests("KVWireTests", ["ConformanceVectors", "KVWire"]),
-        .unitTests("KVShardingTests", ["ConformanceVectors", "PlannerModel"]),
-        .unitTests("KVSecurityTests", ["KVSecurity", "TestCluster"]),
+        .unitTests("KVWireTests", ["ConformanceVectors", "KVCluster"]),
+        .unitTests("KVShardingTests", ["ConformanceVectors", "KVCluster"]),
+        .unitTests("KVTLSTests", ["KVTLS", "TestCluster"]),
+        .unitTests("KVClusterTests", ["PlannerModel", "TestCluster"]),
         .unitTests("KVMembershipTests", ["KVMembership"]),
         .unitTests("KVRedisTests", ["KVRedis", "TestCluster"]),
         .unitTests("KVStorageTests", ["KVStorage"]),

@@ -29,3 +29,14 @@ jobs:
       - uses: actions/checkout@v4
       - run: apt-get update -q && apt-get install -q -y --no-install-recommends python3-venv python3-dev openssl procps
       - run: ${{ matrix.command }}
+
+  client-on-macos:
+    name: the Swift client builds on macOS
+    runs-on: macos-26
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v4
+      - run: brew install openssl@3 pkgconf protobuf-c
+      # The runner's default Xcode may be older than the manifest's version of Swift.
+      - run: sudo xcode-select --switch "$(printf '%s\n' /Applications/Xcode_*.app | sort -V | tail -1)"
+      - run: swift build --target ShardKVLifecycle && swift build --target ShardKVTesting

@@ -1,8 +1,7 @@
 import ArgumentParser
 import Glibc
 import KVRevision
-import KVScripting
-import KVSecurity
+import KVTLS
 
 /// The entry point of `shardkv`. It parses the arguments, runs a subcommand, and maps its errors to exit codes.
 @main
@@ -74,9 +73,7 @@ struct RootCommand: AsyncParsableCommand {
         signal(SIGPIPE, SIG_IGN)
         OpenSSL.disableCleanupAtExit()
         var words = RawArgument.words
-        if words.first == ScriptWorker.command, let bytes = words.last.flatMap({ UInt32($0) }) {
-            ScriptWorker.main(memoryBytes: Int(bytes))
-        }
+        ServerCommand.becomeScriptWorker(ifAskedBy: words)
         let variables = words.first == ServerCommand.configuration.commandName ? ServerVariables() : nil
         if let variables { words.insert(contentsOf: variables.options, at: 1) }
         do {

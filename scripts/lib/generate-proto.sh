@@ -14,7 +14,9 @@ protoc -I proto -I proto/grpc -I "$output" --include_imports --descriptor_set_ou
     google/rpc/error_details.proto
 python3 scripts/lib/generate-swift.py "$output" proto/{kv,admin,peer}.proto
 
-for file in Sources/C/CKeyValueProto/{include/{kv,admin,peer}.pb-c.h,{kv,admin,peer}.pb-c.c} \
+for file in Sources/C/CKeyValueProto/{include/kv.pb-c.h,kv.pb-c.c} \
+    Sources/C/CClusterProto/{include/{admin,peer}.pb-c.h,{admin,peer}.pb-c.c} \
+    Sources/Cluster/KVCluster/Generated/Cluster{Enums,Messages}.swift \
     Sources/Server/KVGRPC/Resources/services.protoset \
     Sources/Shared/KVWire/Generated/{Enums,Messages,Methods}.swift \
     Sources/C/CGRPCProto/{include/{health,standard}.pb-c.h,{health,standard}.pb-c.c}; do

@@ -1,6 +1,6 @@
 """Writes the Swift values of the .proto files, which protobuf-c packs and unpacks. scripts/generate.sh runs it.
 
-Usage: generate-swift.py OUTPUT_FOLDER PROTO…
+Usage: generate-swift.py OUTPUT_FOLDER CLIENT_PROTO CLUSTER_PROTO…
 
 The rules, so that a new field or message needs no entry in the tables below:
 - A name becomes camel case, with `ms` written out. int32 and uint32 become Int. A field of a message type is optional.
@@ -100,6 +100,17 @@ WORDS = {"ms": "Milliseconds", "ttl": "TTL", "id": "ID"}
 # protoc-c appends an underscore to these names, and Swift needs backticks around those.
 C_KEYWORDS = {"auto", "class", "default", "delete", "long", "new", "operator", "private", "public", "register", "short"}
 SWIFT_KEYWORDS = {"class", "default", "in", "internal", "operator", "private", "protocol", "public", "repeat", "where"}
+# By the prefix of the generated files' names.
+IMPORTS = {
+    "": {
+        "messages": [f"package import {name}" for name in ("CKeyValueProto", "CProtobufC", "KVCore")],
+        "enums": ["package import CKeyValueProto"],
+    },
+    "Cluster": {
+        "messages": [f"package import {name}" for name in ("CClusterProto", "CProtobufC", "KVCore", "KVWire")],
+        "enums": ["public import CClusterProto"],
+    },
+}
 HEADER = "// Generated from proto/ by scripts/generate.sh. Do not edit.\n// swift-format-ignore-file\n"
 
 
@@ -350,10 +361,10 @@ def message(statement, types):
         "@inline(__always)",
         *block(f"static var blank: {c}", [f"var message = {c}()", f"{c_init(path)}(&message)", "return message"]),
         "",
-        "static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }",
+        "package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }",
         "",
         "@inline(__always)",
-        *block(f"func cMessage(in arena: inout Arena) -> {c}", fill),
+        *block(f"package func cMessage(in arena: inout Arena) -> {c}", fill),
     ]
     return declaration(statement, "package struct {}: GeneratedMessage, Hashable", lines)
 
@@ -406,20 +417,24 @@ def methods(file):
         *indented(entry for _, entry in sorted(entries.items())),
         "]",
     ]
-    return [block("extension Method", constants + table), *requests.values()]
+    return block("extension Method", constants + table), requests
 
 
 def main(folder, *protos):
     file, types = parse("".join(Path(proto).read_text() for proto in protos))
-    generated = [statement for path, statement in types.items() if path not in NOT_GENERATED]
-    files = {
-        "Messages": [
-            ["package import CKeyValueProto", "internal import CProtobufC", "package import KVCore"],
-            *(message(statement, types) for statement in generated if statement.words[0] == "message"),
-        ],
-        "Enums": [["public import CKeyValueProto"], *(enum(s) for s in generated if s.words[0] == "enum")],
-        "Methods": methods(file),
-    }
+    _, client_types = parse(Path(protos[0]).read_text())
+    method_table, requests = methods(file)
+    files = {"Methods": [method_table]}
+    # KVWire has the types of the first file, and KVCluster the others, so that clients do not compile those.
+    for prefix, imports in IMPORTS.items():
+        paths = [path for path in types if path not in NOT_GENERATED and (path in client_types) == (not prefix)]
+        own = [types[path] for path in paths]
+        files[prefix + "Messages"] = [
+            imports["messages"],
+            *(message(statement, types) for statement in own if statement.words[0] == "message"),
+            *(requests[path] for path in paths if path in requests),
+        ]
+        files[prefix + "Enums"] = [imports["enums"], *(enum(s) for s in own if s.words[0] == "enum")]
     for name, parts in files.items():
         Path(folder, f"{name}.swift").write_text("\n".join([HEADER, *("\n".join(part) + "\n" for part in parts)]))
 

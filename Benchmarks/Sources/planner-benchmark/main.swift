@@ -3,6 +3,7 @@
 //
 // Usage: planner-benchmark NODES SHARDS
 import Glibc
+import KVCluster
 import KVSharding
 import PlannerModel
 

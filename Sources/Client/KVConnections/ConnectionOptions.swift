@@ -1,5 +1,5 @@
 internal import KVCore
-package import KVSecurity
+package import KVTLS
 package import KVWire
 
 /// How a client's connections behave.
@@ -25,7 +25,7 @@ package struct ConnectionOptions: Sendable {
     /// Verifies from a server's HELLO that it is the intended node. Throwing closes the connection before any request
     /// is sent.
     /// - Returns: the request that must be sent first, if any.
-    package var welcome: @Sendable (_ node: String, Hello) throws(RPCError) -> Introduction? = { _, _ in nil }
+    package var welcome: @Sendable (_ node: String, Hello) throws(RPCError) -> (any Introduction)? = { _, _ in nil }
     /// Called on an event loop for each accepted HELLO.
     package var onHello: @Sendable (_ node: String, Hello) -> Void = { _, _ in }
     /// Called on an event loop after each batch of responses, with the load that the server reported in the last one
@@ -67,17 +67,5 @@ package struct TLSOptions: Sendable {
         guard serverName == .address, error == .wrongName(expected: endpoint.host) else { return "\(error)" }
         return "\(error): behind a forwarded port or a load balancer, set SHARDKV_TLS_SERVER_NAME to the node's name, "
             + "or to one that all nodes share"
-    }
-}
-
-/// The first request on a connection, whose answer decides whether the connection may be used.
-package struct Introduction: Sendable {
-    package var request: IntroduceRequest
-    /// Validates the response. It returns an error to close the connection, or nil to accept the peer.
-    package var fault: @Sendable (IntroduceResponse) -> RPCError?
-
-    package init(request: IntroduceRequest, fault: @escaping @Sendable (IntroduceResponse) -> RPCError?) {
-        self.request = request
-        self.fault = fault
     }
 }

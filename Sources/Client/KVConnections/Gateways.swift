@@ -1,4 +1,4 @@
-package import KVWire
+internal import KVWire
 
 /// The bootstrap addresses that the user gave, such as a forwarded port or a load balancer. Any node may answer at such
 /// an address. That node routes the requests for nodes whose own addresses cannot be reached.
@@ -13,15 +13,6 @@ package struct Gateways: Sendable {
         self.isForced = isForced
     }
 }
-
-/// A request about one particular node. The request names that node, so that a gateway can relay it.
-package protocol RelayedRequest: RequestMessage {
-    mutating func address(to name: String)
-}
-
-extension GetStatusRequest: RelayedRequest { package mutating func address(to name: String) { node = name } }
-extension GetTopRequest: RelayedRequest { package mutating func address(to name: String) { node = name } }
-extension RecoverRequest: RelayedRequest { package mutating func address(to name: String) { recipient = name } }
 
 extension RequestMessage {
     /// Returns the request addressed to `node` if it is a `RelayedRequest`, and unchanged otherwise.

@@ -1,8 +1,14 @@
-internal import KVSecurity
+internal import KVTLS
 internal import KVWire
 internal import NIOCore
 internal import NIOPosix
 internal import Synchronization
+
+#if canImport(Glibc)
+    internal import Glibc
+#else
+    internal import Darwin
+#endif
 
 extension NodeConnection {
     /// Begins to connect. Call once.

@@ -1,4 +1,4 @@
-internal import KVSecurity
+internal import KVTLS
 internal import KVWire
 internal import NIOCore
 internal import Synchronization
@@ -103,7 +103,7 @@ extension NodeConnection {
     }
 
     private func receivedHello(_ hello: Hello) {
-        let introduction: Introduction?
+        let introduction: (any Introduction)?
         do throws(RPCError) {
             introduction = try options.welcome(options.via == nil ? node : hello.node, hello)
         } catch { return end(error) }
@@ -129,11 +129,11 @@ extension NodeConnection {
         sendFirst(AuthenticateRequest(token: token.text), &state, .handler { _ in })
     }
 
-    private func introduce(_ introduction: Introduction, _ state: inout State) {
+    private func introduce<First: Introduction>(_ introduction: First, _ state: inout State) {
         let completion = Completion.handler { outcome in
-            switch outcome.result(of: IntroduceRequest.self) {
+            switch outcome.result(of: First.Request.self) {
             case .success(let response):
-                if let fault = introduction.fault(response) { self.end(fault) }
+                if let fault = introduction.fault(in: response) { self.end(fault) }
             case .failure(let error): self.end(RPCError(.unavailable, "refused: \(error.message)", reason: .wrongPeer))
             }
         }

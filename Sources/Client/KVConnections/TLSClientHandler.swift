@@ -1,4 +1,4 @@
-package import KVSecurity
+package import KVTLS
 package import NIOCore
 
 /// Encrypts a connection with the OpenSSL that servers use. swift-nio-ssl would add a second TLS library to the build.

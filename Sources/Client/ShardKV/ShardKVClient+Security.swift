@@ -1,5 +1,6 @@
-package import KVSecurity
+internal import KVTLS
 package import KVConnections
+package import KVWire
 internal import Logging
 
 extension ShardKVClient {

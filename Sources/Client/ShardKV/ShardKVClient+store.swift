@@ -1,5 +1,5 @@
 package import KVClient
-package import KVCore
+internal import KVCore
 package import KVWire
 
 /// Implements `KeyValueStore` by translating each call into a request for `ClusterClient`.
@@ -85,11 +85,14 @@ extension ShardKVClient: KeyValueStore {
         } catch { throw ShardKVError(error) }
     }
 
-    /// Makes the shard assign only versions above `version` to the writes that follow this call.
-    package func raiseVersions(of shard: Int, above version: Version, timeout: Duration) async throws(ShardKVError) {
-        let request = RaiseVersionsRequest(shard: shard, above: version)
+    /// Sends a request to a node of the shard, with the routing and the retries of a read.
+    package func send<Request: RequestMessage>(
+        _ request: Request,
+        toShard shard: Int,
+        timeout: Duration
+    ) async throws(ShardKVError) -> Request.Response {
         do throws(CallFailure) {
-            _ = try await cluster.send(request, toShard: shard, timeoutMilliseconds: timeout.milliseconds)
+            return try await cluster.send(request, toShard: shard, timeoutMilliseconds: timeout.milliseconds)
         } catch { throw ShardKVError(error) }
     }
 

@@ -1,5 +1,5 @@
 package import KVClient
-internal import KVSecurity
+internal import KVTLS
 package import KVSharding
 package import KVConnections
 internal import KVWire

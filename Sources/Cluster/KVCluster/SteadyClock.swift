@@ -1,4 +1,4 @@
-internal import Glibc
+package import Glibc
 package import KVCore
 
 /// The clock for a server's deadlines, leases and ages.
@@ -31,7 +31,7 @@ package struct SteadyClock: Sendable {
         return UInt64(max(0, time.tv_sec)) * 1_000_000_000 + UInt64(time.tv_nsec)
     }
 
-    static func read(_ clock: clockid_t) -> UInt64 {
+    package static func read(_ clock: clockid_t) -> UInt64 {
         var time = timespec()
         clock_gettime(clock, &time)
         return UInt64(max(0, time.tv_sec)) * 1000 + UInt64(time.tv_nsec) / 1_000_000

@@ -1,5 +1,5 @@
+import KVCluster
 import KVCore
-import KVSharding
 
 /// A node's current knowledge of the cluster, apart from the state of its shards. The decisions on a shard's next view
 /// (its replica list) and on its recovery depend only on this value and that shard.

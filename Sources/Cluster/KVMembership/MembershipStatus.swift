@@ -1,6 +1,7 @@
+package import KVCluster
 import KVCore
 package import KVSharding
-package import KVWire
+import KVWire
 
 /// A snapshot of the replication coordinator's state, for the node's status, its health probes and its shutdown.
 ///

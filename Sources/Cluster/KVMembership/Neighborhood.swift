@@ -1,3 +1,4 @@
+import KVCluster
 import KVSharding
 
 /// What the timers need to know of the shard map and the views. It is computed when those change, so that a tick need

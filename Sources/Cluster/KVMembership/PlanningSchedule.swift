@@ -1,5 +1,6 @@
+package import KVCluster
 import KVCore
-package import KVSharding
+import KVSharding
 
 /// One run of the planner, with a snapshot of its inputs.
 package struct PlanningRound: Sendable {

@@ -1,3 +1,4 @@
+package import KVCluster
 import KVSharding
 package import KVWire
 

@@ -3,6 +3,7 @@
 // other replica. A kept copy is the data that a node retains after leaving a view. A step is the handling of one input.
 // Tags such as R7 name rules of docs/replication.md.
 
+import KVCluster
 package import KVCore
 import KVRegistry
 import KVSharding

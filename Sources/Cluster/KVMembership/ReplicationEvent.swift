@@ -1,4 +1,5 @@
-package import KVSharding
+package import KVCluster
+import KVSharding
 package import KVWire
 
 /// An event that the server logs for operators.

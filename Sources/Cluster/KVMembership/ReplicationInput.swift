@@ -1,6 +1,6 @@
+package import KVCluster
 package import KVCore
 package import KVRegistry
-package import KVSharding
 package import KVWire
 
 /// An event that a `ReplicationCoordinator` processes. A view is the numbered list of a shard's replicas, and a kept

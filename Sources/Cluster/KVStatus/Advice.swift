@@ -1,3 +1,4 @@
+import KVCluster
 import KVSharding
 
 /// Makes the remedies of a cluster's problems agree with each other.

@@ -1,6 +1,7 @@
+package import KVCluster
 import KVCore
-package import KVSharding
-package import KVWire
+import KVSharding
+import KVWire
 
 extension DurabilityLevel {
     fileprivate init(setting: ClusterSettings.Durability?) {

@@ -1,3 +1,4 @@
+import KVCluster
 import KVSharding
 import KVWire
 

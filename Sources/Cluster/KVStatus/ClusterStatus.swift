@@ -1,5 +1,6 @@
+package import KVCluster
 package import KVSharding
-package import KVWire
+import KVWire
 
 /// The nodes' responses to GetStatus, and the diagnosis that follows from them. `shardkv status`, the metrics and the
 /// dashboard show it.

@@ -1,3 +1,4 @@
+import KVCluster
 package import KVMembership
 import KVSharding
 

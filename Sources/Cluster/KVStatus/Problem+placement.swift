@@ -1,3 +1,4 @@
+package import KVCluster
 package import KVSharding
 
 /// Notes about where the replicas are. None of them keeps a cluster from being ready.

@@ -1,4 +1,5 @@
-package import KVWire
+package import KVCluster
+import KVWire
 
 /// Converts a problem to and from its form in a GetStatus response. Kinds and severities are sent as names, so an older
 /// command can still show a newer server's problems.

@@ -1,3 +1,4 @@
+import KVCluster
 import KVSharding
 
 /// A condition that an operator should know about, with its remedy. `Problem+kinds.swift` has the kinds and their

@@ -1,5 +1,6 @@
+package import KVCluster
 import KVSharding
-package import KVWire
+import KVWire
 
 extension ClusterStatus {
     /// The JSON of `shardkv status --json` and of the admin port's `/status.json`. Scripts depend on its field names.

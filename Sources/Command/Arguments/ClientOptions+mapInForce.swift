@@ -1,6 +1,6 @@
 import KVClient
+import KVCluster
 import KVCore
-import KVEventLoop
 import KVSharding
 import KVStatus
 import KVWire

@@ -1,5 +1,6 @@
 import ArgumentParser
 import Glibc
+import KVCluster
 import KVSharding
 import KVStatus
 import KVWire

@@ -1,6 +1,7 @@
 import ArgumentParser
-import KVSecurity
+import KVCluster
 import KVSharding
+import KVWire
 
 struct TokenCommand: ParsableCommand {
     static let configuration = CommandConfiguration(

@@ -1,11 +1,11 @@
 import ArgumentParser
 import Glibc
+import KVCluster
 import KVCore
 import KVDiskLog
 import KVNode
 import KVSharding
 import KVStatus
-import KVEventLoop
 import KVWire
 import ShardKV
 

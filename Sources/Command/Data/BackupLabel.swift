@@ -1,7 +1,7 @@
 import Glibc
+import KVCluster
 import KVCore
 import KVDiskLog
-import KVEventLoop
 
 /// Which cluster a backup was taken of, and when.
 struct BackupLabel: Sendable, CustomStringConvertible {

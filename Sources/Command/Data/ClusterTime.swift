@@ -1,5 +1,5 @@
+import KVCluster
 import KVCore
-import KVEventLoop
 import KVSharding
 import KVWire
 import ShardKV

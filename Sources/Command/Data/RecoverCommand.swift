@@ -1,5 +1,6 @@
 import ArgumentParser
 import Glibc
+import KVCluster
 import KVRegistry
 import KVSharding
 import KVConnections
@@ -265,7 +266,9 @@ struct RecoverCommand: AsyncParsableCommand {
         } catch {
             throw CommandFailure(error.message)
         }
-        var connectionOptions = ConnectionOptions(memberOf: identity, node: name, process: membership.process)
+        let introducer = Introducer(memberOf: identity, node: name, process: membership.process)
+        var connectionOptions = ConnectionOptions()
+        connectionOptions.welcome = { node, hello throws(RPCError) in try introducer.proof(for: node, hello) }
         connectionOptions.tls = tls
         connectionOptions.gateways = gateways
         return connections(to: map, connectionOptions)

@@ -1,8 +1,9 @@
 import ArgumentParser
+import KVCluster
 import KVCore
 import KVDiskLog
 import KVSharding
-import KVEventLoop
+import KVWire
 import ShardKV
 
 struct RestoreCommand: AsyncParsableCommand {
@@ -159,7 +160,8 @@ struct RestoreCommand: AsyncParsableCommand {
         for shard in map.shards where !map.members(of: shard).isEmpty {
             try await transfer.persist { _ throws(CommandFailure) in
                 do throws(ShardKVError) {
-                    try await client.raiseVersions(of: shard, above: version, timeout: options.readTimeout)
+                    let request = RaiseVersionsRequest(shard: shard, above: version)
+                    _ = try await client.send(request, toShard: shard, timeout: options.readTimeout)
                 } catch { throw CommandFailure(error) }
             }
             transfer.advance()

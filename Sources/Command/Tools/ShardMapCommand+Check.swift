@@ -1,4 +1,5 @@
 import ArgumentParser
+import KVCluster
 import KVSharding
 import KVStatus
 

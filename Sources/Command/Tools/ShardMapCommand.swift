@@ -1,7 +1,7 @@
 import ArgumentParser
 import KVSharding
 
-/// `shardkv shardmap` creates, inspects and changes shard maps. The logic is in KVSharding.
+/// `shardkv shardmap` creates, inspects and changes shard maps. The logic is in KVCluster.
 struct ShardMapCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "shardmap",

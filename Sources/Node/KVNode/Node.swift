@@ -1,12 +1,12 @@
+package import KVCluster
 package import KVCore
 package import KVDiskLog
 package import KVMembership
 package import KVRegistry
-package import KVSecurity
 package import KVSharding
 package import KVStatus
 package import KVStorage
-package import KVWire
+import KVWire
 import Synchronization
 
 /// One server of the cluster, without its sockets and threads. This type assembles the node's parts, and is their

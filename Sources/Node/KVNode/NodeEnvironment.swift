@@ -1,6 +1,6 @@
+package import KVCluster
 package import KVCore
 package import KVRegistry
-package import KVSharding
 package import KVWire
 
 /// The node's external dependencies: other nodes, the registry, and the clocks. Tests simulate them.

@@ -1,4 +1,5 @@
 internal import Glibc
+internal import KVCluster
 internal import KVCore
 internal import KVWire
 

@@ -1,3 +1,4 @@
+internal import KVCluster
 internal import KVWire
 
 /// The client connections of one event loop, with insertion, removal and lookup by number in constant time.

@@ -1,7 +1,8 @@
 internal import CLinux
 internal import Glibc
+package import KVCluster
 internal import KVCore
-package import KVWire
+internal import KVWire
 package import Logging
 internal import Synchronization
 

@@ -1,6 +1,6 @@
 internal import CLinux
 internal import Glibc
-internal import KVSecurity
+internal import KVTLS
 
 /// A non-blocking listening socket.
 struct Listener: Sendable {

@@ -1,4 +1,4 @@
-package import KVSecurity
+package import KVTLS
 
 /// The address, encryption and protocol of one listening socket.
 package struct ListenerConfiguration: Sendable {

@@ -1,4 +1,5 @@
 internal import Glibc
+internal import KVCluster
 internal import KVCore
 
 /// A reading of the clock for a loop's timers. Unlike `MonotonicTime`, it stands still while the machine sleeps.

@@ -1,3 +1,4 @@
+package import KVCluster
 package import KVCore
 package import KVWire
 

@@ -1,5 +1,6 @@
+package import KVCluster
 package import KVCore
-package import KVWire
+import KVWire
 
 /// A server's listeners and threads, and the limits and timeouts of its connections.
 package struct ServerConfiguration: Sendable {

@@ -1,5 +1,5 @@
 internal import Glibc
-internal import KVSecurity
+internal import KVTLS
 internal import KVWire
 
 /// TLS between a connection's bytes and its socket. One thread owns it.

@@ -1,5 +1,5 @@
 internal import KVCore
-internal import KVSecurity
+internal import KVTLS
 
 /// The TLS buffers that all connections of an event loop share, and the loop's memory limit for handshakes.
 ///

@@ -1,5 +1,5 @@
+package import KVCluster
 package import KVEventLoop
-package import KVWire
 
 /// Standard gRPC over HTTP/2. Its requests are routed: any node answers them for the whole cluster.
 package struct GRPCPort: Port {

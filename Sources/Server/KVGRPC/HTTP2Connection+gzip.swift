@@ -1,4 +1,5 @@
 internal import CZlib
+internal import KVCluster
 internal import KVEventLoop
 internal import KVWire
 

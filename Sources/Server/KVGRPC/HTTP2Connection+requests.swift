@@ -1,5 +1,6 @@
 internal import CNghttp2
 internal import Glibc
+internal import KVCluster
 internal import KVCore
 internal import KVEventLoop
 internal import KVWire

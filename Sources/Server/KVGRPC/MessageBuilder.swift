@@ -1,9 +1,9 @@
-internal import CKeyValueProto
-package import CProtobufC
+internal import CProtobufC
+internal import KVWire
 
 /// Owns the memory that one outgoing C message points to. It is used for gRPC's standard messages, which have no
 /// generated Swift types.
-package final class MessageBuilder {
+final class MessageBuilder {
     /// Small allocations share a block of this size.
     private static let blockBytes = 1000
     private var blocks: [UnsafeMutableRawPointer] = []
@@ -12,19 +12,18 @@ package final class MessageBuilder {
     /// The unused end of the last shared block.
     @exclusivity(unchecked) private var room = UnsafeMutableRawBufferPointer(start: nil, count: 0)
 
-    package init() {}
+    init() {}
 
     deinit { for block in blocks { block.deallocate() } }
 
-    package func make<Message>(_ initialize: (UnsafeMutablePointer<Message>?) -> Void) -> UnsafeMutablePointer<Message>
-    {
+    func make<Message>(_ initialize: (UnsafeMutablePointer<Message>?) -> Void) -> UnsafeMutablePointer<Message> {
         let message = allocate(Message.self, count: 1)
         initialize(message)
         return message
     }
 
     /// Copies a string as a C string, dropping any text after an embedded NUL.
-    package func text(_ string: String) -> UnsafeMutablePointer<CChar> {
+    func text(_ string: String) -> UnsafeMutablePointer<CChar> {
         let utf8 = Array(string.utf8.prefix { $0 != 0 })
         let copy = allocate(CChar.self, count: utf8.count + 1)
         for (index, byte) in utf8.enumerated() { copy[index] = CChar(bitPattern: byte) }
@@ -34,7 +33,7 @@ package final class MessageBuilder {
 
     /// Returns a bytes field. A small array is copied. A large one is retained in `viewed`, and the field points into
     /// it.
-    package func bytes(_ bytes: [UInt8]) -> ProtobufCBinaryData {
+    func bytes(_ bytes: [UInt8]) -> ProtobufCBinaryData {
         if bytes.count >= Self.blockBytes / 4 {
             viewed.append(bytes)
             return bytes.withUnsafeBytes { ProtobufCBinaryData(viewing: $0) }
@@ -45,7 +44,7 @@ package final class MessageBuilder {
     }
 
     /// The count and elements of a repeated field.
-    package func list<Value, Element>(
+    func list<Value, Element>(
         _ values: [Value],
         _ element: (Value) -> Element
     ) -> (Int, UnsafeMutablePointer<Element?>?) {
@@ -55,7 +54,7 @@ package final class MessageBuilder {
     }
 
     /// The count and elements of a repeated field of numbers.
-    package func numbers<Number>(_ values: [Number]) -> (Int, UnsafeMutablePointer<Number>?) {
+    func numbers<Number>(_ values: [Number]) -> (Int, UnsafeMutablePointer<Number>?) {
         let array = allocate(Number.self, count: values.count)
         array.update(from: values, count: values.count)
         return (values.count, array)

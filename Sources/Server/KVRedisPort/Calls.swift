@@ -1,3 +1,4 @@
+internal import KVCluster
 internal import KVRedis
 internal import KVWire
 

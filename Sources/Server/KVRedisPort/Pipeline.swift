@@ -1,5 +1,6 @@
 internal import CKeyValueProto
 internal import CProtobufC
+internal import KVCluster
 internal import KVRedis
 internal import KVWire
 

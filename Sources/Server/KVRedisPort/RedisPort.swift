@@ -1,6 +1,6 @@
+package import KVCluster
 package import KVEventLoop
 package import KVRedis
-package import KVWire
 
 /// What the port needs to know of its node, apart from the answers to requests. Any thread may ask.
 package protocol RedisHost: Sendable {

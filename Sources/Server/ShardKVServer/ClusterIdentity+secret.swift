@@ -1,7 +1,7 @@
+package import KVCluster
 import KVRegistries
 package import KVRegistry
-import KVSecurity
-package import KVSharding
+import KVSharding
 
 extension ClusterIdentity {
     private static let filePrefix = "file:"

@@ -1,5 +1,6 @@
 import CLinux
 import Glibc
+import KVCluster
 import KVCore
 import KVDiskLog
 import KVNode

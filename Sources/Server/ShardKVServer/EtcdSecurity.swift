@@ -1,5 +1,5 @@
 import KVConnections
-package import KVSecurity
+package import KVTLS
 package import NIOCore
 import Synchronization
 

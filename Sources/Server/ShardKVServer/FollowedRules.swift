@@ -1,5 +1,5 @@
+import KVCluster
 import KVCore
-import KVSecurity
 import KVSharding
 
 /// The ACLs from the server's token file, reloaded when the file changes. If it becomes invalid, the last valid rules

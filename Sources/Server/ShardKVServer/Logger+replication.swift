@@ -1,3 +1,4 @@
+import KVCluster
 import KVMembership
 import KVNode
 import KVSharding

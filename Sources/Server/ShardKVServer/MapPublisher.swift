@@ -1,3 +1,4 @@
+import KVCluster
 import KVRegistries
 package import KVRegistry
 package import KVSharding

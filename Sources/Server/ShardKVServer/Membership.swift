@@ -1,3 +1,4 @@
+package import KVCluster
 package import KVRegistries
 package import KVRegistry
 package import KVSharding

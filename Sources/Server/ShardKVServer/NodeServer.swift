@@ -1,11 +1,12 @@
 import Glibc
+package import KVCluster
 import KVCore
 import KVDiskLog
 import KVMembership
 import KVRegistries
 package import KVRegistry
 package import KVNode
-package import KVSharding
+import KVSharding
 package import KVEventLoop
 import KVScripting
 import KVWire

@@ -1,3 +1,4 @@
+package import KVCluster
 import KVEventLoop
 import KVNode
 import KVRedis

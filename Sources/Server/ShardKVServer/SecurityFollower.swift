@@ -1,6 +1,7 @@
+import KVCluster
 import KVCore
 import KVNode
-import KVSecurity
+import KVTLS
 import KVEventLoop
 import KVStatus
 import Logging

@@ -1,8 +1,9 @@
+import KVCluster
 import KVCore
 import KVMembership
 import KVRegistries
 import KVRegistry
-import KVSecurity
+import KVTLS
 import KVNode
 import KVSharding
 import KVEventLoop
@@ -23,13 +24,13 @@ final class ServerEnvironment: NodeEnvironment {
     /// Sends requests to other nodes. Its connections live in the server's event loops.
     let dialer: Dialer
 
-    /// - Parameter options: the credentials with which this server authenticates to the others.
-    /// - Parameter secret: the cluster's secret.
+    /// - Parameter introducer: authenticates this server to the others.
+    /// - Parameter credentials: for TLS between the nodes, or nil.
     init(
         registry: GenerationalRegistry,
         times: ReplicationTimes,
-        options: ConnectionOptions,
-        secret: ClusterSecret,
+        introducer: Introducer,
+        credentials: TLSCredentials?,
         eventLoopGroup: any EventLoopGroup
     ) {
         self.eventLoopGroup = eventLoopGroup
@@ -38,10 +39,11 @@ final class ServerEnvironment: NodeEnvironment {
         // Reconnect after packet loss before the failure detector would suspect the peer.
         dialing.lossMilliseconds = times.silence * 4 / 5
         dialing.silenceMilliseconds = times.isolation
-        dialing.credentials = options.tls?.credentials
-        dialing.mark = "shardkv-" + String(secret.number(for: "hello of nodes", []), radix: 16)
+        dialing.credentials = credentials
+        dialing.mark = "shardkv-" + String(introducer.secret.number(for: "hello of nodes", []), radix: 16)
         dialing.welcome = { node, hello throws(RPCError) in
-            try options.welcome(node, hello).map { ($0.request, $0.fault) }
+            let proof = try introducer.proof(for: node, hello)
+            return (proof.request, { proof.fault(in: $0) })
         }
         dialer = Dialer(options: dialing)
     }

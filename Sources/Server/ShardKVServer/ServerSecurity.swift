@@ -1,4 +1,5 @@
-package import KVSecurity
+package import KVCluster
+package import KVTLS
 import KVEventLoop
 
 /// A server's TLS credentials and ACLs, and the listeners that follow from them.

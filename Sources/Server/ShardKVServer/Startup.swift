@@ -1,3 +1,4 @@
+import KVCluster
 import KVConnections
 import KVDiskLog
 import KVEventLoop
@@ -8,7 +9,7 @@ import KVRedis
 import KVRegistries
 import KVRegistry
 import KVScripting
-import KVSecurity
+import KVTLS
 import KVSharding
 import KVStatus
 import KVStorage
@@ -246,13 +247,11 @@ struct Startup {
     // MARK: Assembling the node
 
     private func makeEnvironment(_ identity: ClusterIdentity) -> ServerEnvironment {
-        var peerOptions = ConnectionOptions(memberOf: identity, node: configuration.node, process: membership.process)
-        peerOptions.tls = peerTLS
-        return ServerEnvironment(
+        ServerEnvironment(
             registry: membership.registry,
             times: ReplicationTimes(),
-            options: peerOptions,
-            secret: ClusterSecret(identity.secret),
+            introducer: Introducer(memberOf: identity, node: configuration.node, process: membership.process),
+            credentials: peerTLS?.credentials,
             eventLoopGroup: MultiThreadedEventLoopGroup.singleton
         )
     }

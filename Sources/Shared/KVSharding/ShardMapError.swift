@@ -22,7 +22,7 @@ package struct ShardMapError: Error, Hashable, CustomStringConvertible {
         self.faults = faults
     }
 
-    init(place: String, message: String) {
+    package init(place: String, message: String) {
         self.init(faults: [ShardMap.Fault(place: place, message: message)])
     }
 

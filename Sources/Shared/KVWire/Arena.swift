@@ -1,31 +1,36 @@
-internal import CProtobufC
+public import CProtobufC
 
 /// A bump allocator for the C structs that protobuf-c unpacks and packs.
 ///
 /// The arena's size is limited, which bounds the memory that hostile input can allocate. An unpack that does not fit
 /// returns nil and sets `isOverflown`.
-struct Arena {
+///
+/// It is inlinable, so that the messages of other modules are packed as fast as those of this one.
+@usableFromInline
+package struct Arena {
     /// The start of the free space in the current block.
-    private var next: UnsafeMutableRawPointer
-    private var end: UnsafeMutableRawPointer
+    @usableFromInline var next: UnsafeMutableRawPointer
+    @usableFromInline var end: UnsafeMutableRawPointer
     /// How many bytes the arena may still take from the heap when the block is full.
-    private var spareBytes: Int
+    @usableFromInline var spareBytes: Int
     /// The newest heap block. The first word of each heap block points to the previous one.
-    private var heapBlock: UnsafeMutableRawPointer?
-    private var heapBlockBytes = 4096
-    private(set) var isOverflown = false
+    @usableFromInline var heapBlock: UnsafeMutableRawPointer?
+    @usableFromInline var heapBlockBytes = 4096
+    @usableFromInline package internal(set) var isOverflown = false
 
-    private static var alignment: Int { 8 }
+    @inlinable static var alignment: Int { 8 }
 
     /// The caller owns `block`, and must call `freeHeapBlocks` afterwards unless `spareBytes` is 0.
-    init(block: UnsafeMutableRawBufferPointer, spareBytes: Int = 0) {
+    @inlinable
+    package init(block: UnsafeMutableRawBufferPointer, spareBytes: Int = 0) {
         next = block.baseAddress!
         end = next + block.count
         self.spareBytes = spareBytes
     }
 
     /// Returns a protobuf-c allocator backed by the arena. It is valid while the arena stays at this address.
-    static func allocator(of arena: UnsafeMutablePointer<Arena>) -> ProtobufCAllocator {
+    @inlinable
+    package static func allocator(of arena: UnsafeMutablePointer<Arena>) -> ProtobufCAllocator {
         ProtobufCAllocator(
             alloc: { $0.unsafelyUnwrapped.assumingMemoryBound(to: Arena.self).pointee.allocate($1) },
             free: { _, _ in },
@@ -36,7 +41,7 @@ struct Arena {
     /// Calls `body` with an allocator whose limit suits a payload of this size. A small message is unpacked on the
     /// stack.
     /// - Parameter extraBytes: the most that it allocates beyond the size of the payload.
-    @inline(__always)
+    @inlinable @inline(__always)
     static func withAllocator<Result>(
         payloadBytes: Int,
         extraBytes: Int,
@@ -54,16 +59,16 @@ struct Arena {
         }
     }
 
-    @inline(__always)
-    private mutating func allocate(_ byteCount: Int) -> UnsafeMutableRawPointer? {
+    @inlinable @inline(__always)
+    mutating func allocate(_ byteCount: Int) -> UnsafeMutableRawPointer? {
         let rounded = (byteCount &+ Self.alignment &- 1) & -Self.alignment
         guard rounded <= end - next || grow(by: rounded) else { return nil }
         defer { next += rounded }
         return next
     }
 
-    @inline(never)
-    private mutating func grow(by byteCount: Int) -> Bool {
+    @usableFromInline @inline(never)
+    mutating func grow(by byteCount: Int) -> Bool {
         let size = max(byteCount, heapBlockBytes)
         guard size <= spareBytes else {
             isOverflown = true
@@ -79,7 +84,8 @@ struct Arena {
         return true
     }
 
-    private mutating func freeHeapBlocks() {
+    @inlinable
+    mutating func freeHeapBlocks() {
         while let block = heapBlock {
             heapBlock = block.load(as: UnsafeMutableRawPointer?.self)
             block.deallocate()
@@ -90,7 +96,7 @@ struct Arena {
 /// Allocation of the strings, lists and nested messages of an outgoing C message.
 extension Arena {
     /// Calls `body` with an unlimited arena whose first block is on the stack.
-    @inline(__always)
+    @inlinable @inline(__always)
     static func withRoomForPacking<Result>(_ body: (inout Arena) -> Result) -> Result {
         withUnsafeTemporaryAllocation(byteCount: 512, alignment: alignment) { block in
             var arena = Arena(block: block, spareBytes: .max)
@@ -99,7 +105,7 @@ extension Arena {
         }
     }
 
-    @inline(__always)
+    @inlinable @inline(__always)
     mutating func store<Value>(_ value: Value) -> UnsafeMutablePointer<Value> {
         let pointer = allocate(Value.self, count: 1)
         pointer.initialize(to: value)
@@ -107,7 +113,7 @@ extension Arena {
     }
 
     /// Copies a string into the arena as a C string. If it contains a NUL, protobuf-c packs only the text before it.
-    mutating func text(_ string: String) -> UnsafeMutablePointer<CChar> {
+    package mutating func text(_ string: String) -> UnsafeMutablePointer<CChar> {
         let count = string.utf8.count + 1
         let copy = allocate(CChar.self, count: count)
         string.withCString { copy.initialize(from: $0, count: count) }
@@ -115,8 +121,8 @@ extension Arena {
     }
 
     /// The elements of a repeated field.
-    @inline(__always)
-    mutating func list<Value, Element>(
+    @inlinable @inline(__always)
+    package mutating func list<Value, Element>(
         _ values: [Value],
         _ element: (Value, inout Arena) -> Element
     ) -> UnsafeMutablePointer<Element> {
@@ -125,8 +131,8 @@ extension Arena {
         return array
     }
 
-    @inline(__always)
-    private mutating func allocate<Value>(_ type: Value.Type, count: Int) -> UnsafeMutablePointer<Value> {
+    @inlinable @inline(__always)
+    mutating func allocate<Value>(_ type: Value.Type, count: Int) -> UnsafeMutablePointer<Value> {
         allocate(count * MemoryLayout<Value>.stride)!.bindMemory(to: type, capacity: count)
     }
 }

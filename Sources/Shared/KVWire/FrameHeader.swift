@@ -7,15 +7,16 @@
 /// `code` is a request's method, or a response's status (low byte) and reason (high byte).
 /// `auxiliary` is a request's timeout in milliseconds (0 = none), or a response's load (low 16 bits) and
 /// retry-after in milliseconds (high 16 bits).
+@usableFromInline
 package struct FrameHeader: Sendable, Hashable {
-    package var payloadLength: UInt32
-    package var type: UInt8
-    package var flags: UInt8
-    package var code: UInt16
-    package var requestID: UInt32
-    package var auxiliary: UInt32
+    @usableFromInline package var payloadLength: UInt32
+    @usableFromInline package var type: UInt8
+    @usableFromInline package var flags: UInt8
+    @usableFromInline package var code: UInt16
+    @usableFromInline package var requestID: UInt32
+    @usableFromInline package var auxiliary: UInt32
 
-    package static let byteCount = 16
+    @inlinable package static var byteCount: Int { 16 }
 
     @inlinable
     package init(
@@ -58,6 +59,7 @@ package struct FrameHeader: Sendable, Hashable {
 }
 
 /// The type of a frame. Receivers skip frames of unknown types.
+@usableFromInline
 package enum FrameType: UInt8, Sendable {
     case hello = 1
     case request = 2
@@ -68,11 +70,12 @@ package enum FrameType: UInt8, Sendable {
 }
 
 /// The bits of `FrameHeader.flags`. Unknown bits are ignored.
+@usableFromInline
 package enum FrameFlags {
     /// On a PING: the frame is the reply to a PING.
-    package static let acknowledgement: UInt8 = 1
+    @inlinable package static var acknowledgement: UInt8 { 1 }
     /// On a REQUEST: the node forwards the request to a replica of its shard, and retries it through a failover.
-    package static let routed: UInt8 = 2
+    @inlinable package static var routed: UInt8 { 2 }
 }
 
 /// The first bytes of a client, before any frame: seven letters and the protocol version.
@@ -81,7 +84,7 @@ package enum Preface {
     package static let bytes: [UInt8] = Array("ShardKV".utf8) + [version]
 
     /// Returns the error message for a client that sent an invalid preface.
-    static func complaint(about arrived: UnsafeRawBufferPointer) -> String {
+    package static func complaint(about arrived: UnsafeRawBufferPointer) -> String {
         guard arrived.count >= bytes.count, arrived.starts(with: bytes.dropLast()) else {
             return "expected the ShardKV preface, version \(version)"
         }

@@ -1,5 +1,7 @@
 /// Splits a byte stream into frames, one at a time.
+@usableFromInline
 package enum FrameParser {
+    @usableFromInline
     package enum Step {
         /// `payload` points into the input.
         case frame(FrameHeader, payload: UnsafeRawBufferPointer)

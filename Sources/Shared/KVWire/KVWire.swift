@@ -2,5 +2,5 @@
 // followed by a protobuf payload. The module does no I/O, so real sockets, fuzzers and the simulation drive the same
 // code.
 //
-// Start with `ServerConnection`, which turns input into batches for a `RequestHandler`. The message types in Generated/
-// come from the files in proto/.
+// Start with `FrameHeader`. The message types in Generated/ come from proto/kv.proto. The server's half of the protocol
+// is in KVCluster.

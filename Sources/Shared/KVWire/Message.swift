@@ -1,7 +1,8 @@
 public import CProtobufC
 package import KVCore
 
-/// A message of kv.proto as a Swift value.
+/// A message of proto/ as a Swift value.
+@usableFromInline
 package protocol Message: Sendable {
     /// The most bytes that `encode` may write.
     var maxEncodedBytes: Int { get }
@@ -22,13 +23,26 @@ package protocol RequestMessage: Message {
     var onBehalfOf: CallerID { get }
 }
 
+/// A request about one particular node. The request names that node, so that a gateway can relay it.
+package protocol RelayedRequest: RequestMessage {
+    mutating func address(to name: String)
+}
+
+/// The first request on a connection, whose answer decides whether the connection may be used.
+package protocol Introduction: Sendable {
+    associatedtype Request: RequestMessage
+    var request: Request { get }
+    /// Validates the response. It returns an error to close the connection, or nil to accept the peer.
+    func fault(in response: Request.Response) -> RPCError?
+}
+
 extension RequestMessage {
     package var onBehalfOf: CallerID { .unrestricted }
     package static var maxDecodingBytes: Int { RequestCost.maxDecodingBytes }
 }
 
 extension Message {
-    package static var maxDecodingBytes: Int { 128 << 20 }
+    @inlinable package static var maxDecodingBytes: Int { 128 << 20 }
 
     package func append(to output: OutputBuffer) {
         let bytes = output.reserve(maxEncodedBytes)
@@ -51,7 +65,8 @@ extension Message {
 }
 
 /// A message type that scripts/lib/generate-swift.py has generated. It converts to and from its protobuf-c struct.
-protocol GeneratedMessage: Message {
+@usableFromInline
+package protocol GeneratedMessage: Message {
     associatedtype CMessage
     static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { get }
     init(_ message: CMessage)
@@ -60,23 +75,28 @@ protocol GeneratedMessage: Message {
 }
 
 extension GeneratedMessage {
+    @inlinable
     package init(decoding bytes: UnsafeRawBufferPointer) throws(RPCError) { self = try Self.unpack(bytes) }
 
+    @inlinable
     static func unpack(_ bytes: UnsafeRawBufferPointer) throws(RPCError) -> Self {
         let message = Arena.withAllocator(payloadBytes: bytes.count, extraBytes: maxDecodingBytes) { allocator in
             protobuf_c_message_unpack(descriptor, allocator, bytes.count, bytes.start).map {
                 Self(UnsafeRawPointer($0).assumingMemoryBound(to: CMessage.self).pointee)
             }
         }
-        guard let message else { throw RPCError(.invalidArgument, "the payload is not a \(Self.self)") }
+        guard let message else { throw malformed }
         return message
     }
 
+    @usableFromInline static var malformed: RPCError { RPCError(.invalidArgument, "the payload is not a \(Self.self)") }
+
+    @inlinable
     package func encode(to bytes: UnsafeMutableRawPointer) -> Int { pack(to: bytes) }
 
     /// Encodes the message with protobuf-c. The C structs of a small message are on the stack, and byte fields are
     /// copied only once, into the output.
-    @inline(__always)
+    @inlinable @inline(__always)
     func pack(to bytes: UnsafeMutableRawPointer) -> Int {
         defer { withExtendedLifetime(self) {} }
         return Arena.withRoomForPacking { arena in
@@ -89,7 +109,8 @@ extension GeneratedMessage {
     }
 
     /// Stores the C struct in the arena, for use as a field of another message.
-    func stored(in arena: inout Arena) -> UnsafeMutablePointer<CMessage> {
+    @inlinable
+    package func stored(in arena: inout Arena) -> UnsafeMutablePointer<CMessage> {
         let message = cMessage(in: &arena)
         return arena.store(message)
     }
@@ -97,8 +118,8 @@ extension GeneratedMessage {
 
 extension [UInt8] {
     /// A bytes field that points into the array. It is valid only while the array is alive and unmodified.
-    @inline(__always)
-    var viewed: ProtobufCBinaryData { withUnsafeBytes { ProtobufCBinaryData(viewing: $0) } }
+    @inlinable @inline(__always)
+    package var viewed: ProtobufCBinaryData { withUnsafeBytes { ProtobufCBinaryData(viewing: $0) } }
 }
 
 extension ProtobufCBinaryData {
@@ -115,5 +136,5 @@ extension ProtobufCBinaryData {
 
 extension UnsafeRawBufferPointer {
     @inlinable @inline(__always)
-    var start: UnsafePointer<UInt8>? { baseAddress?.assumingMemoryBound(to: UInt8.self) }
+    package var start: UnsafePointer<UInt8>? { baseAddress?.assumingMemoryBound(to: UInt8.self) }
 }

@@ -113,3 +113,13 @@ extension CallID {
         return arena.store(message)
     }
 }
+
+extension Kv__WriteResponse {
+    /// Calls `body` with the unpacked response, which is on the stack if it is small.
+    /// - Returns: false if the payload is malformed.
+    package static func withUnpacked(_ payload: UnsafeRawBufferPointer, _ body: (Self) -> Void) -> Bool {
+        Arena.withAllocator(payloadBytes: payload.count, extraBytes: MutationResponse.maxDecodingBytes) { allocator in
+            kv__write_response__unpack(allocator, payload.count, payload.start).map { body($0.pointee) } != nil
+        }
+    }
+}

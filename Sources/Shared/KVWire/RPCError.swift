@@ -1,4 +1,5 @@
 /// The failure of a request, as returned by a server or reported by the connection.
+@usableFromInline
 package struct RPCError: Error, Sendable, Hashable, CustomStringConvertible {
     package var code: StatusCode
     package var reason: Reason
@@ -31,5 +32,5 @@ package struct RPCError: Error, Sendable, Hashable, CustomStringConvertible {
         self.callFloorMilliseconds = callFloorMilliseconds
     }
 
-    package var description: String { "\(code.name): \(message)" }
+    @usableFromInline package var description: String { "\(code.name): \(message)" }
 }

@@ -1,4 +1,5 @@
 import Foundation
+import KVCluster
 import KVWire
 import Synchronization
 import TestCluster

@@ -1,3 +1,4 @@
+internal import CClusterProto
 internal import CKeyValueProto
 internal import CProtobufC
 internal import KVCore

@@ -1,3 +1,4 @@
+import KVCluster
 package import KVWire
 
 /// One direction between two processes.

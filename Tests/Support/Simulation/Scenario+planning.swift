@@ -1,5 +1,6 @@
+package import KVCluster
 internal import KVHistory
-package import KVSharding
+internal import KVSharding
 
 extension Scenario {
     /// A cluster whose planner places the shards.

@@ -1,4 +1,5 @@
 internal import KVClient
+internal import KVCluster
 internal import KVCore
 internal import KVHistory
 internal import KVMembership

@@ -1,3 +1,4 @@
+internal import KVCluster
 package import KVRegistry
 internal import KVNode
 internal import KVSharding

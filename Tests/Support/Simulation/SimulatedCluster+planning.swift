@@ -1,6 +1,7 @@
+package import KVCluster
 internal import KVMembership
 internal import KVRegistry
-package import KVSharding
+internal import KVSharding
 
 /// What an operator sees of a planned cluster, and does to it.
 extension SimulatedCluster {

@@ -1,3 +1,4 @@
+package import KVCluster
 internal import KVNode
 package import KVRegistry
 internal import KVSharding

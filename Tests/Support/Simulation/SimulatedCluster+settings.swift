@@ -1,5 +1,6 @@
+package import KVCluster
 internal import KVRegistry
-package import KVSharding
+internal import KVSharding
 internal import KVWire
 
 /// The cluster's level of durability, which an operator may change while it runs.

@@ -1,11 +1,11 @@
+package import KVCluster
 internal import KVCore
 internal import KVDiskLog
 internal import KVMembership
 internal import KVRegistry
 internal import KVRedis
-internal import KVSecurity
 package import KVNode
-package import KVSharding
+internal import KVSharding
 internal import KVStorage
 package import KVWire
 

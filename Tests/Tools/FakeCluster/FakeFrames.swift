@@ -1,3 +1,4 @@
+import KVCluster
 import KVWire
 
 /// A frame as a node sends it.

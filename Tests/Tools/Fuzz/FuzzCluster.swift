@@ -1,8 +1,8 @@
 internal import Foundation
 internal import Fuzzing
+internal import KVCluster
 internal import KVRegistries
 internal import KVRegistry
-internal import KVSecurity
 internal import KVSharding
 internal import KVWire
 internal import Synchronization

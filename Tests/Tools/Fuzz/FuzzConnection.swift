@@ -1,4 +1,4 @@
-internal import KVSecurity
+internal import KVCluster
 internal import KVSharding
 internal import KVWire
 

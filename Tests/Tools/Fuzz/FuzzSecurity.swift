@@ -1,5 +1,7 @@
 internal import Foundation
-internal import KVSecurity
+internal import KVCluster
+internal import KVTLS
+internal import KVWire
 internal import TestCluster
 
 /// The certificates, tokens, ports and limits of a cluster that is set up for a network.

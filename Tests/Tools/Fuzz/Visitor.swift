@@ -1,6 +1,7 @@
 internal import Foundation
 internal import Fuzzing
-internal import KVSecurity
+internal import KVCluster
+internal import KVTLS
 internal import KVWire
 internal import TestCluster
 

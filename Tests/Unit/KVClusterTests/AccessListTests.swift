@@ -1,4 +1,5 @@
-import KVSecurity
+import KVCluster
+import KVWire
 import Testing
 
 struct AccessListTests {

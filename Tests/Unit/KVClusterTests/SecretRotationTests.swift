@@ -1,4 +1,4 @@
-import KVSecurity
+import KVCluster
 import Testing
 
 @Suite struct SecretRotationTests {

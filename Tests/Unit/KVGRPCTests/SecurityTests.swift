@@ -1,5 +1,5 @@
 import Glibc
-import KVSecurity
+import KVTLS
 import KVWire
 import Synchronization
 import TestCluster

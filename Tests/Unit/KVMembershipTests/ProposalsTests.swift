@@ -1,6 +1,5 @@
 import KVCore
 import KVRegistry
-import KVSharding
 import Testing
 
 @testable import KVMembership

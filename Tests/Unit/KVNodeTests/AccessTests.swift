@@ -1,6 +1,6 @@
+import KVCluster
 import KVCore
 import KVHistory
-import KVSecurity
 import KVSharding
 import KVWire
 import Testing

@@ -1,7 +1,7 @@
+import KVCluster
 import KVCore
 import KVHistory
 import KVMembership
-import KVSecurity
 import KVSharding
 import KVWire
 import Testing

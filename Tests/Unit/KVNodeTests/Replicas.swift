@@ -1,7 +1,7 @@
+import KVCluster
 import KVCore
 import KVDiskLog
 import KVMembership
-import KVSecurity
 import KVSharding
 import KVStorage
 import KVWire

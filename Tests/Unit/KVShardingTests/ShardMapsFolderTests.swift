@@ -1,4 +1,5 @@
 import Foundation
+import KVCluster
 import KVSharding
 import TestCluster
 import Testing

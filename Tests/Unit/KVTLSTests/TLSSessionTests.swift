@@ -2,7 +2,7 @@ import COpenSSL
 import Foundation
 import TestCluster
 import Testing
-@testable import KVSecurity
+@testable import KVTLS
 
 @Suite(.serialized)
 struct TLSSessionTests {

@@ -1,5 +1,6 @@
 import CKeyValueProto
 import Foundation
+import KVCluster
 import KVCore
 import TestCluster
 import Testing

@@ -1,6 +1,7 @@
 import KVCore
 import Testing
 
+@testable import KVCluster
 @testable import KVWire
 
 struct ServerConnectionTests {

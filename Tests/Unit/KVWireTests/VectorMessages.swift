@@ -1,4 +1,5 @@
 import ConformanceVectors
+import KVCluster
 import KVCore
 import KVWire
 

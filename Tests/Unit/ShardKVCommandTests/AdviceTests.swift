@@ -1,7 +1,7 @@
+import KVCluster
 import KVNode
 import KVSharding
 import KVStatus
-import KVWire
 import ShardKVServer
 import Testing
 

@@ -1,4 +1,5 @@
 import Foundation
+import KVCluster
 import KVNode
 import KVStatus
 import KVWire

@@ -1,4 +1,5 @@
 import Dispatch
+import KVCluster
 import KVNode
 import KVStatus
 import KVWire

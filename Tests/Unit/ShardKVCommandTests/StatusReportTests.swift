@@ -1,3 +1,4 @@
+import KVCluster
 import KVNode
 import KVSharding
 import KVWire

@@ -1,3 +1,4 @@
+import KVCluster
 import KVStatus
 import KVCore
 import KVNode

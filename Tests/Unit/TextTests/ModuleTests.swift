@@ -18,4 +18,45 @@ struct ModuleTests {
             #expect(isOnlyComment, "move the code out of \(path)")
         }
     }
+
+    @Test func theClientImportsOnlyWhatIsShared() throws {
+        let modules = try Repository.swiftModules()
+        let forbidden = Self.modules(outside: ["Client", "Shared"], of: modules).union(["CClusterProto"])
+        try #require(forbidden.contains("KVCluster"))
+        for (path, text) in try Self.sources(in: "Sources/Client") + Self.sources(in: "Sources/Shared") {
+            #expect(forbidden.intersection(try Self.imports(of: text)) == [], "\(path)")
+        }
+    }
+
+    /// Counts every line of the modules that `ShardKV` needs, generated ones included.
+    @Test func aUserOfTheClientCompilesAtMost15000Lines() throws {
+        let modules = try Repository.swiftModules()
+        var (pending, seen, lines) = (["ShardKV"], Set<String>(), 0)
+        while let module = pending.popLast() {
+            guard seen.insert(module).inserted, let folder = modules[module] else { continue }
+            for (_, text) in try Self.sources(in: folder) {
+                lines += text.utf8.count { $0 == UInt8(ascii: "\n") }
+                pending += try Self.imports(of: text)
+            }
+        }
+        print("A user of the client compiles \(lines) lines of Swift from this package.")
+        #expect(seen.contains("KVCore"))
+        #expect(lines <= 15_000, "move what only servers and operators use to KVCluster")
+    }
+
+    private static func modules(outside groups: [String], of modules: [String: String]) -> Set<String> {
+        Set(modules.filter { _, folder in !groups.contains { folder.hasPrefix("Sources/\($0)/") } }.keys)
+    }
+
+    /// The Swift files of a folder, generated ones included.
+    private static func sources(in folder: String) throws -> [(path: String, text: String)] {
+        let url = Repository.root.appending(path: folder)
+        return try FileManager.default.subpathsOfDirectory(atPath: url.path).filter { $0.hasSuffix(".swift") }.map {
+            ("\(folder)/\($0)", try String(contentsOf: url.appending(path: $0), encoding: .utf8))
+        }
+    }
+
+    private static func imports(of text: String) throws -> [String] {
+        try Repository.matches(of: #"^ *(?:@?\w+ )*import (\w+)$"#, in: text)
+    }
 }

@@ -4,17 +4,9 @@
 // First, so that protobuf-c's types belong to its module alone. Otherwise Swift sees each of them twice.
 #include "../../CProtobufC/shim.h"
 
-#include "admin.pb-c.h"
 #include "kv.pb-c.h"
-#include "peer.pb-c.h"
 
 // Swift copies an imported global, and a descriptor is known by its address: so it is asked for by a call.
 static inline const ProtobufCServiceDescriptor *kv_service_descriptor(void) { return &kv__kv__descriptor; }
-static inline const ProtobufCServiceDescriptor *kv_admin_service_descriptor(void) {
-    return &kv__admin_service__descriptor;
-}
-static inline const ProtobufCServiceDescriptor *kv_peer_service_descriptor(void) {
-    return &kv__peer_service__descriptor;
-}
 
 #endif

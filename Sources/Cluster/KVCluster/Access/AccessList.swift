@@ -1,3 +1,5 @@
+import KVWire
+
 /// A server's access control list (ACL), parsed from its token file.
 ///
 /// ```

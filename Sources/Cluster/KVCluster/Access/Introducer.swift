@@ -1,46 +1,38 @@
-import KVSecurity
-import KVNode
-package import KVSharding
-package import KVConnections
-import KVWire
+package import KVWire
 
-/// Connections on which both sides prove that they know the cluster's secret.
-extension ConnectionOptions {
+/// Opens connections on which both sides prove that they know the cluster's secret.
+package struct Introducer: Sendable {
+    /// This side's proof for one connection, and the check of the other side's.
+    package struct Proof: Introduction {
+        package let request: IntroduceRequest
+        fileprivate let server: String
+        fileprivate let claim: ClusterSecret.Claim
+        fileprivate let secret: ClusterSecret
+
+        package func fault(in response: IntroduceResponse) -> RPCError? {
+            secret.accepts(response.proof, of: claim, by: .server)
+                ? nil
+                : RPCError(.unavailable, "\(server) does not know the cluster's secret", reason: .wrongPeer)
+        }
+    }
+
+    package let secret: ClusterSecret
+    private let cluster: String
+    private let node: String
+    private let process: UInt64
+
     /// - Parameter node: the name that the other side sees.
     package init(memberOf cluster: ClusterIdentity, node: String, process: UInt64) {
-        self.init()
-        let secret = ClusterSecret(cluster.secret)
-        welcome = { name, hello throws(RPCError) in
-            try Self.check(hello, of: name, cluster: cluster.name)
-            return Self.introduction(to: hello, from: node, process: process, cluster: cluster.name, secret)
-        }
+        secret = ClusterSecret(cluster.secret)
+        self.cluster = cluster.name
+        self.node = node
+        self.process = process
     }
 
-    /// Checks that the address led to the intended node of this cluster (R1 in docs/replication.md).
-    private static func check(_ hello: Hello, of name: String, cluster: String) throws(RPCError) {
-        if hello.cluster != cluster {
-            throw RPCError(
-                .unavailable,
-                "the address of \(name) leads to \(hello.node) of another cluster: correct the shard map",
-                reason: .wrongPeer
-            )
-        }
-        if hello.node != name {
-            throw RPCError(
-                .unavailable,
-                "the address of \(name) leads to \(hello.node): correct the shard map",
-                reason: .wrongPeer
-            )
-        }
-    }
-
-    private static func introduction(
-        to hello: Hello,
-        from node: String,
-        process: UInt64,
-        cluster: String,
-        _ secret: ClusterSecret
-    ) -> Introduction {
+    /// Answers the HELLO that came from the address of the node `name`.
+    /// - Throws: UNAVAILABLE if it is from another node or cluster.
+    package func proof(for name: String, _ hello: Hello) throws(RPCError) -> Proof {
+        try check(hello, of: name)
         let claim = ClusterSecret.Claim(
             cluster: cluster,
             node: node,
@@ -55,10 +47,24 @@ extension ConnectionOptions {
             challenge: claim.clientChallenge,
             proof: secret.proof(of: claim, by: .client)
         )
-        return Introduction(request: request) { response in
-            secret.accepts(response.proof, of: claim, by: .server)
-                ? nil
-                : RPCError(.unavailable, "\(hello.node) does not know the cluster's secret", reason: .wrongPeer)
+        return Proof(request: request, server: hello.node, claim: claim, secret: secret)
+    }
+
+    /// Checks that the address led to the intended node of this cluster (R1 in docs/replication.md).
+    private func check(_ hello: Hello, of name: String) throws(RPCError) {
+        if hello.cluster != cluster {
+            throw RPCError(
+                .unavailable,
+                "the address of \(name) leads to \(hello.node) of another cluster: correct the shard map",
+                reason: .wrongPeer
+            )
+        }
+        if hello.node != name {
+            throw RPCError(
+                .unavailable,
+                "the address of \(name) leads to \(hello.node): correct the shard map",
+                reason: .wrongPeer
+            )
         }
     }
 }

@@ -1,3 +1,5 @@
+package import KVSharding
+
 /// The fixed properties of a cluster. Its first node writes them once, under the registry key `cluster`.
 package struct ClusterIdentity: Sendable, Hashable {
     /// A random identifier of the cluster.

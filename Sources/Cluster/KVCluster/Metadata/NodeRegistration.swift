@@ -1,3 +1,5 @@
+package import KVSharding
+
 /// The record that a node writes under the registry key `node/NAME` at each start. The entry's revision serves as the
 /// node's incarnation, a number that grows with each restart.
 package struct NodeRegistration: Sendable, Hashable {

@@ -1,3 +1,5 @@
+package import KVSharding
+
 /// The goals for a cluster whose shards the planner places. They are stored under the registry key `policy`.
 package struct ClusterPolicy: Sendable, Hashable {
     package static let key = "policy"

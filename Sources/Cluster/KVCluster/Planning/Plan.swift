@@ -1,3 +1,6 @@
+package import KVSharding
+import KVWire
+
 /// The planner's result: the next shard map, its replica moves, and the reasons that prevent further moves.
 package struct Plan: Sendable, Equatable {
     /// A change to one replica. `from` is nil if the replica is added, and `to` is nil if it is removed.

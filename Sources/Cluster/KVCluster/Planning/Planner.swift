@@ -1,3 +1,5 @@
+package import KVSharding
+
 /// Computes the next shard map, which assigns shards to nodes, as a pure function of one observer's knowledge.
 ///
 /// The map is only a goal; each shard's view lists its actual replicas. A member (an in-sync replica) leaves only when

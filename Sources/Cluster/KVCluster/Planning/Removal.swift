@@ -1,3 +1,5 @@
+package import KVSharding
+
 /// The planner's progress in moving all shards off some removed nodes, and the obstacles to finishing.
 package struct Removal: Sendable {
     /// The number of replicas that the removed nodes still hold, or that the shard map still assigns to them.

@@ -1,3 +1,5 @@
+package import KVSharding
+
 extension ShardMap {
     /// Replicated shards that would lose all their replicas if one host or zone failed.
     package struct Exposure: Sendable, Hashable {

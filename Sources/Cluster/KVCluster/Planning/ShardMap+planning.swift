@@ -1,3 +1,5 @@
+package import KVSharding
+
 /// Operations that derive the next map when nodes come and go. They increment the epoch (the map's version number), if
 /// there is one, and spread the replicas over zones and hosts, and the primaries over the nodes.
 ///

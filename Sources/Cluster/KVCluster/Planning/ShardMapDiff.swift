@@ -1,3 +1,5 @@
+package import KVSharding
+
 /// What changes from one map to the next. The order of a shard's members does not count.
 package struct ShardMapDiff: Sendable, Equatable {
     /// The shards that one node gains, loses and keeps, each in ascending order.

@@ -1,3 +1,5 @@
+package import KVSharding
+
 /// Generates a shard map with nodes n1, n2, …, assigned to hosts round-robin. Nodes on one host get consecutive ports.
 package struct ShardMapGenerator: Sendable {
     package var nodes: Int

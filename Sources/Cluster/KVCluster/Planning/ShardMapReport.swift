@@ -1,3 +1,5 @@
+package import KVSharding
+
 /// A human-readable description of a shard map.
 package struct ShardMapReport: Sendable {
     private let map: ShardMap

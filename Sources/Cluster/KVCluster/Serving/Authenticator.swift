@@ -1,3 +1,5 @@
+package import KVWire
+
 /// Lets a port, such as the gRPC port, identify its caller without an Authenticate request. The handler still checks
 /// the permissions of every request, so a port that never presents a token cannot bypass them. Only one thread may use
 /// it.

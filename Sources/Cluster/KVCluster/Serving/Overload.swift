@@ -1,3 +1,4 @@
+package import KVWire
 package import Synchronization
 
 /// Rejects requests during load shedding. The error is encoded only once, and the request is never decoded.

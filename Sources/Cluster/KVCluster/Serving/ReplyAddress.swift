@@ -1,4 +1,5 @@
 package import KVCore
+package import KVWire
 
 /// Observes the status of each deferred response, for metrics.
 package protocol ReplyObserver: Sendable {

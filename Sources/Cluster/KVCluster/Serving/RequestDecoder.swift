@@ -1,5 +1,7 @@
+package import CClusterProto
 package import CKeyValueProto
 internal import CProtobufC
+internal import KVWire
 
 /// Unpacks the requests of one batch at a time into an arena. They stay valid until the next `reset`. Owned by one
 /// thread.
@@ -87,15 +89,5 @@ package final class RequestDecoder {
     private func resize(to byteCount: Int) {
         block.pointee.deallocate()
         block.pointee = .allocate(byteCount: byteCount, alignment: 16)
-    }
-}
-
-extension Kv__WriteResponse {
-    /// Calls `body` with the unpacked response, which is on the stack if it is small.
-    /// - Returns: false if the payload is malformed.
-    package static func withUnpacked(_ payload: UnsafeRawBufferPointer, _ body: (Self) -> Void) -> Bool {
-        Arena.withAllocator(payloadBytes: payload.count, extraBytes: MutationResponse.maxDecodingBytes) { allocator in
-            kv__write_response__unpack(allocator, payload.count, payload.start).map { body($0.pointee) } != nil
-        }
     }
 }

@@ -1,11 +1,14 @@
 internal import CKeyValueProto
 internal import CProtobufC
 package import KVCore
+package import KVWire
 
 /// Writes RESPONSE frames, each a header and a protobuf payload, into a connection's output. Owned by one thread.
 package final class ResponseFrames {
     /// The load for the next response's header: the number of responses so far in this pass of the event loop.
     @exclusivity(unchecked) package var load: UInt16 = 0
+    /// The most bytes that the other fields of a response to a Get take.
+    private let bytesBesideValue = GetResponse().maxEncodedBytes
 
     package init() {}
 
@@ -31,7 +34,7 @@ package final class ResponseFrames {
         message.was_found = wasFound ? 1 : 0
         message.ttl_ms_remaining = ttlMillisecondsRemaining
         message.version = version.rawValue
-        let frame = output.reserve(FrameHeader.byteCount + GetResponse().maxEncodedBytes + value.count)
+        let frame = output.reserve(FrameHeader.byteCount + bytesBesideValue + value.count)
         let packed = kv__get_response__pack(
             &message,
             (frame + FrameHeader.byteCount).assumingMemoryBound(to: UInt8.self)

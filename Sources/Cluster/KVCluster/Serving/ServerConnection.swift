@@ -1,4 +1,5 @@
 package import KVCore
+package import KVWire
 
 /// The server's side of one connection. It parses received bytes into batches of requests for a handler, and does no
 /// I/O.

@@ -1,3 +1,4 @@
+import KVCluster
 import KVRegistries
 import KVRegistry
 import KVSharding

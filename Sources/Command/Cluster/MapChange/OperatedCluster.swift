@@ -1,4 +1,5 @@
 import Glibc
+import KVCluster
 import KVRegistries
 import KVRegistry
 import KVSharding

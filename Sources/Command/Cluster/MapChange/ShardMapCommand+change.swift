@@ -1,6 +1,6 @@
 import ArgumentParser
+import KVCluster
 import KVSharding
-import ShardKVServer
 
 extension ShardMapCommand {
     struct Get: AsyncParsableCommand {

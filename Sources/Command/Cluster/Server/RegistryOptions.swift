@@ -1,7 +1,7 @@
 import ArgumentParser
 import KVRegistries
 import KVRegistry
-import KVSecurity
+import KVTLS
 import NIOCore
 import ShardKVServer
 

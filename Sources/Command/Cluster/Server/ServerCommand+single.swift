@@ -1,3 +1,4 @@
+import KVCluster
 import KVDiskLog
 import KVRegistries
 import KVRegistry

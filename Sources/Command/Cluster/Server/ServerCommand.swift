@@ -1,5 +1,6 @@
 public import ArgumentParser
 import Glibc
+import KVCluster
 import KVCore
 import KVRegistry
 import KVEventLoop

@@ -1,6 +1,7 @@
 import ArgumentParser
-import KVSecurity
-import ShardKVServer
+import KVCluster
+import KVTLS
+package import ShardKVServer
 
 /// A server's options for listening addresses, TLS and authentication.
 struct ServerSecurityOptions: ParsableArguments {
@@ -94,3 +95,17 @@ struct ServerSecurityOptions: ParsableArguments {
         }
     }
 }
+
+extension ServerSecurity.PlainListener: ExpressibleByArgument {
+    package init?(argument: String) {
+        if argument == "none" {
+            self = .none
+        } else if let address = ListenAddress(argument: argument) {
+            self = .at(address)
+        } else {
+            return nil
+        }
+    }
+}
+
+extension ServerSecurity.TLSMode: ExpressibleByArgument {}

@@ -1,5 +1,6 @@
 import Glibc
-import KVSecurity
+import KVCluster
+import KVTLS
 import KVSharding
 
 /// Edits the servers' tokens file (their ACL), and preserves the lines that it does not change.

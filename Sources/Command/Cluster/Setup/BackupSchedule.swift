@@ -1,6 +1,7 @@
 import ArgumentParser
 import Glibc
-import KVSecurity
+import KVCluster
+import KVWire
 
 /// The backups that one host of an installed cluster takes, by the units `shardkv-backup.timer` and `.service`.
 struct BackupSchedule: Codable, Equatable {

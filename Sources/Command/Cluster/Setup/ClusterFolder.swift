@@ -1,7 +1,8 @@
 import ArgumentParser
 import CLinux
 import Glibc
-import KVSecurity
+import KVCluster
+import KVWire
 
 #if canImport(FoundationEssentials)
     import FoundationEssentials

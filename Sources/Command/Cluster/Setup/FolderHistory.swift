@@ -1,6 +1,5 @@
-import KVSecurity
+import KVCluster
 import KVStatus
-import ShardKVServer
 
 #if canImport(FoundationEssentials)
     import FoundationEssentials
@@ -26,7 +25,7 @@ enum FolderHistory {
         let ids = lines.map { String($0.prefix { !$0.isWhitespace }) }
         func id(after previous: String?) -> String { hash("\(previous ?? "")\n\(content)") }
         if ids.last == id(after: ids.dropLast().last) { return }
-        let author = "\(ProcessInfo.processInfo.environment["USER"] ?? "")@\(NodeServer.Configuration.hostName)"
+        let author = "\(ProcessInfo.processInfo.environment["USER"] ?? "")@\(ProcessInfo.processInfo.hostName)"
         // The hosts' tokens file is a link. Its hash lets a host notice an edit that no revision has recorded.
         let tokens = hash(try own.read("tokens"))
         let line = "\(id(after: ids.last)) \(Date().ISO8601Format()) \(author.onOneLine) tokens=\(tokens)"

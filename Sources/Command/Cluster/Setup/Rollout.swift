@@ -1,4 +1,5 @@
 import ArgumentParser
+import KVCluster
 import KVRegistries
 import KVRegistry
 import KVSharding

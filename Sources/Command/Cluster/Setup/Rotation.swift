@@ -1,4 +1,4 @@
-import KVSecurity
+import KVCluster
 import KVSharding
 
 /// The replacement of both CAs and of the cluster's secret, in stages that are installed one after the other. Hosts in

@@ -1,5 +1,5 @@
 import ArgumentParser
-import KVSecurity
+import KVCluster
 import KVSharding
 
 struct SetupCommand: ParsableCommand {

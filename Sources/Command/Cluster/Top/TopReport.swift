@@ -1,3 +1,4 @@
+import KVCluster
 import KVWire
 import ShardKV
 

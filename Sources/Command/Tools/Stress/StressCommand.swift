@@ -1,10 +1,10 @@
 public import ArgumentParser
 import Glibc
+import KVCluster
 import KVSharding
 import KVStatus
 import KVWire
 public import ShardKV
-import ShardKVServer
 
 extension ShardKVClient.Balancing: ExpressibleByArgument {}
 

@@ -1,7 +1,6 @@
 import Histogram
 import KVSharding
 import KVStatus
-import ShardKVServer
 
 /// The latencies and successes of one kind of request.
 struct OperationResult {

@@ -1,6 +1,6 @@
+import KVCluster
 import KVCore
 import KVRedis
-import KVSecurity
 import KVWire
 import Synchronization
 

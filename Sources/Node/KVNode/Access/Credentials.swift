@@ -1,5 +1,5 @@
+import KVCluster
 import KVCore
-import KVSecurity
 import KVWire
 
 /// The credentials that the client of a connection has presented, and the permissions that the ACL gives it.

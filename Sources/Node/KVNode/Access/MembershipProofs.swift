@@ -1,4 +1,4 @@
-import KVSecurity
+import KVCluster
 
 /// The secret and the nonce with which a node verifies that a connection comes from another server of its cluster.
 struct MembershipProofs: Sendable {

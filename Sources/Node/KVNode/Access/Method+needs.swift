@@ -1,4 +1,4 @@
-import KVSecurity
+import KVCluster
 import KVWire
 
 extension Method {

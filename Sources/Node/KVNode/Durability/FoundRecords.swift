@@ -1,3 +1,4 @@
+package import KVCluster
 import KVCore
 package import KVDiskLog
 package import KVSharding

@@ -1,8 +1,9 @@
+package import KVCluster
 import KVMembership
 import KVRegistry
-package import KVSharding
+import KVSharding
 import KVStatus
-package import KVWire
+import KVWire
 import Synchronization
 
 /// Runs the rounds of the shard planner. A round computes a plan, measures the nodes' memory if the plan copies

@@ -1,6 +1,6 @@
 import CKeyValueProto
+import KVCluster
 import KVCore
-import KVSecurity
 import KVWire
 
 /// Answers Run, a batch of Redis commands. A Run is executed like any other write, unless it only reads (rule S6 of

@@ -1,3 +1,4 @@
+import KVCluster
 package import KVRegistry
 import KVWire
 

@@ -1,6 +1,7 @@
+import CClusterProto
 import CKeyValueProto
+import KVCluster
 import KVCore
-import KVSecurity
 import KVSharding
 import KVStorage
 import KVWire

@@ -1,6 +1,6 @@
+import KVCluster
 import KVCore
 import KVMembership
-import KVSecurity
 import KVSharding
 import KVWire
 

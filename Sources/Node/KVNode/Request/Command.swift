@@ -1,3 +1,4 @@
+import CClusterProto
 import CKeyValueProto
 import KVStorage
 import KVWire

@@ -1,8 +1,8 @@
 import CKeyValueProto
+package import KVCluster
 package import KVCore
 import KVDiskLog
 import KVMembership
-import KVSecurity
 import KVSharding
 package import KVWire
 

@@ -1,8 +1,9 @@
+package import KVCluster
 import KVCore
 import KVRegistry
-package import KVSharding
+import KVSharding
 import KVStatus
-package import KVWire
+import KVWire
 import Synchronization
 
 /// The cluster's settings as this node last read them from the registry. Any thread reads a setting without a lock.

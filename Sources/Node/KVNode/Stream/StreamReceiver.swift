@@ -1,4 +1,5 @@
-import CKeyValueProto
+import CClusterProto
+import KVCluster
 import KVCore
 import KVMembership
 import KVStorage

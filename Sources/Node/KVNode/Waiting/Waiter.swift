@@ -1,5 +1,4 @@
 import KVCore
-import KVWire
 
 /// The base class for a waiting Watch or Lock request, and for a watch's state between requests. One event loop owns
 /// it.

@@ -1,4 +1,5 @@
 import CKeyValueProto
+import KVCluster
 import KVCore
 import KVDiskLog
 import KVMembership

@@ -1,7 +1,8 @@
 internal import CLinux
 internal import Glibc
+internal import KVCluster
 internal import KVCore
-internal import KVSecurity
+internal import KVTLS
 internal import KVWire
 
 /// Reads the socket, and handles the frames.

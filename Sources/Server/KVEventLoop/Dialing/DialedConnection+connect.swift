@@ -1,6 +1,7 @@
 internal import CLinux
 internal import Glibc
-internal import KVSecurity
+internal import KVCluster
+internal import KVTLS
 internal import KVWire
 
 /// Resolves the host, connects, and performs the handshake with the node.

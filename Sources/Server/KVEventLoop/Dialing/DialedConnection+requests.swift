@@ -1,7 +1,6 @@
 internal import CLinux
 internal import Glibc
 internal import KVCore
-internal import KVSecurity
 internal import KVWire
 
 /// Encodes requests, and writes them to the socket.

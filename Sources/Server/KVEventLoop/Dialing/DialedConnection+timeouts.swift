@@ -1,4 +1,5 @@
 internal import CLinux
+internal import KVCluster
 internal import KVCore
 internal import KVWire
 

@@ -1,7 +1,7 @@
 internal import CLinux
 internal import Glibc
+internal import KVCluster
 internal import KVCore
-internal import KVSecurity
 internal import KVWire
 
 /// An outgoing connection from one event loop to another node. Reading is never paused. No request is sent before the

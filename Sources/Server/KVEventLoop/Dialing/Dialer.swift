@@ -1,6 +1,7 @@
 internal import Glibc
+package import KVCluster
 internal import KVCore
-package import KVSecurity
+package import KVTLS
 package import KVWire
 internal import Synchronization
 

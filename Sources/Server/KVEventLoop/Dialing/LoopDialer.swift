@@ -1,6 +1,6 @@
 internal import Glibc
+internal import KVCluster
 internal import KVCore
-internal import KVSecurity
 internal import KVWire
 internal import Synchronization
 

@@ -1,5 +1,6 @@
 import Dispatch
 import Glibc
+package import KVCluster
 import KVNode
 import KVStatus
 import KVWire

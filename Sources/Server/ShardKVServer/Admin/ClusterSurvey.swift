@@ -1,5 +1,6 @@
 import Dispatch
 import Glibc
+import KVCluster
 import KVCore
 import KVNode
 import KVSharding

@@ -1,9 +1,10 @@
+import KVCluster
 import KVDiskLog
 import KVNode
 import KVScripting
-import KVSecurity
 import KVSharding
 import KVStatus
+import KVTLS
 import KVWire
 
 extension NodeReading {

@@ -1,7 +1,8 @@
+import KVCluster
 import KVDiskLog
 import KVNode
 import KVScripting
-import KVSecurity
+import KVTLS
 import KVSharding
 import KVStatus
 import KVWire

@@ -1,5 +1,5 @@
+import KVCluster
 import KVNode
-import KVSharding
 
 /// The server has shut down, but some of its records were neither written to disk nor handed over.
 package enum ShutdownFailure: Error, CustomStringConvertible {

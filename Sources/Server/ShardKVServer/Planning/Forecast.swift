@@ -1,7 +1,7 @@
+package import KVCluster
 import KVCore
-import KVEventLoop
 import KVNode
-package import KVSharding
+import KVSharding
 import KVStatus
 package import KVWire
 

@@ -1,7 +1,7 @@
+package import KVCluster
 import KVCore
-import KVEventLoop
 package import KVRegistry
-package import KVSharding
+import KVSharding
 package import KVWire
 
 /// Reads and writes the cluster's policy in the registry, for a server or for a command with `--registry`.

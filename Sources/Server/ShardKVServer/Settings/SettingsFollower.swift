@@ -1,3 +1,4 @@
+import KVCluster
 import KVCore
 import KVDiskLog
 import KVNode

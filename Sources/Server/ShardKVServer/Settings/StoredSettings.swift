@@ -1,6 +1,7 @@
+package import KVCluster
 import KVNode
 package import KVRegistry
-package import KVSharding
+import KVSharding
 import KVStatus
 package import KVWire
 

@@ -1,3 +1,4 @@
+internal import KVCluster
 internal import KVHistory
 internal import KVMembership
 internal import KVSharding

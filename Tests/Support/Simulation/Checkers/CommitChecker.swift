@@ -1,3 +1,4 @@
+internal import KVCluster
 internal import KVCore
 internal import KVNode
 internal import KVSharding

@@ -1,3 +1,4 @@
+internal import KVCluster
 internal import KVSharding
 
 /// What a view says of the writes that a recovery may have lost, from the least to the most.

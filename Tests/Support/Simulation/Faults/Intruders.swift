@@ -1,3 +1,4 @@
+internal import KVCluster
 internal import KVCore
 internal import KVHistory
 internal import KVRegistry

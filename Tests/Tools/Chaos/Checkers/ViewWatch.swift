@@ -1,3 +1,4 @@
+internal import KVCluster
 internal import KVHistory
 internal import KVRegistry
 internal import KVSharding

@@ -1,6 +1,6 @@
 internal import Foundation
 internal import KVRedis
-internal import KVSecurity
+internal import KVTLS
 internal import KVWire
 internal import TestCluster
 

@@ -1,6 +1,7 @@
 import Glibc
+import KVCluster
 import KVCore
-import KVSecurity
+import KVTLS
 import KVWire
 import Logging
 import Synchronization

@@ -1,4 +1,5 @@
 import Glibc
+import KVCluster
 import KVCore
 import KVWire
 import Synchronization

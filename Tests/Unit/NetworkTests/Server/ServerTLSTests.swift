@@ -1,5 +1,5 @@
 import KVCore
-import KVSecurity
+import KVTLS
 import KVWire
 import Logging
 import NIOPosix

@@ -1,5 +1,5 @@
 import Glibc
-import KVSecurity
+import KVTLS
 import TestCluster
 import Testing
 

@@ -1,3 +1,4 @@
+import KVCluster
 package import KVCore
 import KVMembership
 package import KVWire

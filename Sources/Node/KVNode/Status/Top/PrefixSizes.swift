@@ -1,3 +1,4 @@
+import KVCluster
 import KVWire
 
 /// Estimates memory use by key prefix, from a sample of the records. Shards are sampled one at a time.

@@ -1,5 +1,5 @@
+import KVCluster
 import KVCore
-import KVSecurity
 
 /// Converts between the time at which a caller first asked for a lock, in microseconds, and the ticket that proves it.
 ///
