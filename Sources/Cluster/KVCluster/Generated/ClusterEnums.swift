@@ -1,4 +1,4 @@
-// Generated from proto/ by scripts/generate-proto.sh. Do not edit.
+// Generated from proto/ by scripts/generate.sh. Do not edit.
 // swift-format-ignore-file
 
 public import CClusterProto

@@ -1,4 +1,4 @@
-// Generated from proto/ by scripts/generate-proto.sh. Do not edit.
+// Generated from proto/ by scripts/generate.sh. Do not edit.
 // swift-format-ignore-file
 
 package import CClusterProto
@@ -293,7 +293,7 @@ package struct EtcdMember: GeneratedMessage, Hashable {
     }
 }
 
-/// Something that an operator should know of. docs/operations.md lists the kinds.
+/// Something that an operator should know of. docs/monitor.md lists the kinds.
 package struct ProblemReport: GeneratedMessage, Hashable {
     package var kind: String
     /// "critical", "warning" or "notice".

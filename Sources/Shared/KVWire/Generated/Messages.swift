@@ -2,7 +2,7 @@
 // swift-format-ignore-file
 
 package import CKeyValueProto
-internal import CProtobufC
+package import CProtobufC
 package import KVCore
 
 /// Reads a key from any replica of its shard. The result is the newest value that was acknowledged before the request
@@ -54,10 +54,10 @@ package struct GetRequest: GeneratedMessage, Hashable {
         return message
     }
 
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+    package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__GetRequest {
+    package func cMessage(in arena: inout Arena) -> Kv__GetRequest {
         var message = Self.blank
         message.key = self.key.viewed
         message.with_metadata = self.withMetadata ? 1 : 0
@@ -109,10 +109,10 @@ package struct GetResponse: GeneratedMessage, Hashable {
         return message
     }
 
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+    package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__GetResponse {
+    package func cMessage(in arena: inout Arena) -> Kv__GetResponse {
         var message = Self.blank
         message.value = self.value.viewed
         message.was_found = self.wasFound ? 1 : 0
@@ -166,10 +166,10 @@ package struct WriteCondition: GeneratedMessage, Hashable {
         return message
     }
 
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+    package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__Condition {
+    package func cMessage(in arena: inout Arena) -> Kv__Condition {
         var message = Self.blank
         if case .absent(let value) = self.test {
             message.test_case = .init(1)
@@ -272,10 +272,10 @@ package struct SetRequest: GeneratedMessage, Hashable {
         return message
     }
 
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+    package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__SetRequest {
+    package func cMessage(in arena: inout Arena) -> Kv__SetRequest {
         var message = Self.blank
         message.key = self.key.viewed
         message.value = self.value.viewed
@@ -360,10 +360,10 @@ package struct MutationResponse: GeneratedMessage, Hashable {
         return message
     }
 
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+    package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__WriteResponse {
+    package func cMessage(in arena: inout Arena) -> Kv__WriteResponse {
         var message = Self.blank
         message.condition_failed = self.isConditionFailed ? 1 : 0
         message.version = self.version.rawValue
@@ -417,10 +417,10 @@ package struct ReplicateRequest: GeneratedMessage, Hashable {
         return message
     }
 
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+    package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__ReplicateRequest {
+    package func cMessage(in arena: inout Arena) -> Kv__ReplicateRequest {
         var message = Self.blank
         message.shard = Int32(clamping: self.shard)
         message.write_method = UInt32(clamping: self.writeMethod)
@@ -467,10 +467,10 @@ package struct Receipt: GeneratedMessage, Hashable {
         return message
     }
 
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+    package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__Receipt {
+    package func cMessage(in arena: inout Arena) -> Kv__Receipt {
         var message = Self.blank
         message.view = self.view
         message.version = self.version.rawValue
@@ -529,10 +529,10 @@ package struct DeleteRequest: GeneratedMessage, Hashable {
         return message
     }
 
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+    package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__DeleteRequest {
+    package func cMessage(in arena: inout Arena) -> Kv__DeleteRequest {
         var message = Self.blank
         message.key = self.key.viewed
         message.view = self.view
@@ -611,10 +611,10 @@ package struct IncrementRequest: GeneratedMessage, Hashable {
         return message
     }
 
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+    package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__IncrementRequest {
+    package func cMessage(in arena: inout Arena) -> Kv__IncrementRequest {
         var message = Self.blank
         message.key = self.key.viewed
         message.amount = self.amount
@@ -702,10 +702,10 @@ package struct TouchRequest: GeneratedMessage, Hashable {
         return message
     }
 
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+    package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__TouchRequest {
+    package func cMessage(in arena: inout Arena) -> Kv__TouchRequest {
         var message = Self.blank
         message.key = self.key.viewed
         message.with_value = self.withValue ? 1 : 0
@@ -778,10 +778,10 @@ package struct TransactRequest: GeneratedMessage, Hashable {
         return message
     }
 
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+    package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__TransactRequest {
+    package func cMessage(in arena: inout Arena) -> Kv__TransactRequest {
         var message = Self.blank
         message.n_checks = self.checks.count
         message.checks = arena.list(self.checks) { element, arena in element.stored(in: &arena) }
@@ -828,10 +828,10 @@ extension TransactRequest {
             return message
         }
 
-        static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+        package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
         @inline(__always)
-        func cMessage(in arena: inout Arena) -> Kv__TransactRequest__Check {
+        package func cMessage(in arena: inout Arena) -> Kv__TransactRequest__Check {
             var message = Self.blank
             message.key = self.key.viewed
             message.condition = self.condition?.stored(in: &arena)
@@ -888,10 +888,10 @@ extension TransactRequest {
             return message
         }
 
-        static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+        package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
         @inline(__always)
-        func cMessage(in arena: inout Arena) -> Kv__TransactRequest__Operation {
+        package func cMessage(in arena: inout Arena) -> Kv__TransactRequest__Operation {
             var message = Self.blank
             if case .get(let value) = self.request {
                 message.request_case = .init(1)
@@ -986,10 +986,10 @@ package struct LockRequest: GeneratedMessage, Hashable {
         return message
     }
 
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+    package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__LockRequest {
+    package func cMessage(in arena: inout Arena) -> Kv__LockRequest {
         var message = Self.blank
         message.key = self.key.viewed
         message.owner = self.owner.viewed
@@ -1087,10 +1087,10 @@ package struct RunRequest: GeneratedMessage, Hashable {
         return message
     }
 
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+    package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__RunRequest {
+    package func cMessage(in arena: inout Arena) -> Kv__RunRequest {
         var message = Self.blank
         message.database = UInt32(clamping: self.database)
         message.commands = self.commands.viewed
@@ -1140,10 +1140,10 @@ extension RunRequest {
             return message
         }
 
-        static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+        package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
         @inline(__always)
-        func cMessage(in arena: inout Arena) -> Kv__RunRequest__WatchedKey {
+        package func cMessage(in arena: inout Arena) -> Kv__RunRequest__WatchedKey {
             var message = Self.blank
             message.key = self.key.viewed
             message.version = self.version.rawValue
@@ -1198,10 +1198,10 @@ package struct ScanRequest: GeneratedMessage, Hashable {
         return message
     }
 
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+    package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__ScanRequest {
+    package func cMessage(in arena: inout Arena) -> Kv__ScanRequest {
         var message = Self.blank
         message.prefix = self.prefix.viewed
         message.page_token = self.pageToken.viewed
@@ -1249,10 +1249,10 @@ package struct ScanResponse: GeneratedMessage, Hashable {
         return message
     }
 
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+    package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__ScanResponse {
+    package func cMessage(in arena: inout Arena) -> Kv__ScanResponse {
         var message = Self.blank
         message.n_items = self.items.count
         message.items = arena.list(self.items) { element, arena in element.stored(in: &arena) }
@@ -1307,10 +1307,10 @@ extension ScanResponse {
             return message
         }
 
-        static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+        package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
         @inline(__always)
-        func cMessage(in arena: inout Arena) -> Kv__ScanResponse__Item {
+        package func cMessage(in arena: inout Arena) -> Kv__ScanResponse__Item {
             var message = Self.blank
             message.key = self.key.viewed
             message.value = self.value.viewed
@@ -1378,10 +1378,10 @@ package struct WatchRequest: GeneratedMessage, Hashable {
         return message
     }
 
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+    package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__WatchRequest {
+    package func cMessage(in arena: inout Arena) -> Kv__WatchRequest {
         var message = Self.blank
         message.key = self.key.viewed
         message.is_prefix = self.isPrefix ? 1 : 0
@@ -1437,10 +1437,10 @@ package struct WatchResponse: GeneratedMessage, Hashable {
         return message
     }
 
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+    package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__WatchResponse {
+    package func cMessage(in arena: inout Arena) -> Kv__WatchResponse {
         var message = Self.blank
         message.n_changes = self.changes.count
         message.changes = arena.list(self.changes) { element, arena in element.stored(in: &arena) }
@@ -1497,10 +1497,10 @@ extension WatchResponse {
             return message
         }
 
-        static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+        package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
         @inline(__always)
-        func cMessage(in arena: inout Arena) -> Kv__WatchResponse__Change {
+        package func cMessage(in arena: inout Arena) -> Kv__WatchResponse__Change {
             var message = Self.blank
             message.key = self.key.viewed
             message.value = self.value.viewed
@@ -1568,10 +1568,10 @@ package struct GetShardContentsRequest: GeneratedMessage, Hashable {
         return message
     }
 
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+    package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__GetShardContentsRequest {
+    package func cMessage(in arena: inout Arena) -> Kv__GetShardContentsRequest {
         var message = Self.blank
         message.shard = Int32(clamping: self.shard)
         message.page_token = self.pageToken.viewed
@@ -1626,10 +1626,10 @@ package struct ShardCopy: GeneratedMessage, Hashable {
         return message
     }
 
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+    package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__ShardCopy {
+    package func cMessage(in arena: inout Arena) -> Kv__ShardCopy {
         var message = Self.blank
         message.part = Kv__ShardCopy__Part(UInt32(self.part.rawValue))
         message.view = self.view
@@ -1695,10 +1695,10 @@ package struct GetShardContentsResponse: GeneratedMessage, Hashable {
         return message
     }
 
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+    package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__GetShardContentsResponse {
+    package func cMessage(in arena: inout Arena) -> Kv__GetShardContentsResponse {
         var message = Self.blank
         message.n_values = self.values.count
         message.values = arena.list(self.values) { element, arena in element.stored(in: &arena) }
@@ -1757,10 +1757,10 @@ package struct ShardValue: GeneratedMessage, Hashable {
         return message
     }
 
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+    package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__GetShardContentsResponse__GetShardValue {
+    package func cMessage(in arena: inout Arena) -> Kv__GetShardContentsResponse__GetShardValue {
         var message = Self.blank
         message.key = self.key.viewed
         message.value = self.value.viewed
@@ -1856,10 +1856,10 @@ package struct Hello: GeneratedMessage, Hashable {
         return message
     }
 
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+    package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__Hello {
+    package func cMessage(in arena: inout Arena) -> Kv__Hello {
         var message = Self.blank
         message.server_time_ms = self.serverTimeMilliseconds
         message.protocol_version = self.protocolVersion
@@ -1920,10 +1920,10 @@ package struct ErrorDetails: GeneratedMessage, Hashable {
         return message
     }
 
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+    package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__Error {
+    package func cMessage(in arena: inout Arena) -> Kv__Error {
         var message = Self.blank
         message.message = arena.text(self.message)
         message.server_time_ms = self.serverTimeMilliseconds
@@ -1953,10 +1953,10 @@ package struct GetShardMapRequest: GeneratedMessage, Hashable {
         return message
     }
 
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+    package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__GetShardMapRequest {
+    package func cMessage(in arena: inout Arena) -> Kv__GetShardMapRequest {
         Self.blank
     }
 }
@@ -2000,10 +2000,10 @@ package struct GetShardMapResponse: GeneratedMessage, Hashable {
         return message
     }
 
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+    package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__GetShardMapResponse {
+    package func cMessage(in arena: inout Arena) -> Kv__GetShardMapResponse {
         var message = Self.blank
         message.json = self.json.viewed
         message.epoch = self.epoch
@@ -2037,10 +2037,10 @@ package struct GetViewRequest: GeneratedMessage, Hashable {
         return message
     }
 
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+    package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__GetViewRequest {
+    package func cMessage(in arena: inout Arena) -> Kv__GetViewRequest {
         var message = Self.blank
         message.shard = Int32(clamping: self.shard)
         return message
@@ -2075,10 +2075,10 @@ package struct AuthenticateRequest: GeneratedMessage, Hashable {
         return message
     }
 
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+    package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__AuthenticateRequest {
+    package func cMessage(in arena: inout Arena) -> Kv__AuthenticateRequest {
         var message = Self.blank
         message.token = arena.text(self.token)
         return message
@@ -2106,10 +2106,10 @@ package struct AuthenticateResponse: GeneratedMessage, Hashable {
         return message
     }
 
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+    package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__AuthenticateResponse {
+    package func cMessage(in arena: inout Arena) -> Kv__AuthenticateResponse {
         Self.blank
     }
 }
@@ -2159,10 +2159,10 @@ package struct View: GeneratedMessage, Hashable {
         return message
     }
 
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+    package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__View {
+    package func cMessage(in arena: inout Arena) -> Kv__View {
         var message = Self.blank
         message.shard = Int32(clamping: self.shard)
         message.epoch = self.number
@@ -2214,10 +2214,10 @@ extension View {
             return message
         }
 
-        static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+        package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
         @inline(__always)
-        func cMessage(in arena: inout Arena) -> Kv__Member {
+        package func cMessage(in arena: inout Arena) -> Kv__Member {
             var message = Self.blank
             message.node = arena.text(self.node)
             message.address = arena.text(self.address)
@@ -2228,3170 +2228,77 @@ extension View {
     }
 }
 
-package struct GetStatusRequest: GeneratedMessage, Hashable {
-    /// Ask for `load` too.
-    package var withLoad: Bool
-    /// The node whose status is wanted; the recipient forwards the request to it. The default is the recipient itself.
-    package var node: String
-
-    package init(
-        withLoad: Bool = false,
-        node: String = ""
-    ) {
-        self.withLoad = withLoad
-        self.node = node
-    }
-
-    package init(_ message: Kv__GetStatusRequest) {
-        self.withLoad = message.with_load != 0
-        self.node = String(cString: message.node!)
-    }
-
-    package var maxEncodedBytes: Int {
-        var count = 10
-        count += self.node.utf8.count
-        return count
-    }
-
-    @inline(__always)
-    static var blank: Kv__GetStatusRequest {
-        var message = Kv__GetStatusRequest()
-        kv__get_status_request__init(&message)
-        return message
-    }
-
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-    @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__GetStatusRequest {
-        var message = Self.blank
-        message.with_load = self.withLoad ? 1 : 0
-        message.node = arena.text(self.node)
-        return message
-    }
+extension GetRequest: RequestMessage {
+    package typealias Response = GetResponse
+    package static var method: Method { .get }
 }
 
-package struct GetStatusResponse: GeneratedMessage, Hashable {
-    package var node: String
-    package var serverVersion: String
-    package var mapEpoch: UInt64
-    package var shardCount: Int
-    package var uptimeMilliseconds: UInt64
-    package var memoryBytes: UInt64
-    /// The memory that records may use, or 0 if there is no limit.
-    package var memoryLimitBytes: UInt64
-    package var shards: [ShardStatus]
-    /// Why the newest shard map was rejected. It is empty if that map is in force.
-    package var mapError: String
-    /// The server is shutting down.
-    package var isDraining: Bool
-    /// The cluster's identifier.
-    package var cluster: String
-    /// Where the views are kept: a directory, or etcd's addresses.
-    package var registry: String
-    package var connections: ConnectionUsage?
-    /// The problems that this node knows by itself. Problems of other nodes and of the network follow from `peers`.
-    package var problems: [ProblemReport]
-    package var peers: [PeerStatus]
-    /// The last five minutes, the oldest sample first.
-    package var load: [LoadSample]
-    /// The cluster's settings, as this node knows them.
-    package var settings: SettingsReport?
-    /// A breakdown of the memory that counts against --max-memory. memory_bytes is the sum of the records and the
-    /// tombstones.
-    package var memoryParts: [MemoryPart]
-    /// The value of --max-memory, or 0 if there is no limit. memory_limit_bytes is the share that records may take.
-    package var memoryBudgetBytes: Int
-    /// The planner places the shards, and not a map file.
-    package var isPlanned: Bool
-    /// The node has a data directory.
-    package var hasDisk: Bool
-    /// The voting members of etcd at this node's last probe. The list is empty if the registry is a directory, or they are
-    /// unknown.
-    package var etcdMembers: [EtcdMember]
-
-    package init(
-        node: String = "",
-        serverVersion: String = "",
-        mapEpoch: UInt64 = 0,
-        shardCount: Int = 0,
-        uptimeMilliseconds: UInt64 = 0,
-        memoryBytes: UInt64 = 0,
-        memoryLimitBytes: UInt64 = 0,
-        shards: [ShardStatus] = [],
-        mapError: String = "",
-        isDraining: Bool = false,
-        cluster: String = "",
-        registry: String = "",
-        connections: ConnectionUsage? = nil,
-        problems: [ProblemReport] = [],
-        peers: [PeerStatus] = [],
-        load: [LoadSample] = [],
-        settings: SettingsReport? = nil,
-        memoryParts: [MemoryPart] = [],
-        memoryBudgetBytes: Int = 0,
-        isPlanned: Bool = false,
-        hasDisk: Bool = false,
-        etcdMembers: [EtcdMember] = []
-    ) {
-        self.node = node
-        self.serverVersion = serverVersion
-        self.mapEpoch = mapEpoch
-        self.shardCount = shardCount
-        self.uptimeMilliseconds = uptimeMilliseconds
-        self.memoryBytes = memoryBytes
-        self.memoryLimitBytes = memoryLimitBytes
-        self.shards = shards
-        self.mapError = mapError
-        self.isDraining = isDraining
-        self.cluster = cluster
-        self.registry = registry
-        self.connections = connections
-        self.problems = problems
-        self.peers = peers
-        self.load = load
-        self.settings = settings
-        self.memoryParts = memoryParts
-        self.memoryBudgetBytes = memoryBudgetBytes
-        self.isPlanned = isPlanned
-        self.hasDisk = hasDisk
-        self.etcdMembers = etcdMembers
-    }
-
-    package init(_ message: Kv__GetStatusResponse) {
-        self.node = String(cString: message.node!)
-        self.serverVersion = String(cString: message.server_version!)
-        self.mapEpoch = message.map_epoch
-        self.shardCount = Int(clamping: message.num_shards)
-        self.uptimeMilliseconds = message.uptime_ms
-        self.memoryBytes = message.memory_bytes
-        self.memoryLimitBytes = message.memory_limit_bytes
-        self.shards = UnsafeBufferPointer(start: message.shards, count: message.n_shards).map { ShardStatus($0!.pointee) }
-        self.mapError = String(cString: message.map_error!)
-        self.isDraining = message.draining != 0
-        self.cluster = String(cString: message.cluster!)
-        self.registry = String(cString: message.registry!)
-        self.connections = message.connections == nil ? nil : ConnectionUsage(message.connections!.pointee)
-        self.problems = UnsafeBufferPointer(start: message.problems, count: message.n_problems).map { ProblemReport($0!.pointee) }
-        self.peers = UnsafeBufferPointer(start: message.peers, count: message.n_peers).map { PeerStatus($0!.pointee) }
-        self.load = UnsafeBufferPointer(start: message.load, count: message.n_load).map { LoadSample($0!.pointee) }
-        self.settings = message.settings == nil ? nil : SettingsReport(message.settings!.pointee)
-        self.memoryParts = UnsafeBufferPointer(start: message.memory_parts, count: message.n_memory_parts).map { MemoryPart($0!.pointee) }
-        self.memoryBudgetBytes = Int(clamping: message.memory_budget_bytes)
-        self.isPlanned = message.is_planned != 0
-        self.hasDisk = message.has_disk != 0
-        self.etcdMembers = UnsafeBufferPointer(start: message.etcd_members, count: message.n_etcd_members).map { EtcdMember($0!.pointee) }
-    }
-
-    package var maxEncodedBytes: Int {
-        var count = 162
-        count += self.node.utf8.count
-        count += self.serverVersion.utf8.count
-        count += 7 * self.shards.count
-        for element in self.shards { count += element.maxEncodedBytes }
-        count += self.mapError.utf8.count
-        count += self.cluster.utf8.count
-        count += self.registry.utf8.count
-        count += self.connections?.maxEncodedBytes ?? 0
-        count += 7 * self.problems.count
-        for element in self.problems { count += element.maxEncodedBytes }
-        count += 7 * self.peers.count
-        for element in self.peers { count += element.maxEncodedBytes }
-        count += 7 * self.load.count
-        for element in self.load { count += element.maxEncodedBytes }
-        count += self.settings?.maxEncodedBytes ?? 0
-        count += 7 * self.memoryParts.count
-        for element in self.memoryParts { count += element.maxEncodedBytes }
-        count += 7 * self.etcdMembers.count
-        for element in self.etcdMembers { count += element.maxEncodedBytes }
-        return count
-    }
-
-    @inline(__always)
-    static var blank: Kv__GetStatusResponse {
-        var message = Kv__GetStatusResponse()
-        kv__get_status_response__init(&message)
-        return message
-    }
-
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-    @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__GetStatusResponse {
-        var message = Self.blank
-        message.node = arena.text(self.node)
-        message.server_version = arena.text(self.serverVersion)
-        message.map_epoch = self.mapEpoch
-        message.num_shards = Int32(clamping: self.shardCount)
-        message.uptime_ms = self.uptimeMilliseconds
-        message.memory_bytes = self.memoryBytes
-        message.memory_limit_bytes = self.memoryLimitBytes
-        message.n_shards = self.shards.count
-        message.shards = arena.list(self.shards) { element, arena in element.stored(in: &arena) }
-        message.map_error = arena.text(self.mapError)
-        message.draining = self.isDraining ? 1 : 0
-        message.cluster = arena.text(self.cluster)
-        message.registry = arena.text(self.registry)
-        message.connections = self.connections?.stored(in: &arena)
-        message.n_problems = self.problems.count
-        message.problems = arena.list(self.problems) { element, arena in element.stored(in: &arena) }
-        message.n_peers = self.peers.count
-        message.peers = arena.list(self.peers) { element, arena in element.stored(in: &arena) }
-        message.n_load = self.load.count
-        message.load = arena.list(self.load) { element, arena in element.stored(in: &arena) }
-        message.settings = self.settings?.stored(in: &arena)
-        message.n_memory_parts = self.memoryParts.count
-        message.memory_parts = arena.list(self.memoryParts) { element, arena in element.stored(in: &arena) }
-        message.memory_budget_bytes = UInt64(clamping: self.memoryBudgetBytes)
-        message.is_planned = self.isPlanned ? 1 : 0
-        message.has_disk = self.hasDisk ? 1 : 0
-        message.n_etcd_members = self.etcdMembers.count
-        message.etcd_members = arena.list(self.etcdMembers) { element, arena in element.stored(in: &arena) }
-        return message
-    }
+extension SetRequest: RequestMessage {
+    package typealias Response = MutationResponse
+    package static var method: Method { .set }
 }
 
-package struct EtcdMember: GeneratedMessage, Hashable {
-    /// In hexadecimal, as etcdctl prints it.
-    package var id: String
-    /// The member's name, or its id if it has never started.
-    package var name: String
-    /// HOST:PORT.
-    package var address: String
-    /// Why the member does not count for etcd's quorum. It is empty if the member is healthy.
-    package var failure: String
-    /// No address of this node's --registry leads to the member.
-    package var isUnlisted: Bool
-
-    package init(
-        id: String = "",
-        name: String = "",
-        address: String = "",
-        failure: String = "",
-        isUnlisted: Bool = false
-    ) {
-        self.id = id
-        self.name = name
-        self.address = address
-        self.failure = failure
-        self.isUnlisted = isUnlisted
-    }
-
-    package init(_ message: Kv__EtcdMember) {
-        self.id = String(cString: message.id!)
-        self.name = String(cString: message.name!)
-        self.address = String(cString: message.address!)
-        self.failure = String(cString: message.failure!)
-        self.isUnlisted = message.is_unlisted != 0
-    }
-
-    package var maxEncodedBytes: Int {
-        var count = 31
-        count += self.id.utf8.count
-        count += self.name.utf8.count
-        count += self.address.utf8.count
-        count += self.failure.utf8.count
-        return count
-    }
-
-    @inline(__always)
-    static var blank: Kv__EtcdMember {
-        var message = Kv__EtcdMember()
-        kv__etcd_member__init(&message)
-        return message
-    }
-
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-    @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__EtcdMember {
-        var message = Self.blank
-        message.id = arena.text(self.id)
-        message.name = arena.text(self.name)
-        message.address = arena.text(self.address)
-        message.failure = arena.text(self.failure)
-        message.is_unlisted = self.isUnlisted ? 1 : 0
-        return message
-    }
+extension ReplicateRequest: RequestMessage {
+    package typealias Response = Receipt
+    package static var method: Method { .replicate }
 }
 
-/// Something that an operator should know of. docs/monitor.md lists the kinds.
-package struct ProblemReport: GeneratedMessage, Hashable {
-    package var kind: String
-    /// "critical", "warning" or "notice".
-    package var severity: String
-    /// What the summary is about: "nodes", "shards", or "none" if it is a whole sentence.
-    package var subject: String
-    package var nodes: [String]
-    package var shards: [Int]
-    package var summary: String
-    package var remedy: String
-
-    package init(
-        kind: String = "",
-        severity: String = "",
-        subject: String = "",
-        nodes: [String] = [],
-        shards: [Int] = [],
-        summary: String = "",
-        remedy: String = ""
-    ) {
-        self.kind = kind
-        self.severity = severity
-        self.subject = subject
-        self.nodes = nodes
-        self.shards = shards
-        self.summary = summary
-        self.remedy = remedy
-    }
-
-    package init(_ message: Kv__ProblemReport) {
-        self.kind = String(cString: message.kind!)
-        self.severity = String(cString: message.severity!)
-        self.subject = String(cString: message.subject!)
-        self.nodes = UnsafeBufferPointer(start: message.nodes, count: message.n_nodes).map { String(cString: $0!) }
-        self.shards = UnsafeBufferPointer(start: message.shards, count: message.n_shards).map { Int(clamping: $0) }
-        self.summary = String(cString: message.summary!)
-        self.remedy = String(cString: message.remedy!)
-    }
-
-    package var maxEncodedBytes: Int {
-        var count = 49
-        count += self.kind.utf8.count
-        count += self.severity.utf8.count
-        count += self.subject.utf8.count
-        count += 7 * self.nodes.count
-        for element in self.nodes { count += element.utf8.count }
-        count += 12 * self.shards.count
-        count += self.summary.utf8.count
-        count += self.remedy.utf8.count
-        return count
-    }
-
-    @inline(__always)
-    static var blank: Kv__ProblemReport {
-        var message = Kv__ProblemReport()
-        kv__problem_report__init(&message)
-        return message
-    }
-
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-    @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__ProblemReport {
-        var message = Self.blank
-        message.kind = arena.text(self.kind)
-        message.severity = arena.text(self.severity)
-        message.subject = arena.text(self.subject)
-        message.n_nodes = self.nodes.count
-        message.nodes = arena.list(self.nodes) { element, arena in arena.text(element) }
-        message.n_shards = self.shards.count
-        message.shards = arena.list(self.shards) { element, arena in Int32(clamping: element) }
-        message.summary = arena.text(self.summary)
-        message.remedy = arena.text(self.remedy)
-        return message
-    }
+extension DeleteRequest: RequestMessage {
+    package typealias Response = MutationResponse
+    package static var method: Method { .delete }
 }
 
-/// What a node observes of another node. One node cannot tell whose fault a silence is.
-package struct PeerStatus: GeneratedMessage, Hashable {
-    package var node: String
-    /// The peer has answered the last heartbeat.
-    package var isReached: Bool
-    /// The peer's own heartbeats arrive at this node.
-    package var isHeard: Bool
-    /// The peer has answered no heartbeat for two lease periods, or has exited.
-    package var isLost: Bool
-    /// In the last seconds the peer has fallen silent several times, or many of its answers were slow.
-    package var isUnstable: Bool
-    /// The registry knows that the peer's process has exited, or the peer's host refuses connections to its port.
-    package var hasEnded: Bool
-    /// The link to the peer has been down for a lease period: heartbeats or replication requests get no answer. Each shard
-    /// keeps only one of the link's two nodes.
-    package var isDown: Bool
-
-    package init(
-        node: String = "",
-        isReached: Bool = false,
-        isHeard: Bool = false,
-        isLost: Bool = false,
-        isUnstable: Bool = false,
-        hasEnded: Bool = false,
-        isDown: Bool = false
-    ) {
-        self.node = node
-        self.isReached = isReached
-        self.isHeard = isHeard
-        self.isLost = isLost
-        self.isUnstable = isUnstable
-        self.hasEnded = hasEnded
-        self.isDown = isDown
-    }
-
-    package init(_ message: Kv__PeerStatus) {
-        self.node = String(cString: message.node!)
-        self.isReached = message.reached != 0
-        self.isHeard = message.heard != 0
-        self.isLost = message.lost != 0
-        self.isUnstable = message.unstable != 0
-        self.hasEnded = message.ended != 0
-        self.isDown = message.down != 0
-    }
-
-    package var maxEncodedBytes: Int {
-        var count = 25
-        count += self.node.utf8.count
-        return count
-    }
-
-    @inline(__always)
-    static var blank: Kv__PeerStatus {
-        var message = Kv__PeerStatus()
-        kv__peer_status__init(&message)
-        return message
-    }
-
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-    @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__PeerStatus {
-        var message = Self.blank
-        message.node = arena.text(self.node)
-        message.reached = self.isReached ? 1 : 0
-        message.heard = self.isHeard ? 1 : 0
-        message.lost = self.isLost ? 1 : 0
-        message.unstable = self.isUnstable ? 1 : 0
-        message.ended = self.hasEnded ? 1 : 0
-        message.down = self.isDown ? 1 : 0
-        return message
-    }
+extension IncrementRequest: RequestMessage {
+    package typealias Response = MutationResponse
+    package static var method: Method { .increment }
 }
 
-/// The requests of clients to a node in a span of some seconds.
-package struct LoadSample: GeneratedMessage, Hashable {
-    /// How long ago the span ended.
-    package var ageMilliseconds: Int
-    package var durationMilliseconds: Int
-    package var requests: UInt64
-    /// The latencies of a sample of the requests, or 0 if no request was timed.
-    package var medianMicroseconds: Int
-    package var p99Microseconds: Int
-    package var memoryBytes: UInt64
-
-    package init(
-        ageMilliseconds: Int = 0,
-        durationMilliseconds: Int = 0,
-        requests: UInt64 = 0,
-        medianMicroseconds: Int = 0,
-        p99Microseconds: Int = 0,
-        memoryBytes: UInt64 = 0
-    ) {
-        self.ageMilliseconds = ageMilliseconds
-        self.durationMilliseconds = durationMilliseconds
-        self.requests = requests
-        self.medianMicroseconds = medianMicroseconds
-        self.p99Microseconds = p99Microseconds
-        self.memoryBytes = memoryBytes
-    }
-
-    package init(_ message: Kv__LoadSample) {
-        self.ageMilliseconds = Int(clamping: message.age_ms)
-        self.durationMilliseconds = Int(clamping: message.duration_ms)
-        self.requests = message.requests
-        self.medianMicroseconds = Int(clamping: message.median_microseconds)
-        self.p99Microseconds = Int(clamping: message.p99_microseconds)
-        self.memoryBytes = message.memory_bytes
-    }
-
-    package var maxEncodedBytes: Int {
-        48
-    }
-
-    @inline(__always)
-    static var blank: Kv__LoadSample {
-        var message = Kv__LoadSample()
-        kv__load_sample__init(&message)
-        return message
-    }
-
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-    @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__LoadSample {
-        var message = Self.blank
-        message.age_ms = UInt32(clamping: self.ageMilliseconds)
-        message.duration_ms = UInt32(clamping: self.durationMilliseconds)
-        message.requests = self.requests
-        message.median_microseconds = UInt32(clamping: self.medianMicroseconds)
-        message.p99_microseconds = UInt32(clamping: self.p99Microseconds)
-        message.memory_bytes = self.memoryBytes
-        return message
-    }
+extension TouchRequest: RequestMessage {
+    package typealias Response = MutationResponse
+    package static var method: Method { .touch }
 }
 
-/// One category of a server's memory use.
-package struct MemoryPart: GeneratedMessage, Hashable {
-    /// records, tombstones, replication, calls, waiters, connections or log.
-    package var name: String
-    package var bytes: Int
-
-    package init(
-        name: String = "",
-        bytes: Int = 0
-    ) {
-        self.name = name
-        self.bytes = bytes
-    }
-
-    package init(_ message: Kv__MemoryPart) {
-        self.name = String(cString: message.name!)
-        self.bytes = Int(clamping: message.bytes)
-    }
-
-    package var maxEncodedBytes: Int {
-        var count = 17
-        count += self.name.utf8.count
-        return count
-    }
-
-    @inline(__always)
-    static var blank: Kv__MemoryPart {
-        var message = Kv__MemoryPart()
-        kv__memory_part__init(&message)
-        return message
-    }
-
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-    @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__MemoryPart {
-        var message = Self.blank
-        message.name = arena.text(self.name)
-        message.bytes = UInt64(clamping: self.bytes)
-        return message
-    }
+extension TransactRequest: RequestMessage {
+    package typealias Response = MutationResponse
+    package static var method: Method { .transact }
 }
 
-package struct ConnectionUsage: GeneratedMessage, Hashable {
-    package var count: Int
-    package var limit: Int
-    /// How many of `limit` are kept for other nodes and operators.
-    package var reserved: Int
-    /// The memory held by incomplete requests and unread responses. Above the limit, the server closes the connection that
-    /// holds the most.
-    package var bytes: Int
-    package var limitBytes: Int
-    /// Counts since the server started: connections closed for holding too much memory, and clients refused for lack of
-    /// room.
-    package var endedForMemory: Int
-    package var turnedAway: Int
-
-    package init(
-        count: Int = 0,
-        limit: Int = 0,
-        reserved: Int = 0,
-        bytes: Int = 0,
-        limitBytes: Int = 0,
-        endedForMemory: Int = 0,
-        turnedAway: Int = 0
-    ) {
-        self.count = count
-        self.limit = limit
-        self.reserved = reserved
-        self.bytes = bytes
-        self.limitBytes = limitBytes
-        self.endedForMemory = endedForMemory
-        self.turnedAway = turnedAway
-    }
-
-    package init(_ message: Kv__ConnectionUsage) {
-        self.count = Int(clamping: message.count)
-        self.limit = Int(clamping: message.limit)
-        self.reserved = Int(clamping: message.reserved)
-        self.bytes = Int(clamping: message.bytes)
-        self.limitBytes = Int(clamping: message.limit_bytes)
-        self.endedForMemory = Int(clamping: message.ended_for_memory)
-        self.turnedAway = Int(clamping: message.turned_away)
-    }
-
-    package var maxEncodedBytes: Int {
-        61
-    }
-
-    @inline(__always)
-    static var blank: Kv__ConnectionUsage {
-        var message = Kv__ConnectionUsage()
-        kv__connection_usage__init(&message)
-        return message
-    }
-
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-    @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__ConnectionUsage {
-        var message = Self.blank
-        message.count = UInt32(clamping: self.count)
-        message.limit = UInt32(clamping: self.limit)
-        message.reserved = UInt32(clamping: self.reserved)
-        message.bytes = UInt64(clamping: self.bytes)
-        message.limit_bytes = UInt64(clamping: self.limitBytes)
-        message.ended_for_memory = UInt64(clamping: self.endedForMemory)
-        message.turned_away = UInt64(clamping: self.turnedAway)
-        return message
-    }
+extension LockRequest: RequestMessage {
+    package typealias Response = MutationResponse
+    package static var method: Method { .lock }
 }
 
-package struct ShardStatus: GeneratedMessage, Hashable {
-    package var shard: Int
-    package var state: ShardState
-    package var keys: UInt64
-    package var bytes: UInt64
-    /// Tombstones: the records of deleted and expired keys.
-    package var tombstones: UInt64
-    /// JOINING: what was copied so far, and from which node.
-    package var copiedKeys: UInt64
-    package var copiedBytes: UInt64
-    package var source: String
-    /// In the state WAITING: the nodes that the shard is waiting for.
-    package var awaited: [String]
-    /// The number of the newest view that the node knows, or 0 if it knows none.
-    package var view: UInt64
-    /// The members, the primary first.
-    package var members: [View.Member]
-    /// How long the replica has been copying the shard, or 0 if it is not copying.
-    package var copyElapsedMilliseconds: UInt64
-    /// A hash of the keys and versions of all values.
-    package var digest: UInt64
-    package var joining: [View.Member]
-    /// After a crash of all replicas: for how much longer the shard refuses new request ids, by this node's clock.
-    package var idsRefusedMilliseconds: UInt64
-
-    package init(
-        shard: Int = 0,
-        state: ShardState = .absent,
-        keys: UInt64 = 0,
-        bytes: UInt64 = 0,
-        tombstones: UInt64 = 0,
-        copiedKeys: UInt64 = 0,
-        copiedBytes: UInt64 = 0,
-        source: String = "",
-        awaited: [String] = [],
-        view: UInt64 = 0,
-        members: [View.Member] = [],
-        copyElapsedMilliseconds: UInt64 = 0,
-        digest: UInt64 = 0,
-        joining: [View.Member] = [],
-        idsRefusedMilliseconds: UInt64 = 0
-    ) {
-        self.shard = shard
-        self.state = state
-        self.keys = keys
-        self.bytes = bytes
-        self.tombstones = tombstones
-        self.copiedKeys = copiedKeys
-        self.copiedBytes = copiedBytes
-        self.source = source
-        self.awaited = awaited
-        self.view = view
-        self.members = members
-        self.copyElapsedMilliseconds = copyElapsedMilliseconds
-        self.digest = digest
-        self.joining = joining
-        self.idsRefusedMilliseconds = idsRefusedMilliseconds
-    }
-
-    package init(_ message: Kv__ShardStatus) {
-        self.shard = Int(clamping: message.shard)
-        self.state = ShardState(message.state)
-        self.keys = message.keys
-        self.bytes = message.bytes
-        self.tombstones = message.tombstones
-        self.copiedKeys = message.copied_keys
-        self.copiedBytes = message.copied_bytes
-        self.source = String(cString: message.source!)
-        self.awaited = UnsafeBufferPointer(start: message.awaited, count: message.n_awaited).map { String(cString: $0!) }
-        self.view = message.epoch
-        self.members = UnsafeBufferPointer(start: message.members, count: message.n_members).map { View.Member($0!.pointee) }
-        self.copyElapsedMilliseconds = message.copy_elapsed_ms
-        self.digest = message.digest
-        self.joining = UnsafeBufferPointer(start: message.joining, count: message.n_joining).map { View.Member($0!.pointee) }
-        self.idsRefusedMilliseconds = message.ids_refused_ms
-    }
-
-    package var maxEncodedBytes: Int {
-        var count = 134
-        count += self.source.utf8.count
-        count += 7 * self.awaited.count
-        for element in self.awaited { count += element.utf8.count }
-        count += 7 * self.members.count
-        for element in self.members { count += element.maxEncodedBytes }
-        count += 7 * self.joining.count
-        for element in self.joining { count += element.maxEncodedBytes }
-        return count
-    }
-
-    @inline(__always)
-    static var blank: Kv__ShardStatus {
-        var message = Kv__ShardStatus()
-        kv__shard_status__init(&message)
-        return message
-    }
-
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-    @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__ShardStatus {
-        var message = Self.blank
-        message.shard = Int32(clamping: self.shard)
-        message.state = Kv__ShardState(UInt32(self.state.rawValue))
-        message.keys = self.keys
-        message.bytes = self.bytes
-        message.tombstones = self.tombstones
-        message.copied_keys = self.copiedKeys
-        message.copied_bytes = self.copiedBytes
-        message.source = arena.text(self.source)
-        message.n_awaited = self.awaited.count
-        message.awaited = arena.list(self.awaited) { element, arena in arena.text(element) }
-        message.epoch = self.view
-        message.n_members = self.members.count
-        message.members = arena.list(self.members) { element, arena in element.stored(in: &arena) }
-        message.copy_elapsed_ms = self.copyElapsedMilliseconds
-        message.digest = self.digest
-        message.n_joining = self.joining.count
-        message.joining = arena.list(self.joining) { element, arena in element.stored(in: &arena) }
-        message.ids_refused_ms = self.idsRefusedMilliseconds
-        return message
-    }
+extension RunRequest: RequestMessage {
+    package typealias Response = MutationResponse
+    package static var method: Method { .run }
 }
 
-/// Asks which keys and clients cause a node's load. It needs the permission administer, because keys can be secrets.
-package struct GetTopRequest: GeneratedMessage, Hashable {
-    /// As in GetStatusRequest.
-    package var node: String
-
-    package init(
-        node: String = ""
-    ) {
-        self.node = node
-    }
-
-    package init(_ message: Kv__GetTopRequest) {
-        self.node = String(cString: message.node!)
-    }
-
-    package var maxEncodedBytes: Int {
-        var count = 7
-        count += self.node.utf8.count
-        return count
-    }
-
-    @inline(__always)
-    static var blank: Kv__GetTopRequest {
-        var message = Kv__GetTopRequest()
-        kv__get_top_request__init(&message)
-        return message
-    }
-
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-    @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__GetTopRequest {
-        var message = Self.blank
-        message.node = arena.text(self.node)
-        return message
-    }
+extension ScanRequest: RequestMessage {
+    package typealias Response = ScanResponse
+    package static var method: Method { .scan }
 }
 
-/// Estimates from samples. The sum over all nodes counts each request and each record once. Keys are cut off after 128
-/// bytes. Each thread of the node has its own rows of keys and clients, so add up equal ones.
-package struct GetTopResponse: GeneratedMessage, Hashable {
-    /// The rate of client requests to this node in the last ten seconds, followed by the busiest keys and clients.
-    package var requestsPerSecond: Double
-    package var keys: [GetTopResponse.Key]
-    package var clients: [GetTopResponse.Client]
-    /// The memory of the records in the shards of which this node is the primary, and its largest parts.
-    package var recordBytes: UInt64
-    package var prefixes: [GetTopResponse.Prefix]
-    package var slowRequests: [GetTopResponse.SlowRequest]
-
-    package init(
-        requestsPerSecond: Double = 0,
-        keys: [GetTopResponse.Key] = [],
-        clients: [GetTopResponse.Client] = [],
-        recordBytes: UInt64 = 0,
-        prefixes: [GetTopResponse.Prefix] = [],
-        slowRequests: [GetTopResponse.SlowRequest] = []
-    ) {
-        self.requestsPerSecond = requestsPerSecond
-        self.keys = keys
-        self.clients = clients
-        self.recordBytes = recordBytes
-        self.prefixes = prefixes
-        self.slowRequests = slowRequests
-    }
-
-    package init(_ message: Kv__GetTopResponse) {
-        self.requestsPerSecond = message.requests_per_second
-        self.keys = UnsafeBufferPointer(start: message.keys, count: message.n_keys).map { GetTopResponse.Key($0!.pointee) }
-        self.clients = UnsafeBufferPointer(start: message.clients, count: message.n_clients).map { GetTopResponse.Client($0!.pointee) }
-        self.recordBytes = message.record_bytes
-        self.prefixes = UnsafeBufferPointer(start: message.prefixes, count: message.n_prefixes).map { GetTopResponse.Prefix($0!.pointee) }
-        self.slowRequests = UnsafeBufferPointer(start: message.slow_requests, count: message.n_slow_requests).map { GetTopResponse.SlowRequest($0!.pointee) }
-    }
-
-    package var maxEncodedBytes: Int {
-        var count = 48
-        count += 7 * self.keys.count
-        for element in self.keys { count += element.maxEncodedBytes }
-        count += 7 * self.clients.count
-        for element in self.clients { count += element.maxEncodedBytes }
-        count += 7 * self.prefixes.count
-        for element in self.prefixes { count += element.maxEncodedBytes }
-        count += 7 * self.slowRequests.count
-        for element in self.slowRequests { count += element.maxEncodedBytes }
-        return count
-    }
-
-    @inline(__always)
-    static var blank: Kv__GetTopResponse {
-        var message = Kv__GetTopResponse()
-        kv__get_top_response__init(&message)
-        return message
-    }
-
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-    @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__GetTopResponse {
-        var message = Self.blank
-        message.requests_per_second = self.requestsPerSecond
-        message.n_keys = self.keys.count
-        message.keys = arena.list(self.keys) { element, arena in element.stored(in: &arena) }
-        message.n_clients = self.clients.count
-        message.clients = arena.list(self.clients) { element, arena in element.stored(in: &arena) }
-        message.record_bytes = self.recordBytes
-        message.n_prefixes = self.prefixes.count
-        message.prefixes = arena.list(self.prefixes) { element, arena in element.stored(in: &arena) }
-        message.n_slow_requests = self.slowRequests.count
-        message.slow_requests = arena.list(self.slowRequests) { element, arena in element.stored(in: &arena) }
-        return message
-    }
+extension WatchRequest: RequestMessage {
+    package typealias Response = WatchResponse
+    package static var method: Method { .watch }
 }
 
-extension GetTopResponse {
-    package struct Key: GeneratedMessage, Hashable {
-        package var key: [UInt8]
-        /// A hash of the whole key, which distinguishes keys that were truncated.
-        package var hash: UInt64
-        package var requestsPerSecond: Double
-        /// The share of requests_per_second that are writes.
-        package var writesPerSecond: Double
-
-        package init(
-            key: [UInt8] = [],
-            hash: UInt64 = 0,
-            requestsPerSecond: Double = 0,
-            writesPerSecond: Double = 0
-        ) {
-            self.key = key
-            self.hash = hash
-            self.requestsPerSecond = requestsPerSecond
-            self.writesPerSecond = writesPerSecond
-        }
-
-        package init(_ message: Kv__GetTopResponse__Key) {
-            self.key = [UInt8](message.key.view)
-            self.hash = message.hash
-            self.requestsPerSecond = message.requests_per_second
-            self.writesPerSecond = message.writes_per_second
-        }
-
-        package var maxEncodedBytes: Int {
-            var count = 37
-            count += self.key.count
-            return count
-        }
-
-        @inline(__always)
-        static var blank: Kv__GetTopResponse__Key {
-            var message = Kv__GetTopResponse__Key()
-            kv__get_top_response__key__init(&message)
-            return message
-        }
-
-        static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-        @inline(__always)
-        func cMessage(in arena: inout Arena) -> Kv__GetTopResponse__Key {
-            var message = Self.blank
-            message.key = self.key.viewed
-            message.hash = self.hash
-            message.requests_per_second = self.requestsPerSecond
-            message.writes_per_second = self.writesPerSecond
-            return message
-        }
-    }
+extension GetShardContentsRequest: RequestMessage {
+    package typealias Response = GetShardContentsResponse
+    package static var method: Method { .getShardContents }
 }
 
-extension GetTopResponse {
-    package struct Client: GeneratedMessage, Hashable {
-        /// The name in --tokens; "(none)", or "(cluster)" for another node.
-        package var token: String
-        package var address: String
-        package var requestsPerSecond: Double
-
-        package init(
-            token: String = "",
-            address: String = "",
-            requestsPerSecond: Double = 0
-        ) {
-            self.token = token
-            self.address = address
-            self.requestsPerSecond = requestsPerSecond
-        }
-
-        package init(_ message: Kv__GetTopResponse__Client) {
-            self.token = String(cString: message.token!)
-            self.address = String(cString: message.address!)
-            self.requestsPerSecond = message.requests_per_second
-        }
-
-        package var maxEncodedBytes: Int {
-            var count = 24
-            count += self.token.utf8.count
-            count += self.address.utf8.count
-            return count
-        }
-
-        @inline(__always)
-        static var blank: Kv__GetTopResponse__Client {
-            var message = Kv__GetTopResponse__Client()
-            kv__get_top_response__client__init(&message)
-            return message
-        }
-
-        static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-        @inline(__always)
-        func cMessage(in arena: inout Arena) -> Kv__GetTopResponse__Client {
-            var message = Self.blank
-            message.token = arena.text(self.token)
-            message.address = arena.text(self.address)
-            message.requests_per_second = self.requestsPerSecond
-            return message
-        }
-    }
+extension GetShardMapRequest: RequestMessage {
+    package typealias Response = GetShardMapResponse
+    package static var method: Method { .getShardMap }
 }
 
-extension GetTopResponse {
-    package struct Prefix: GeneratedMessage, Hashable {
-        package var prefix: [UInt8]
-        /// The size of all records with this prefix, including those also listed under a longer prefix.
-        package var bytes: UInt64
-
-        package init(
-            prefix: [UInt8] = [],
-            bytes: UInt64 = 0
-        ) {
-            self.prefix = prefix
-            self.bytes = bytes
-        }
-
-        package init(_ message: Kv__GetTopResponse__Prefix) {
-            self.prefix = [UInt8](message.prefix.view)
-            self.bytes = message.bytes
-        }
-
-        package var maxEncodedBytes: Int {
-            var count = 17
-            count += self.prefix.count
-            return count
-        }
-
-        @inline(__always)
-        static var blank: Kv__GetTopResponse__Prefix {
-            var message = Kv__GetTopResponse__Prefix()
-            kv__get_top_response__prefix__init(&message)
-            return message
-        }
-
-        static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-        @inline(__always)
-        func cMessage(in arena: inout Arena) -> Kv__GetTopResponse__Prefix {
-            var message = Self.blank
-            message.prefix = self.prefix.viewed
-            message.bytes = self.bytes
-            return message
-        }
-    }
+extension GetViewRequest: RequestMessage {
+    package typealias Response = View
+    package static var method: Method { .getView }
 }
 
-extension GetTopResponse {
-    package struct SlowRequest: GeneratedMessage, Hashable {
-        package var method: String
-        /// Empty if the request does not name exactly one key.
-        package var key: [UInt8]
-        package var token: String
-        package var address: String
-        /// How long ago the request finished, and how long it took.
-        package var ageMilliseconds: UInt64
-        package var durationMilliseconds: UInt64
-        /// "loop", "replica" or "disk".
-        package var waitedFor: String
-
-        package init(
-            method: String = "",
-            key: [UInt8] = [],
-            token: String = "",
-            address: String = "",
-            ageMilliseconds: UInt64 = 0,
-            durationMilliseconds: UInt64 = 0,
-            waitedFor: String = ""
-        ) {
-            self.method = method
-            self.key = key
-            self.token = token
-            self.address = address
-            self.ageMilliseconds = ageMilliseconds
-            self.durationMilliseconds = durationMilliseconds
-            self.waitedFor = waitedFor
-        }
-
-        package init(_ message: Kv__GetTopResponse__SlowRequest) {
-            self.method = String(cString: message.method!)
-            self.key = [UInt8](message.key.view)
-            self.token = String(cString: message.token!)
-            self.address = String(cString: message.address!)
-            self.ageMilliseconds = message.age_ms
-            self.durationMilliseconds = message.duration_ms
-            self.waitedFor = String(cString: message.waited_for!)
-        }
-
-        package var maxEncodedBytes: Int {
-            var count = 55
-            count += self.method.utf8.count
-            count += self.key.count
-            count += self.token.utf8.count
-            count += self.address.utf8.count
-            count += self.waitedFor.utf8.count
-            return count
-        }
-
-        @inline(__always)
-        static var blank: Kv__GetTopResponse__SlowRequest {
-            var message = Kv__GetTopResponse__SlowRequest()
-            kv__get_top_response__slow_request__init(&message)
-            return message
-        }
-
-        static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-        @inline(__always)
-        func cMessage(in arena: inout Arena) -> Kv__GetTopResponse__SlowRequest {
-            var message = Self.blank
-            message.method = arena.text(self.method)
-            message.key = self.key.viewed
-            message.token = arena.text(self.token)
-            message.address = arena.text(self.address)
-            message.age_ms = self.ageMilliseconds
-            message.duration_ms = self.durationMilliseconds
-            message.waited_for = arena.text(self.waitedFor)
-            return message
-        }
-    }
-}
-
-/// The settings that all nodes of a cluster share.
-package struct SettingsReport: GeneratedMessage, Hashable {
-    /// The durability level of all writes. It is never UNSPECIFIED.
-    package var durability: DurabilityLevel
-    /// The limits of new writes. Larger keys and values that are stored already stay usable.
-    package var maxKeyBytes: Int
-    package var maxValueBytes: Int
-    /// Of two answers, the one with the greater revision is newer.
-    package var revision: UInt64
-    /// When the last good backup began, in milliseconds since 1970, or 0 if none was recorded.
-    package var lastBackupMilliseconds: UInt64
-    /// The format of all that the nodes store and send to each other.
-    package var format: Int
-
-    package init(
-        durability: DurabilityLevel = .sameLevel,
-        maxKeyBytes: Int = 0,
-        maxValueBytes: Int = 0,
-        revision: UInt64 = 0,
-        lastBackupMilliseconds: UInt64 = 0,
-        format: Int = 0
-    ) {
-        self.durability = durability
-        self.maxKeyBytes = maxKeyBytes
-        self.maxValueBytes = maxValueBytes
-        self.revision = revision
-        self.lastBackupMilliseconds = lastBackupMilliseconds
-        self.format = format
-    }
-
-    package init(_ message: Kv__Settings) {
-        self.durability = DurabilityLevel(message.durability)
-        self.maxKeyBytes = Int(clamping: message.max_key_bytes)
-        self.maxValueBytes = Int(clamping: message.max_value_bytes)
-        self.revision = message.revision
-        self.lastBackupMilliseconds = message.last_backup_ms
-        self.format = Int(clamping: message.format)
-    }
-
-    package var maxEncodedBytes: Int {
-        45
-    }
-
-    @inline(__always)
-    static var blank: Kv__Settings {
-        var message = Kv__Settings()
-        kv__settings__init(&message)
-        return message
-    }
-
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-    @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__Settings {
-        var message = Self.blank
-        message.durability = Kv__Durability(UInt32(self.durability.rawValue))
-        message.max_key_bytes = UInt32(clamping: self.maxKeyBytes)
-        message.max_value_bytes = UInt32(clamping: self.maxValueBytes)
-        message.revision = self.revision
-        message.last_backup_ms = self.lastBackupMilliseconds
-        message.format = UInt32(clamping: self.format)
-        return message
-    }
-}
-
-/// Changes the cluster's settings; a field that is 0 keeps its setting. Any node answers, once the registry has the
-/// change. The other nodes follow within moments. The call fails with FAILED_PRECONDITION if a node of the cluster
-/// cannot meet the settings.
-package struct ChangeSettingsRequest: GeneratedMessage, Hashable {
-    package var durability: DurabilityLevel
-    package var maxKeyBytes: Int
-    package var maxValueBytes: Int
-    /// Records a good backup that began at this time, in milliseconds since 1970.
-    package var lastBackupMilliseconds: UInt64
-    /// It cannot be lowered.
-    package var format: Int
-
-    package init(
-        durability: DurabilityLevel = .sameLevel,
-        maxKeyBytes: Int = 0,
-        maxValueBytes: Int = 0,
-        lastBackupMilliseconds: UInt64 = 0,
-        format: Int = 0
-    ) {
-        self.durability = durability
-        self.maxKeyBytes = maxKeyBytes
-        self.maxValueBytes = maxValueBytes
-        self.lastBackupMilliseconds = lastBackupMilliseconds
-        self.format = format
-    }
-
-    package init(_ message: Kv__ChangeSettingsRequest) {
-        self.durability = DurabilityLevel(message.durability)
-        self.maxKeyBytes = Int(clamping: message.max_key_bytes)
-        self.maxValueBytes = Int(clamping: message.max_value_bytes)
-        self.lastBackupMilliseconds = message.last_backup_ms
-        self.format = Int(clamping: message.format)
-    }
-
-    package var maxEncodedBytes: Int {
-        35
-    }
-
-    @inline(__always)
-    static var blank: Kv__ChangeSettingsRequest {
-        var message = Kv__ChangeSettingsRequest()
-        kv__change_settings_request__init(&message)
-        return message
-    }
-
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-    @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__ChangeSettingsRequest {
-        var message = Self.blank
-        message.durability = Kv__Durability(UInt32(self.durability.rawValue))
-        message.max_key_bytes = UInt32(clamping: self.maxKeyBytes)
-        message.max_value_bytes = UInt32(clamping: self.maxValueBytes)
-        message.last_backup_ms = self.lastBackupMilliseconds
-        message.format = UInt32(clamping: self.format)
-        return message
-    }
-}
-
-/// The goals of the planner, which assigns shards to nodes.
-package struct PolicyReport: GeneratedMessage, Hashable {
-    /// If false, the cluster follows a map file, and the fields up to `removed` are empty.
-    package var isPlanned: Bool
-    package var shards: Int
-    package var replicas: Int
-    /// A shard with fewer members refuses writes.
-    package var minMembers: Int
-    /// How long a node is silent before others get its shards.
-    package var replaceAfterMilliseconds: UInt64
-    /// The time that is left of a pause.
-    package var pausedMilliseconds: UInt64
-    /// The nodes that are to have no shards.
-    package var removed: [String]
-    /// Only in the answer to a change to the mode FILE: the planner's last shard map, as JSON.
-    package var shardMap: String
-
-    package init(
-        isPlanned: Bool = false,
-        shards: Int = 0,
-        replicas: Int = 0,
-        minMembers: Int = 0,
-        replaceAfterMilliseconds: UInt64 = 0,
-        pausedMilliseconds: UInt64 = 0,
-        removed: [String] = [],
-        shardMap: String = ""
-    ) {
-        self.isPlanned = isPlanned
-        self.shards = shards
-        self.replicas = replicas
-        self.minMembers = minMembers
-        self.replaceAfterMilliseconds = replaceAfterMilliseconds
-        self.pausedMilliseconds = pausedMilliseconds
-        self.removed = removed
-        self.shardMap = shardMap
-    }
-
-    package init(_ message: Kv__Policy) {
-        self.isPlanned = message.planned != 0
-        self.shards = Int(clamping: message.shards)
-        self.replicas = Int(clamping: message.replicas)
-        self.minMembers = Int(clamping: message.min_members)
-        self.replaceAfterMilliseconds = message.replace_after_ms
-        self.pausedMilliseconds = message.paused_ms
-        self.removed = UnsafeBufferPointer(start: message.removed, count: message.n_removed).map { String(cString: $0!) }
-        self.shardMap = String(cString: message.shard_map!)
-    }
-
-    package var maxEncodedBytes: Int {
-        var count = 62
-        count += 7 * self.removed.count
-        for element in self.removed { count += element.utf8.count }
-        count += self.shardMap.utf8.count
-        return count
-    }
-
-    @inline(__always)
-    static var blank: Kv__Policy {
-        var message = Kv__Policy()
-        kv__policy__init(&message)
-        return message
-    }
-
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-    @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__Policy {
-        var message = Self.blank
-        message.planned = self.isPlanned ? 1 : 0
-        message.shards = UInt32(clamping: self.shards)
-        message.replicas = UInt32(clamping: self.replicas)
-        message.min_members = UInt32(clamping: self.minMembers)
-        message.replace_after_ms = self.replaceAfterMilliseconds
-        message.paused_ms = self.pausedMilliseconds
-        message.n_removed = self.removed.count
-        message.removed = arena.list(self.removed) { element, arena in arena.text(element) }
-        message.shard_map = arena.text(self.shardMap)
-        return message
-    }
-}
-
-package struct GetPolicyRequest: GeneratedMessage, Hashable {
-
-    package init(
-    ) {
-    }
-
-    package init(_ message: Kv__GetPolicyRequest) {
-    }
-
-    package var maxEncodedBytes: Int {
-        1
-    }
-
-    @inline(__always)
-    static var blank: Kv__GetPolicyRequest {
-        var message = Kv__GetPolicyRequest()
-        kv__get_policy_request__init(&message)
-        return message
-    }
-
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-    @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__GetPolicyRequest {
-        Self.blank
-    }
-}
-
-/// A field that is not set keeps its value. Any node answers, once the registry has the change, and a retry does no
-/// harm. The call fails with FAILED_PRECONDITION if too few nodes would stay, or the cluster follows a map file.
-package struct ChangePolicyRequest: GeneratedMessage, Hashable {
-    package var mode: PlacementMode
-    package var replicas: Int?
-    /// 0 restores the default.
-    package var minMembers: Int?
-    /// At least 1000.
-    package var replaceAfterMilliseconds: UInt64?
-    /// Suspends all replica moves for this time. 0 ends a pause.
-    package var pauseMilliseconds: UInt64?
-    /// Nodes that are to have no shards. GetPlan tells whether the others can take them, and when that is done.
-    package var remove: [String]
-    /// Removed nodes that may have shards again.
-    package var add: [String]
-
-    package init(
-        mode: PlacementMode = .sameMode,
-        replicas: Int? = nil,
-        minMembers: Int? = nil,
-        replaceAfterMilliseconds: UInt64? = nil,
-        pauseMilliseconds: UInt64? = nil,
-        remove: [String] = [],
-        add: [String] = []
-    ) {
-        self.mode = mode
-        self.replicas = replicas
-        self.minMembers = minMembers
-        self.replaceAfterMilliseconds = replaceAfterMilliseconds
-        self.pauseMilliseconds = pauseMilliseconds
-        self.remove = remove
-        self.add = add
-    }
-
-    package init(_ message: Kv__ChangePolicyRequest) {
-        self.mode = PlacementMode(message.mode)
-        switch message.new_replicas_case.rawValue {
-        case 2: self.replicas = .some(Int(clamping: message.replicas))
-        default: self.replicas = nil
-        }
-        switch message.new_min_members_case.rawValue {
-        case 3: self.minMembers = .some(Int(clamping: message.min_members))
-        default: self.minMembers = nil
-        }
-        switch message.new_replace_after_case.rawValue {
-        case 4: self.replaceAfterMilliseconds = .some(message.replace_after_ms)
-        default: self.replaceAfterMilliseconds = nil
-        }
-        switch message.new_pause_case.rawValue {
-        case 5: self.pauseMilliseconds = .some(message.pause_ms)
-        default: self.pauseMilliseconds = nil
-        }
-        self.remove = UnsafeBufferPointer(start: message.remove, count: message.n_remove).map { String(cString: $0!) }
-        self.add = UnsafeBufferPointer(start: message.add, count: message.n_add).map { String(cString: $0!) }
-    }
-
-    package var maxEncodedBytes: Int {
-        var count = 56
-        count += 7 * self.remove.count
-        for element in self.remove { count += element.utf8.count }
-        count += 7 * self.add.count
-        for element in self.add { count += element.utf8.count }
-        return count
-    }
-
-    @inline(__always)
-    static var blank: Kv__ChangePolicyRequest {
-        var message = Kv__ChangePolicyRequest()
-        kv__change_policy_request__init(&message)
-        return message
-    }
-
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-    @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__ChangePolicyRequest {
-        var message = Self.blank
-        message.mode = Kv__PlacementMode(UInt32(self.mode.rawValue))
-        if case .some(let value) = self.replicas {
-            message.new_replicas_case = .init(2)
-            message.replicas = UInt32(clamping: value)
-        }
-        if case .some(let value) = self.minMembers {
-            message.new_min_members_case = .init(3)
-            message.min_members = UInt32(clamping: value)
-        }
-        if case .some(let value) = self.replaceAfterMilliseconds {
-            message.new_replace_after_case = .init(4)
-            message.replace_after_ms = value
-        }
-        if case .some(let value) = self.pauseMilliseconds {
-            message.new_pause_case = .init(5)
-            message.pause_ms = value
-        }
-        message.n_remove = self.remove.count
-        message.remove = arena.list(self.remove) { element, arena in arena.text(element) }
-        message.n_add = self.add.count
-        message.add = arena.list(self.add) { element, arena in arena.text(element) }
-        return message
-    }
-}
-
-/// Asks what the planner would move if no pause were in force, and silent nodes stayed away. Changes nothing.
-package struct GetPlanRequest: GeneratedMessage, Hashable {
-    /// Plan as if these nodes were removed.
-    package var without: [String]
-    /// The node that should answer; the recipient forwards the request. The default is the node that runs the planner.
-    package var node: String
-
-    package init(
-        without: [String] = [],
-        node: String = ""
-    ) {
-        self.without = without
-        self.node = node
-    }
-
-    package init(_ message: Kv__GetPlanRequest) {
-        self.without = UnsafeBufferPointer(start: message.without, count: message.n_without).map { String(cString: $0!) }
-        self.node = String(cString: message.node!)
-    }
-
-    package var maxEncodedBytes: Int {
-        var count = 14
-        count += 7 * self.without.count
-        for element in self.without { count += element.utf8.count }
-        count += self.node.utf8.count
-        return count
-    }
-
-    @inline(__always)
-    static var blank: Kv__GetPlanRequest {
-        var message = Kv__GetPlanRequest()
-        kv__get_plan_request__init(&message)
-        return message
-    }
-
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-    @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__GetPlanRequest {
-        var message = Self.blank
-        message.n_without = self.without.count
-        message.without = arena.list(self.without) { element, arena in arena.text(element) }
-        message.node = arena.text(self.node)
-        return message
-    }
-}
-
-package struct GetPlanResponse: GeneratedMessage, Hashable {
-    /// If false, the cluster follows a map file, and this is the plan for the mode PLANNED.
-    package var isPlanned: Bool
-    /// The nodes of the shard map; before the first map, those that have registered.
-    package var nodes: [String]
-    /// The number of nodes needed to bootstrap the first shard map, or 0 once that map exists.
-    package var awaitedNodes: Int
-    /// The nodes that do not answer.
-    package var silent: [String]
-    package var moves: [ReplicaMove]
-    /// The moves, in one line.
-    package var summary: String
-    /// Why the planner does not do more.
-    package var notes: [String]
-    /// The progress of the copies, at the nodes that have the shard map of this epoch.
-    package var mapEpoch: UInt64
-    package var servingReplicas: Int
-    package var copyingReplicas: Int
-    package var copiedBytes: UInt64
-    /// Set if the request has `without`.
-    package var removal: RemovalReport?
-
-    package init(
-        isPlanned: Bool = false,
-        nodes: [String] = [],
-        awaitedNodes: Int = 0,
-        silent: [String] = [],
-        moves: [ReplicaMove] = [],
-        summary: String = "",
-        notes: [String] = [],
-        mapEpoch: UInt64 = 0,
-        servingReplicas: Int = 0,
-        copyingReplicas: Int = 0,
-        copiedBytes: UInt64 = 0,
-        removal: RemovalReport? = nil
-    ) {
-        self.isPlanned = isPlanned
-        self.nodes = nodes
-        self.awaitedNodes = awaitedNodes
-        self.silent = silent
-        self.moves = moves
-        self.summary = summary
-        self.notes = notes
-        self.mapEpoch = mapEpoch
-        self.servingReplicas = servingReplicas
-        self.copyingReplicas = copyingReplicas
-        self.copiedBytes = copiedBytes
-        self.removal = removal
-    }
-
-    package init(_ message: Kv__GetPlanResponse) {
-        self.isPlanned = message.planned != 0
-        self.nodes = UnsafeBufferPointer(start: message.nodes, count: message.n_nodes).map { String(cString: $0!) }
-        self.awaitedNodes = Int(clamping: message.awaited_nodes)
-        self.silent = UnsafeBufferPointer(start: message.silent, count: message.n_silent).map { String(cString: $0!) }
-        self.moves = UnsafeBufferPointer(start: message.moves, count: message.n_moves).map { ReplicaMove($0!.pointee) }
-        self.summary = String(cString: message.summary!)
-        self.notes = UnsafeBufferPointer(start: message.notes, count: message.n_notes).map { String(cString: $0!) }
-        self.mapEpoch = message.map_epoch
-        self.servingReplicas = Int(clamping: message.serving_replicas)
-        self.copyingReplicas = Int(clamping: message.copying_replicas)
-        self.copiedBytes = message.copied_bytes
-        self.removal = message.removal == nil ? nil : RemovalReport(message.removal!.pointee)
-    }
-
-    package var maxEncodedBytes: Int {
-        var count = 86
-        count += 7 * self.nodes.count
-        for element in self.nodes { count += element.utf8.count }
-        count += 7 * self.silent.count
-        for element in self.silent { count += element.utf8.count }
-        count += 7 * self.moves.count
-        for element in self.moves { count += element.maxEncodedBytes }
-        count += self.summary.utf8.count
-        count += 7 * self.notes.count
-        for element in self.notes { count += element.utf8.count }
-        count += self.removal?.maxEncodedBytes ?? 0
-        return count
-    }
-
-    @inline(__always)
-    static var blank: Kv__GetPlanResponse {
-        var message = Kv__GetPlanResponse()
-        kv__get_plan_response__init(&message)
-        return message
-    }
-
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-    @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__GetPlanResponse {
-        var message = Self.blank
-        message.planned = self.isPlanned ? 1 : 0
-        message.n_nodes = self.nodes.count
-        message.nodes = arena.list(self.nodes) { element, arena in arena.text(element) }
-        message.awaited_nodes = UInt32(clamping: self.awaitedNodes)
-        message.n_silent = self.silent.count
-        message.silent = arena.list(self.silent) { element, arena in arena.text(element) }
-        message.n_moves = self.moves.count
-        message.moves = arena.list(self.moves) { element, arena in element.stored(in: &arena) }
-        message.summary = arena.text(self.summary)
-        message.n_notes = self.notes.count
-        message.notes = arena.list(self.notes) { element, arena in arena.text(element) }
-        message.map_epoch = self.mapEpoch
-        message.serving_replicas = UInt32(clamping: self.servingReplicas)
-        message.copying_replicas = UInt32(clamping: self.copyingReplicas)
-        message.copied_bytes = self.copiedBytes
-        message.removal = self.removal?.stored(in: &arena)
-        return message
-    }
-}
-
-package struct ReplicaMove: GeneratedMessage, Hashable {
-    package var shard: Int
-    /// Empty if the shard gains a replica.
-    package var source: String
-    /// Empty if the shard loses a replica.
-    package var target: String
-
-    package init(
-        shard: Int = 0,
-        source: String = "",
-        target: String = ""
-    ) {
-        self.shard = shard
-        self.source = source
-        self.target = target
-    }
-
-    package init(_ message: Kv__ReplicaMove) {
-        self.shard = Int(clamping: message.shard)
-        self.source = String(cString: message.source!)
-        self.target = String(cString: message.target!)
-    }
-
-    package var maxEncodedBytes: Int {
-        var count = 26
-        count += self.source.utf8.count
-        count += self.target.utf8.count
-        return count
-    }
-
-    @inline(__always)
-    static var blank: Kv__ReplicaMove {
-        var message = Kv__ReplicaMove()
-        kv__replica_move__init(&message)
-        return message
-    }
-
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-    @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__ReplicaMove {
-        var message = Self.blank
-        message.shard = Int32(clamping: self.shard)
-        message.source = arena.text(self.source)
-        message.target = arena.text(self.target)
-        return message
-    }
-}
-
-/// How far the planner is in emptying some nodes. They can be stopped once the map lacks them and last_copies is empty.
-package struct RemovalReport: GeneratedMessage, Hashable {
-    /// The policy lists all of these nodes as removed.
-    package var isInForce: Bool
-    /// Why ChangePolicy would refuse to remove the nodes. It is empty if the removal is allowed.
-    package var refusal: String
-    package var replicasLeft: Int
-    /// Why the removal cannot finish without an operator, each with its remedy.
-    package var obstacles: [String]
-    /// The shards that have no member left, and of which those nodes may have the last copy.
-    package var lastCopies: [Int]
-
-    package init(
-        isInForce: Bool = false,
-        refusal: String = "",
-        replicasLeft: Int = 0,
-        obstacles: [String] = [],
-        lastCopies: [Int] = []
-    ) {
-        self.isInForce = isInForce
-        self.refusal = refusal
-        self.replicasLeft = replicasLeft
-        self.obstacles = obstacles
-        self.lastCopies = lastCopies
-    }
-
-    package init(_ message: Kv__RemovalReport) {
-        self.isInForce = message.in_force != 0
-        self.refusal = String(cString: message.refusal!)
-        self.replicasLeft = Int(clamping: message.replicas_left)
-        self.obstacles = UnsafeBufferPointer(start: message.obstacles, count: message.n_obstacles).map { String(cString: $0!) }
-        self.lastCopies = UnsafeBufferPointer(start: message.last_copies, count: message.n_last_copies).map { Int(clamping: $0) }
-    }
-
-    package var maxEncodedBytes: Int {
-        var count = 31
-        count += self.refusal.utf8.count
-        count += 7 * self.obstacles.count
-        for element in self.obstacles { count += element.utf8.count }
-        count += 12 * self.lastCopies.count
-        return count
-    }
-
-    @inline(__always)
-    static var blank: Kv__RemovalReport {
-        var message = Kv__RemovalReport()
-        kv__removal_report__init(&message)
-        return message
-    }
-
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-    @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__RemovalReport {
-        var message = Self.blank
-        message.in_force = self.isInForce ? 1 : 0
-        message.refusal = arena.text(self.refusal)
-        message.replicas_left = UInt32(clamping: self.replicasLeft)
-        message.n_obstacles = self.obstacles.count
-        message.obstacles = arena.list(self.obstacles) { element, arena in arena.text(element) }
-        message.n_last_copies = self.lastCopies.count
-        message.last_copies = arena.list(self.lastCopies) { element, arena in Int32(clamping: element) }
-        return message
-    }
-}
-
-/// Lets an operator declare that a node's copy of a shard is lost for good, or acknowledge a reported data loss.
-package struct RecoverRequest: GeneratedMessage, Hashable {
-    package var shard: Int
-    /// The node that is lost. A request needs this field, without_disks or acknowledged_view.
-    package var node: String
-    /// If false, the request is a dry run that only reports what would happen.
-    package var isConfirmed: Bool
-    /// If set, nothing is given up. The shard's primary stops reporting a loss that this view or an earlier one recorded.
-    package var acknowledgedView: UInt64
-    /// Declares the missing disks lost, where members of the shard have restarted without their disks.
-    package var withoutDisks: Bool
-    /// The node that should decide; the recipient forwards the request to it. The default is the recipient itself.
-    package var recipient: String
-
-    package init(
-        shard: Int = 0,
-        without node: String = "",
-        isConfirmed: Bool = false,
-        acknowledgedView: UInt64 = 0,
-        withoutDisks: Bool = false,
-        recipient: String = ""
-    ) {
-        self.shard = shard
-        self.node = node
-        self.isConfirmed = isConfirmed
-        self.acknowledgedView = acknowledgedView
-        self.withoutDisks = withoutDisks
-        self.recipient = recipient
-    }
-
-    package init(_ message: Kv__RecoverRequest) {
-        self.shard = Int(clamping: message.shard)
-        self.node = String(cString: message.without!)
-        self.isConfirmed = message.confirmed != 0
-        self.acknowledgedView = message.acknowledged_view
-        self.withoutDisks = message.without_disks != 0
-        self.recipient = String(cString: message.node!)
-    }
-
-    package var maxEncodedBytes: Int {
-        var count = 42
-        count += self.node.utf8.count
-        count += self.recipient.utf8.count
-        return count
-    }
-
-    @inline(__always)
-    static var blank: Kv__RecoverRequest {
-        var message = Kv__RecoverRequest()
-        kv__recover_request__init(&message)
-        return message
-    }
-
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-    @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__RecoverRequest {
-        var message = Self.blank
-        message.shard = Int32(clamping: self.shard)
-        message.without = arena.text(self.node)
-        message.confirmed = self.isConfirmed ? 1 : 0
-        message.acknowledged_view = self.acknowledgedView
-        message.without_disks = self.withoutDisks ? 1 : 0
-        message.node = arena.text(self.recipient)
-        return message
-    }
-}
-
-package struct RecoverResponse: GeneratedMessage, Hashable {
-    /// A description of the effect, for people to read.
-    package var text: String
-    /// The request changes something, or would if it were confirmed.
-    package var applies: Bool
-    package var outcome: RecoveryOutcome
-
-    package init(
-        text: String = "",
-        applies: Bool = false,
-        outcome: RecoveryOutcome = .noRecovery
-    ) {
-        self.text = text
-        self.applies = applies
-        self.outcome = outcome
-    }
-
-    package init(_ message: Kv__RecoverResponse) {
-        self.text = String(cString: message.message!)
-        self.applies = message.applies != 0
-        self.outcome = RecoveryOutcome(message.outcome)
-    }
-
-    package var maxEncodedBytes: Int {
-        var count = 14
-        count += self.text.utf8.count
-        return count
-    }
-
-    @inline(__always)
-    static var blank: Kv__RecoverResponse {
-        var message = Kv__RecoverResponse()
-        kv__recover_response__init(&message)
-        return message
-    }
-
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-    @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__RecoverResponse {
-        var message = Self.blank
-        message.message = arena.text(self.text)
-        message.applies = self.applies ? 1 : 0
-        message.outcome = Kv__RecoveryOutcome(UInt32(self.outcome.rawValue))
-        return message
-    }
-}
-
-/// Asks a shard's primary to give only versions above this one from now on, as a restore must. It answers notReady until
-/// the shard has a view that does.
-package struct RaiseVersionsRequest: GeneratedMessage, Hashable {
-    package var shard: Int
-    package var above: Version
-
-    package init(
-        shard: Int = 0,
-        above: Version = .none
-    ) {
-        self.shard = shard
-        self.above = above
-    }
-
-    package init(_ message: Kv__RaiseVersionsRequest) {
-        self.shard = Int(clamping: message.shard)
-        self.above = Version(rawValue: message.above)
-    }
-
-    package var maxEncodedBytes: Int {
-        22
-    }
-
-    @inline(__always)
-    static var blank: Kv__RaiseVersionsRequest {
-        var message = Kv__RaiseVersionsRequest()
-        kv__raise_versions_request__init(&message)
-        return message
-    }
-
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-    @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__RaiseVersionsRequest {
-        var message = Self.blank
-        message.shard = Int32(clamping: self.shard)
-        message.above = self.above.rawValue
-        return message
-    }
-}
-
-package struct RaiseVersionsResponse: GeneratedMessage, Hashable {
-
-    package init(
-    ) {
-    }
-
-    package init(_ message: Kv__RaiseVersionsResponse) {
-    }
-
-    package var maxEncodedBytes: Int {
-        1
-    }
-
-    @inline(__always)
-    static var blank: Kv__RaiseVersionsResponse {
-        var message = Kv__RaiseVersionsResponse()
-        kv__raise_versions_response__init(&message)
-        return message
-    }
-
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-    @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__RaiseVersionsResponse {
-        Self.blank
-    }
-}
-
-/// Rebuilds a lost or stale registry from the copies that the nodes keep. The recipient asks all nodes, and writes to
-/// its own registry. The call fails with ALREADY_EXISTS if the recipient finds that sound, and with FAILED_PRECONDITION
-/// if `without` does not name exactly the silent nodes. It may take 40 s, and may be retried after any failure.
-package struct RebuildRegistryRequest: GeneratedMessage, Hashable {
-    /// The nodes that are switched off. They can only join anew.
-    package var without: [String]
-    /// If false, the request is a dry run.
-    package var isConfirmed: Bool
-
-    package init(
-        without: [String] = [],
-        isConfirmed: Bool = false
-    ) {
-        self.without = without
-        self.isConfirmed = isConfirmed
-    }
-
-    package init(_ message: Kv__RebuildRegistryRequest) {
-        self.without = UnsafeBufferPointer(start: message.without, count: message.n_without).map { String(cString: $0!) }
-        self.isConfirmed = message.confirmed != 0
-    }
-
-    package var maxEncodedBytes: Int {
-        var count = 10
-        count += 7 * self.without.count
-        for element in self.without { count += element.utf8.count }
-        return count
-    }
-
-    @inline(__always)
-    static var blank: Kv__RebuildRegistryRequest {
-        var message = Kv__RebuildRegistryRequest()
-        kv__rebuild_registry_request__init(&message)
-        return message
-    }
-
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-    @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__RebuildRegistryRequest {
-        var message = Self.blank
-        message.n_without = self.without.count
-        message.without = arena.list(self.without) { element, arena in arena.text(element) }
-        message.confirmed = self.isConfirmed ? 1 : 0
-        return message
-    }
-}
-
-package struct RebuildRegistryResponse: GeneratedMessage, Hashable {
-    /// The registry's location.
-    package var registry: String
-    /// The nodes that have answered.
-    package var nodes: [String]
-    /// The shards that may have acknowledged writes without those nodes. Each will report a possible loss.
-    package var doubtfulShards: [Int]
-
-    package init(
-        registry: String = "",
-        nodes: [String] = [],
-        doubtfulShards: [Int] = []
-    ) {
-        self.registry = registry
-        self.nodes = nodes
-        self.doubtfulShards = doubtfulShards
-    }
-
-    package init(_ message: Kv__RebuildRegistryResponse) {
-        self.registry = String(cString: message.registry!)
-        self.nodes = UnsafeBufferPointer(start: message.nodes, count: message.n_nodes).map { String(cString: $0!) }
-        self.doubtfulShards = UnsafeBufferPointer(start: message.doubtful_shards, count: message.n_doubtful_shards).map { Int(clamping: $0) }
-    }
-
-    package var maxEncodedBytes: Int {
-        var count = 21
-        count += self.registry.utf8.count
-        count += 7 * self.nodes.count
-        for element in self.nodes { count += element.utf8.count }
-        count += 12 * self.doubtfulShards.count
-        return count
-    }
-
-    @inline(__always)
-    static var blank: Kv__RebuildRegistryResponse {
-        var message = Kv__RebuildRegistryResponse()
-        kv__rebuild_registry_response__init(&message)
-        return message
-    }
-
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-    @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__RebuildRegistryResponse {
-        var message = Self.blank
-        message.registry = arena.text(self.registry)
-        message.n_nodes = self.nodes.count
-        message.nodes = arena.list(self.nodes) { element, arena in arena.text(element) }
-        message.n_doubtful_shards = self.doubtfulShards.count
-        message.doubtful_shards = arena.list(self.doubtfulShards) { element, arena in Int32(clamping: element) }
-        return message
-    }
-}
-
-/// The proofs are HMAC-SHA-256 with the cluster's secret, over the words "client" or "server", both challenges, the
-/// cluster, the node and the process of the caller.
-package struct IntroduceRequest: GeneratedMessage, Hashable {
-    package var cluster: String
-    package var node: String
-    package var process: UInt64
-    package var challenge: [UInt8]
-    package var proof: [UInt8]
-    /// The connection carries only heartbeats or replication, which the server handles before all other work.
-    package var isReplication: Bool
-    /// Otherwise, the id of the caller whose turns the connection's requests take. 0 = those that need no token.
-    package var caller: UInt64
-
-    package init(
-        cluster: String = "",
-        node: String = "",
-        process: UInt64 = 0,
-        challenge: [UInt8] = [],
-        proof: [UInt8] = [],
-        isReplication: Bool = false,
-        caller: UInt64 = 0
-    ) {
-        self.cluster = cluster
-        self.node = node
-        self.process = process
-        self.challenge = challenge
-        self.proof = proof
-        self.isReplication = isReplication
-        self.caller = caller
-    }
-
-    package init(_ message: Kv__IntroduceRequest) {
-        self.cluster = String(cString: message.cluster!)
-        self.node = String(cString: message.node!)
-        self.process = message.process
-        self.challenge = [UInt8](message.challenge.view)
-        self.proof = [UInt8](message.proof.view)
-        self.isReplication = message.is_replication != 0
-        self.caller = message.caller
-    }
-
-    package var maxEncodedBytes: Int {
-        var count = 51
-        count += self.cluster.utf8.count
-        count += self.node.utf8.count
-        count += self.challenge.count
-        count += self.proof.count
-        return count
-    }
-
-    @inline(__always)
-    static var blank: Kv__IntroduceRequest {
-        var message = Kv__IntroduceRequest()
-        kv__introduce_request__init(&message)
-        return message
-    }
-
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-    @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__IntroduceRequest {
-        var message = Self.blank
-        message.cluster = arena.text(self.cluster)
-        message.node = arena.text(self.node)
-        message.process = self.process
-        message.challenge = self.challenge.viewed
-        message.proof = self.proof.viewed
-        message.is_replication = self.isReplication ? 1 : 0
-        message.caller = self.caller
-        return message
-    }
-}
-
-package struct IntroduceResponse: GeneratedMessage, Hashable {
-    package var proof: [UInt8]
-
-    package init(
-        proof: [UInt8] = []
-    ) {
-        self.proof = proof
-    }
-
-    package init(_ message: Kv__IntroduceResponse) {
-        self.proof = [UInt8](message.proof.view)
-    }
-
-    package var maxEncodedBytes: Int {
-        var count = 7
-        count += self.proof.count
-        return count
-    }
-
-    @inline(__always)
-    static var blank: Kv__IntroduceResponse {
-        var message = Kv__IntroduceResponse()
-        kv__introduce_response__init(&message)
-        return message
-    }
-
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-    @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__IntroduceResponse {
-        var message = Self.blank
-        message.proof = self.proof.viewed
-        return message
-    }
-}
-
-/// The caller of a forwarded request, as the node that authenticated it knows it. PROTOCOL.md describes its envelope.
-package struct CallerGrant: GeneratedMessage, Hashable {
-    /// The caller's name in the access list.
-    package var name: String
-    /// An empty prefix allows all keys, and an empty list none.
-    package var readPrefixes: [[UInt8]]
-    package var writePrefixes: [[UInt8]]
-
-    package init(
-        name: String = "",
-        readPrefixes: [[UInt8]] = [],
-        writePrefixes: [[UInt8]] = []
-    ) {
-        self.name = name
-        self.readPrefixes = readPrefixes
-        self.writePrefixes = writePrefixes
-    }
-
-    package init(_ message: Kv__CallerGrant) {
-        self.name = String(cString: message.name!)
-        self.readPrefixes = UnsafeBufferPointer(start: message.read_prefixes, count: message.n_read_prefixes).map { [UInt8]($0.view) }
-        self.writePrefixes = UnsafeBufferPointer(start: message.write_prefixes, count: message.n_write_prefixes).map { [UInt8]($0.view) }
-    }
-
-    package var maxEncodedBytes: Int {
-        var count = 21
-        count += self.name.utf8.count
-        count += 7 * self.readPrefixes.count
-        for element in self.readPrefixes { count += element.count }
-        count += 7 * self.writePrefixes.count
-        for element in self.writePrefixes { count += element.count }
-        return count
-    }
-
-    @inline(__always)
-    static var blank: Kv__CallerGrant {
-        var message = Kv__CallerGrant()
-        kv__caller_grant__init(&message)
-        return message
-    }
-
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-    @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__CallerGrant {
-        var message = Self.blank
-        message.name = arena.text(self.name)
-        message.n_read_prefixes = self.readPrefixes.count
-        message.read_prefixes = arena.list(self.readPrefixes) { element, arena in element.viewed }
-        message.n_write_prefixes = self.writePrefixes.count
-        message.write_prefixes = arena.list(self.writePrefixes) { element, arena in element.viewed }
-        return message
-    }
-}
-
-extension HeartbeatResponse {
-    /// An entry of the registry, as a node knows it.
-    package struct ViewEntry: GeneratedMessage, Hashable {
-        package var key: String
-        package var value: [UInt8]
-        package var revision: UInt64
-
-        package init(
-            key: String = "",
-            value: [UInt8] = [],
-            revision: UInt64 = 0
-        ) {
-            self.key = key
-            self.value = value
-            self.revision = revision
-        }
-
-        package init(_ message: Kv__RegistryEntry) {
-            self.key = String(cString: message.key!)
-            self.value = [UInt8](message.value.view)
-            self.revision = message.revision
-        }
-
-        package var maxEncodedBytes: Int {
-            var count = 24
-            count += self.key.utf8.count
-            count += self.value.count
-            return count
-        }
-
-        @inline(__always)
-        static var blank: Kv__RegistryEntry {
-            var message = Kv__RegistryEntry()
-            kv__registry_entry__init(&message)
-            return message
-        }
-
-        static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-        @inline(__always)
-        func cMessage(in arena: inout Arena) -> Kv__RegistryEntry {
-            var message = Self.blank
-            message.key = arena.text(self.key)
-            message.value = self.value.viewed
-            message.revision = self.revision
-            return message
-        }
-    }
-}
-
-/// Asks for a grant: permission to serve reads for one lease period, counted from when this request was sent.
-package struct HeartbeatRequest: GeneratedMessage, Hashable {
-    package var node: String
-    package var process: UInt64
-    package var incarnation: UInt64
-    /// The recipient's process, and the number of its last view change that the sender has received.
-    package var knownProcess: UInt64
-    package var knownChange: UInt64
-    /// The sender's wall clock.
-    package var wallMilliseconds: UInt64
-    /// Makes the request larger than a packet, to find a link that loses only large ones. The answer has as much.
-    package var padding: [UInt8]
-    /// The sender needs this link measured at the pace of partners, so the recipient sends its heartbeats as often.
-    package var isFrequent: Bool
-
-    package init(
-        node: String = "",
-        process: UInt64 = 0,
-        incarnation: UInt64 = 0,
-        knownProcess: UInt64 = 0,
-        knownChange: UInt64 = 0,
-        wallMilliseconds: UInt64 = 0,
-        padding: [UInt8] = [],
-        isFrequent: Bool = false
-    ) {
-        self.node = node
-        self.process = process
-        self.incarnation = incarnation
-        self.knownProcess = knownProcess
-        self.knownChange = knownChange
-        self.wallMilliseconds = wallMilliseconds
-        self.padding = padding
-        self.isFrequent = isFrequent
-    }
-
-    package init(_ message: Kv__HeartbeatRequest) {
-        self.node = String(cString: message.node!)
-        self.process = message.process
-        self.incarnation = message.incarnation
-        self.knownProcess = message.known_process
-        self.knownChange = message.known_change
-        self.wallMilliseconds = message.wall_ms
-        self.padding = [UInt8](message.padding.view)
-        self.isFrequent = message.frequent != 0
-    }
-
-    package var maxEncodedBytes: Int {
-        var count = 67
-        count += self.node.utf8.count
-        count += self.padding.count
-        return count
-    }
-
-    @inline(__always)
-    static var blank: Kv__HeartbeatRequest {
-        var message = Kv__HeartbeatRequest()
-        kv__heartbeat_request__init(&message)
-        return message
-    }
-
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-    @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__HeartbeatRequest {
-        var message = Self.blank
-        message.node = arena.text(self.node)
-        message.process = self.process
-        message.incarnation = self.incarnation
-        message.known_process = self.knownProcess
-        message.known_change = self.knownChange
-        message.wall_ms = self.wallMilliseconds
-        message.padding = self.padding.viewed
-        message.frequent = self.isFrequent ? 1 : 0
-        return message
-    }
-}
-
-package struct HeartbeatResponse: GeneratedMessage, Hashable {
-    package var process: UInt64
-    package var incarnation: UInt64
-    package var isGranted: Bool
-    /// The views that the sender of the request may lack, and the number of the last change among them.
-    package var views: [HeartbeatResponse.ViewEntry]
-    package var change: UInt64
-    package var wallMilliseconds: UInt64
-    /// The node has enough free memory to accept more records.
-    package var hasRoom: Bool
-    /// The process is shutting down, and takes over no shards.
-    package var isLeaving: Bool
-    /// This node's row of the link matrix: the nodes that do not answer it, and those that have lately answered late.
-    package var down: [String]
-    package var late: [String]
-    /// The nodes that answer this node much more slowly than the others do.
-    package var slow: [String]
-    package var padding: [UInt8]
-    /// How long the node's disk has recently taken to flush durable writes.
-    package var flushMilliseconds: Int
-    /// Writes to the node's disk are failing.
-    package var diskFails: Bool
-    /// The node is copying a shard, and is making progress.
-    package var isCopying: Bool
-    /// How full the node's memory for records is, or 0 if it has no limit.
-    package var memoryPercent: Int
-    /// The node's call tables, which deduplicate retries, are short of memory, so primaries should forget calls early.
-    package var callsCrowded: Bool
-
-    package init(
-        process: UInt64 = 0,
-        incarnation: UInt64 = 0,
-        isGranted: Bool = false,
-        views: [HeartbeatResponse.ViewEntry] = [],
-        change: UInt64 = 0,
-        wallMilliseconds: UInt64 = 0,
-        hasRoom: Bool = false,
-        isLeaving: Bool = false,
-        down: [String] = [],
-        late: [String] = [],
-        slow: [String] = [],
-        padding: [UInt8] = [],
-        flushMilliseconds: Int = 0,
-        diskFails: Bool = false,
-        isCopying: Bool = false,
-        memoryPercent: Int = 0,
-        callsCrowded: Bool = false
-    ) {
-        self.process = process
-        self.incarnation = incarnation
-        self.isGranted = isGranted
-        self.views = views
-        self.change = change
-        self.wallMilliseconds = wallMilliseconds
-        self.hasRoom = hasRoom
-        self.isLeaving = isLeaving
-        self.down = down
-        self.late = late
-        self.slow = slow
-        self.padding = padding
-        self.flushMilliseconds = flushMilliseconds
-        self.diskFails = diskFails
-        self.isCopying = isCopying
-        self.memoryPercent = memoryPercent
-        self.callsCrowded = callsCrowded
-    }
-
-    package init(_ message: Kv__HeartbeatResponse) {
-        self.process = message.process
-        self.incarnation = message.incarnation
-        self.isGranted = message.granted != 0
-        self.views = UnsafeBufferPointer(start: message.views, count: message.n_views).map { HeartbeatResponse.ViewEntry($0!.pointee) }
-        self.change = message.change
-        self.wallMilliseconds = message.wall_ms
-        self.hasRoom = message.has_room != 0
-        self.isLeaving = message.leaving != 0
-        self.down = UnsafeBufferPointer(start: message.down, count: message.n_down).map { String(cString: $0!) }
-        self.late = UnsafeBufferPointer(start: message.late, count: message.n_late).map { String(cString: $0!) }
-        self.slow = UnsafeBufferPointer(start: message.slow, count: message.n_slow).map { String(cString: $0!) }
-        self.padding = [UInt8](message.padding.view)
-        self.flushMilliseconds = Int(clamping: message.flush_ms)
-        self.diskFails = message.disk_fails != 0
-        self.isCopying = message.copying != 0
-        self.memoryPercent = Int(clamping: message.memory_percent)
-        self.callsCrowded = message.calls_crowded != 0
-    }
-
-    package var maxEncodedBytes: Int {
-        var count = 107
-        count += 7 * self.views.count
-        for element in self.views { count += element.maxEncodedBytes }
-        count += 7 * self.down.count
-        for element in self.down { count += element.utf8.count }
-        count += 7 * self.late.count
-        for element in self.late { count += element.utf8.count }
-        count += 7 * self.slow.count
-        for element in self.slow { count += element.utf8.count }
-        count += self.padding.count
-        return count
-    }
-
-    @inline(__always)
-    static var blank: Kv__HeartbeatResponse {
-        var message = Kv__HeartbeatResponse()
-        kv__heartbeat_response__init(&message)
-        return message
-    }
-
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-    @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__HeartbeatResponse {
-        var message = Self.blank
-        message.process = self.process
-        message.incarnation = self.incarnation
-        message.granted = self.isGranted ? 1 : 0
-        message.n_views = self.views.count
-        message.views = arena.list(self.views) { element, arena in element.stored(in: &arena) }
-        message.change = self.change
-        message.wall_ms = self.wallMilliseconds
-        message.has_room = self.hasRoom ? 1 : 0
-        message.leaving = self.isLeaving ? 1 : 0
-        message.n_down = self.down.count
-        message.down = arena.list(self.down) { element, arena in arena.text(element) }
-        message.n_late = self.late.count
-        message.late = arena.list(self.late) { element, arena in arena.text(element) }
-        message.n_slow = self.slow.count
-        message.slow = arena.list(self.slow) { element, arena in arena.text(element) }
-        message.padding = self.padding.viewed
-        message.flush_ms = UInt32(clamping: self.flushMilliseconds)
-        message.disk_fails = self.diskFails ? 1 : 0
-        message.copying = self.isCopying ? 1 : 0
-        message.memory_percent = UInt32(clamping: self.memoryPercent)
-        message.calls_crowded = self.callsCrowded ? 1 : 0
-        return message
-    }
-}
-
-/// A primary sends the streams of its shards to another replica. docs/replication.md has the format of the bytes.
-package struct StoreRequest: GeneratedMessage, Hashable {
-    /// For each shard: its view, how far it is delivered and committed, and its next entries.
-    package var runs: [UInt8]
-    /// The sender's monotonic clock, which the entries' deadlines refer to.
-    package var now: UInt64
-    /// The views that the recipient may not know yet.
-    package var views: [HeartbeatResponse.ViewEntry]
-
-    package init(
-        runs: [UInt8] = [],
-        now: UInt64 = 0,
-        views: [HeartbeatResponse.ViewEntry] = []
-    ) {
-        self.runs = runs
-        self.now = now
-        self.views = views
-    }
-
-    package init(_ message: Kv__StoreRequest) {
-        self.runs = [UInt8](message.runs.view)
-        self.now = message.now_ms
-        self.views = UnsafeBufferPointer(start: message.views, count: message.n_views).map { HeartbeatResponse.ViewEntry($0!.pointee) }
-    }
-
-    package var maxEncodedBytes: Int {
-        var count = 24
-        count += self.runs.count
-        count += 7 * self.views.count
-        for element in self.views { count += element.maxEncodedBytes }
-        return count
-    }
-
-    @inline(__always)
-    static var blank: Kv__StoreRequest {
-        var message = Kv__StoreRequest()
-        kv__store_request__init(&message)
-        return message
-    }
-
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-    @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__StoreRequest {
-        var message = Self.blank
-        message.runs = self.runs.viewed
-        message.now_ms = self.now
-        message.n_views = self.views.count
-        message.views = arena.list(self.views) { element, arena in element.stored(in: &arena) }
-        return message
-    }
-}
-
-package struct StoreResponse: GeneratedMessage, Hashable {
-    /// For each run: the recipient's view, and how far it has applied and flushed the stream.
-    package var positions: [UInt8]
-
-    package init(
-        positions: [UInt8] = []
-    ) {
-        self.positions = positions
-    }
-
-    package init(_ message: Kv__StoreResponse) {
-        self.positions = [UInt8](message.positions.view)
-    }
-
-    package var maxEncodedBytes: Int {
-        var count = 7
-        count += self.positions.count
-        return count
-    }
-
-    @inline(__always)
-    static var blank: Kv__StoreResponse {
-        var message = Kv__StoreResponse()
-        kv__store_response__init(&message)
-        return message
-    }
-
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-    @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__StoreResponse {
-        var message = Self.blank
-        message.positions = self.positions.viewed
-        return message
-    }
-}
-
-/// A replica tells a primary of flushes that its answers to Stores have not reported.
-package struct ReportFlushesRequest: GeneratedMessage, Hashable {
-    package var node: String
-    package var flushes: [ReportFlushesRequest.Flush]
-
-    package init(
-        node: String = "",
-        flushes: [ReportFlushesRequest.Flush] = []
-    ) {
-        self.node = node
-        self.flushes = flushes
-    }
-
-    package init(_ message: Kv__ReportFlushesRequest) {
-        self.node = String(cString: message.node!)
-        self.flushes = UnsafeBufferPointer(start: message.flushes, count: message.n_flushes).map { ReportFlushesRequest.Flush($0!.pointee) }
-    }
-
-    package var maxEncodedBytes: Int {
-        var count = 14
-        count += self.node.utf8.count
-        count += 7 * self.flushes.count
-        for element in self.flushes { count += element.maxEncodedBytes }
-        return count
-    }
-
-    @inline(__always)
-    static var blank: Kv__ReportFlushesRequest {
-        var message = Kv__ReportFlushesRequest()
-        kv__report_flushes_request__init(&message)
-        return message
-    }
-
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-    @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__ReportFlushesRequest {
-        var message = Self.blank
-        message.node = arena.text(self.node)
-        message.n_flushes = self.flushes.count
-        message.flushes = arena.list(self.flushes) { element, arena in element.stored(in: &arena) }
-        return message
-    }
-}
-
-extension ReportFlushesRequest {
-    package struct Flush: GeneratedMessage, Hashable {
-        package var shard: Int
-        /// The sender's disk has the entries up to this one.
-        package var version: Version
-
-        package init(
-            shard: Int = 0,
-            version: Version = .none
-        ) {
-            self.shard = shard
-            self.version = version
-        }
-
-        package init(_ message: Kv__ReportFlushesRequest__Flush) {
-            self.shard = Int(clamping: message.shard)
-            self.version = Version(rawValue: message.version)
-        }
-
-        package var maxEncodedBytes: Int {
-            22
-        }
-
-        @inline(__always)
-        static var blank: Kv__ReportFlushesRequest__Flush {
-            var message = Kv__ReportFlushesRequest__Flush()
-            kv__report_flushes_request__flush__init(&message)
-            return message
-        }
-
-        static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-        @inline(__always)
-        func cMessage(in arena: inout Arena) -> Kv__ReportFlushesRequest__Flush {
-            var message = Self.blank
-            message.shard = Int32(clamping: self.shard)
-            message.version = self.version.rawValue
-            return message
-        }
-    }
-}
-
-package struct ReportFlushesResponse: GeneratedMessage, Hashable {
-
-    package init(
-    ) {
-    }
-
-    package init(_ message: Kv__ReportFlushesResponse) {
-    }
-
-    package var maxEncodedBytes: Int {
-        1
-    }
-
-    @inline(__always)
-    static var blank: Kv__ReportFlushesResponse {
-        var message = Kv__ReportFlushesResponse()
-        kv__report_flushes_response__init(&message)
-        return message
-    }
-
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-    @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__ReportFlushesResponse {
-        Self.blank
-    }
-}
-
-/// A new primary asks another replica for the entries that it lacks.
-package struct GatherRequest: GeneratedMessage, Hashable {
-    package var shard: Int
-    /// The recipient must have exactly this view.
-    package var view: UInt64
-    /// The newest version that the sender has.
-    package var after: Version
-    /// The view, which the recipient may not know yet.
-    package var views: [HeartbeatResponse.ViewEntry]
-
-    package init(
-        shard: Int = 0,
-        view: UInt64 = 0,
-        after: Version = .none,
-        views: [HeartbeatResponse.ViewEntry] = []
-    ) {
-        self.shard = shard
-        self.view = view
-        self.after = after
-        self.views = views
-    }
-
-    package init(_ message: Kv__GatherRequest) {
-        self.shard = Int(clamping: message.shard)
-        self.view = message.view
-        self.after = Version(rawValue: message.after)
-        self.views = UnsafeBufferPointer(start: message.views, count: message.n_views).map { HeartbeatResponse.ViewEntry($0!.pointee) }
-    }
-
-    package var maxEncodedBytes: Int {
-        var count = 39
-        count += 7 * self.views.count
-        for element in self.views { count += element.maxEncodedBytes }
-        return count
-    }
-
-    @inline(__always)
-    static var blank: Kv__GatherRequest {
-        var message = Kv__GatherRequest()
-        kv__gather_request__init(&message)
-        return message
-    }
-
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-    @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__GatherRequest {
-        var message = Self.blank
-        message.shard = Int32(clamping: self.shard)
-        message.view = self.view
-        message.after = self.after.rawValue
-        message.n_views = self.views.count
-        message.views = arena.list(self.views) { element, arena in element.stored(in: &arena) }
-        return message
-    }
-}
-
-package struct GatherResponse: GeneratedMessage, Hashable {
-    /// The encoded entries. The field is empty if the recipient has no newer entry.
-    package var entries: [UInt8]
-    /// As in StoreRequest.
-    package var now: UInt64
-
-    package init(
-        entries: [UInt8] = [],
-        now: UInt64 = 0
-    ) {
-        self.entries = entries
-        self.now = now
-    }
-
-    package init(_ message: Kv__GatherResponse) {
-        self.entries = [UInt8](message.entries.view)
-        self.now = message.now_ms
-    }
-
-    package var maxEncodedBytes: Int {
-        var count = 17
-        count += self.entries.count
-        return count
-    }
-
-    @inline(__always)
-    static var blank: Kv__GatherResponse {
-        var message = Kv__GatherResponse()
-        kv__gather_response__init(&message)
-        return message
-    }
-
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-    @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__GatherResponse {
-        var message = Self.blank
-        message.entries = self.entries.viewed
-        message.now_ms = self.now
-        return message
-    }
-}
-
-/// A node that recovers shards asks another one how far its copies reach.
-package struct GetPositionsRequest: GeneratedMessage, Hashable {
-    package var shards: [GetPositionsRequest.Shard]
-
-    package init(
-        shards: [GetPositionsRequest.Shard] = []
-    ) {
-        self.shards = shards
-    }
-
-    package init(_ message: Kv__GetPositionsRequest) {
-        self.shards = UnsafeBufferPointer(start: message.shards, count: message.n_shards).map { GetPositionsRequest.Shard($0!.pointee) }
-    }
-
-    package var maxEncodedBytes: Int {
-        var count = 7
-        count += 7 * self.shards.count
-        for element in self.shards { count += element.maxEncodedBytes }
-        return count
-    }
-
-    @inline(__always)
-    static var blank: Kv__GetPositionsRequest {
-        var message = Kv__GetPositionsRequest()
-        kv__get_positions_request__init(&message)
-        return message
-    }
-
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-    @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__GetPositionsRequest {
-        var message = Self.blank
-        message.n_shards = self.shards.count
-        message.shards = arena.list(self.shards) { element, arena in element.stored(in: &arena) }
-        return message
-    }
-}
-
-extension GetPositionsRequest {
-    package struct Shard: GeneratedMessage, Hashable {
-        package var shard: Int
-        /// The recipient must have exactly this view.
-        package var view: UInt64
-        /// The view, which the recipient may not know yet.
-        package var entry: HeartbeatResponse.ViewEntry?
-
-        package init(
-            shard: Int = 0,
-            view: UInt64 = 0,
-            entry: HeartbeatResponse.ViewEntry? = nil
-        ) {
-            self.shard = shard
-            self.view = view
-            self.entry = entry
-        }
-
-        package init(_ message: Kv__GetPositionsRequest__Shard) {
-            self.shard = Int(clamping: message.shard)
-            self.view = message.view
-            self.entry = message.entry == nil ? nil : HeartbeatResponse.ViewEntry(message.entry!.pointee)
-        }
-
-        package var maxEncodedBytes: Int {
-            var count = 29
-            count += self.entry?.maxEncodedBytes ?? 0
-            return count
-        }
-
-        @inline(__always)
-        static var blank: Kv__GetPositionsRequest__Shard {
-            var message = Kv__GetPositionsRequest__Shard()
-            kv__get_positions_request__shard__init(&message)
-            return message
-        }
-
-        static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-        @inline(__always)
-        func cMessage(in arena: inout Arena) -> Kv__GetPositionsRequest__Shard {
-            var message = Self.blank
-            message.shard = Int32(clamping: self.shard)
-            message.view = self.view
-            message.entry = self.entry?.stored(in: &arena)
-            return message
-        }
-    }
-}
-
-package struct GetPositionsResponse: GeneratedMessage, Hashable {
-    /// The incarnation of the responding process. It grows with each restart of the node.
-    package var incarnation: UInt64
-    /// The node has lost no data since the start of this incarnation.
-    package var intactSince: UInt64
-    /// Shards for which the node cannot answer yet are left out.
-    package var positions: [GetPositionsResponse.Position]
-
-    package init(
-        incarnation: UInt64 = 0,
-        intactSince: UInt64 = 0,
-        positions: [GetPositionsResponse.Position] = []
-    ) {
-        self.incarnation = incarnation
-        self.intactSince = intactSince
-        self.positions = positions
-    }
-
-    package init(_ message: Kv__GetPositionsResponse) {
-        self.incarnation = message.incarnation
-        self.intactSince = message.intact_since
-        self.positions = UnsafeBufferPointer(start: message.positions, count: message.n_positions).map { GetPositionsResponse.Position($0!.pointee) }
-    }
-
-    package var maxEncodedBytes: Int {
-        var count = 27
-        count += 7 * self.positions.count
-        for element in self.positions { count += element.maxEncodedBytes }
-        return count
-    }
-
-    @inline(__always)
-    static var blank: Kv__GetPositionsResponse {
-        var message = Kv__GetPositionsResponse()
-        kv__get_positions_response__init(&message)
-        return message
-    }
-
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-    @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__GetPositionsResponse {
-        var message = Self.blank
-        message.incarnation = self.incarnation
-        message.intact_since = self.intactSince
-        message.n_positions = self.positions.count
-        message.positions = arena.list(self.positions) { element, arena in element.stored(in: &arena) }
-        return message
-    }
-}
-
-extension GetPositionsResponse {
-    package struct Position: GeneratedMessage, Hashable {
-        package var shard: Int
-        /// The version of the copy's last entry, or 0 if there is no copy or the copy is damaged.
-        package var version: Version
-        /// The copy was catching up or is damaged, so it is not exactly the shard after that entry.
-        package var isMixed: Bool
-        /// The version of the copy's newest record or entry.
-        package var newestVersion: Version
-
-        package init(
-            shard: Int = 0,
-            version: Version = .none,
-            isMixed: Bool = false,
-            newestVersion: Version = .none
-        ) {
-            self.shard = shard
-            self.version = version
-            self.isMixed = isMixed
-            self.newestVersion = newestVersion
-        }
-
-        package init(_ message: Kv__GetPositionsResponse__Position) {
-            self.shard = Int(clamping: message.shard)
-            self.version = Version(rawValue: message.version)
-            self.isMixed = message.mixed != 0
-            self.newestVersion = Version(rawValue: message.newest_version)
-        }
-
-        package var maxEncodedBytes: Int {
-            35
-        }
-
-        @inline(__always)
-        static var blank: Kv__GetPositionsResponse__Position {
-            var message = Kv__GetPositionsResponse__Position()
-            kv__get_positions_response__position__init(&message)
-            return message
-        }
-
-        static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-        @inline(__always)
-        func cMessage(in arena: inout Arena) -> Kv__GetPositionsResponse__Position {
-            var message = Self.blank
-            message.shard = Int32(clamping: self.shard)
-            message.version = self.version.rawValue
-            message.mixed = self.isMixed ? 1 : 0
-            message.newest_version = self.newestVersion.rawValue
-            return message
-        }
-    }
-}
-
-/// A replica holds reads or watches until these versions are committed. The primary answers at once with the commits
-/// that it has, and sends the others in a Store as soon as it has them.
-package struct GetCommitsRequest: GeneratedMessage, Hashable {
-    package var shards: [GetCommitsRequest.Wanted]
-
-    package init(
-        shards: [GetCommitsRequest.Wanted] = []
-    ) {
-        self.shards = shards
-    }
-
-    package init(_ message: Kv__GetCommitsRequest) {
-        self.shards = UnsafeBufferPointer(start: message.shards, count: message.n_shards).map { GetCommitsRequest.Wanted($0!.pointee) }
-    }
-
-    package var maxEncodedBytes: Int {
-        var count = 7
-        count += 7 * self.shards.count
-        for element in self.shards { count += element.maxEncodedBytes }
-        return count
-    }
-
-    @inline(__always)
-    static var blank: Kv__GetCommitsRequest {
-        var message = Kv__GetCommitsRequest()
-        kv__get_commits_request__init(&message)
-        return message
-    }
-
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-    @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__GetCommitsRequest {
-        var message = Self.blank
-        message.n_shards = self.shards.count
-        message.shards = arena.list(self.shards) { element, arena in element.stored(in: &arena) }
-        return message
-    }
-}
-
-extension GetCommitsRequest {
-    package struct Wanted: GeneratedMessage, Hashable {
-        package var shard: Int
-        package var version: Version
-
-        package init(
-            shard: Int = 0,
-            version: Version = .none
-        ) {
-            self.shard = shard
-            self.version = version
-        }
-
-        package init(_ message: Kv__GetCommitsRequest__Wanted) {
-            self.shard = Int(clamping: message.shard)
-            self.version = Version(rawValue: message.version)
-        }
-
-        package var maxEncodedBytes: Int {
-            22
-        }
-
-        @inline(__always)
-        static var blank: Kv__GetCommitsRequest__Wanted {
-            var message = Kv__GetCommitsRequest__Wanted()
-            kv__get_commits_request__wanted__init(&message)
-            return message
-        }
-
-        static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-        @inline(__always)
-        func cMessage(in arena: inout Arena) -> Kv__GetCommitsRequest__Wanted {
-            var message = Self.blank
-            message.shard = Int32(clamping: self.shard)
-            message.version = self.version.rawValue
-            return message
-        }
-    }
-}
-
-package struct GetCommitsResponse: GeneratedMessage, Hashable {
-    /// Shards of which the node is not the primary are left out.
-    package var commits: [GetCommitsResponse.Commit]
-
-    package init(
-        commits: [GetCommitsResponse.Commit] = []
-    ) {
-        self.commits = commits
-    }
-
-    package init(_ message: Kv__GetCommitsResponse) {
-        self.commits = UnsafeBufferPointer(start: message.commits, count: message.n_commits).map { GetCommitsResponse.Commit($0!.pointee) }
-    }
-
-    package var maxEncodedBytes: Int {
-        var count = 7
-        count += 7 * self.commits.count
-        for element in self.commits { count += element.maxEncodedBytes }
-        return count
-    }
-
-    @inline(__always)
-    static var blank: Kv__GetCommitsResponse {
-        var message = Kv__GetCommitsResponse()
-        kv__get_commits_response__init(&message)
-        return message
-    }
-
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-    @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__GetCommitsResponse {
-        var message = Self.blank
-        message.n_commits = self.commits.count
-        message.commits = arena.list(self.commits) { element, arena in element.stored(in: &arena) }
-        return message
-    }
-}
-
-extension GetCommitsResponse {
-    package struct Commit: GeneratedMessage, Hashable {
-        package var shard: Int
-        package var view: UInt64
-        package var version: Version
-
-        package init(
-            shard: Int = 0,
-            view: UInt64 = 0,
-            version: Version = .none
-        ) {
-            self.shard = shard
-            self.view = view
-            self.version = version
-        }
-
-        package init(_ message: Kv__GetCommitsResponse__Commit) {
-            self.shard = Int(clamping: message.shard)
-            self.view = message.view
-            self.version = Version(rawValue: message.version)
-        }
-
-        package var maxEncodedBytes: Int {
-            32
-        }
-
-        @inline(__always)
-        static var blank: Kv__GetCommitsResponse__Commit {
-            var message = Kv__GetCommitsResponse__Commit()
-            kv__get_commits_response__commit__init(&message)
-            return message
-        }
-
-        static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-        @inline(__always)
-        func cMessage(in arena: inout Arena) -> Kv__GetCommitsResponse__Commit {
-            var message = Self.blank
-            message.shard = Int32(clamping: self.shard)
-            message.view = self.view
-            message.version = self.version.rawValue
-            return message
-        }
-    }
-}
-
-/// Asks for the newest entries of the registry that a node has seen, in order to rebuild it.
-package struct GetRegistryCopyRequest: GeneratedMessage, Hashable {
-    /// If set, the node first rejects all earlier generations of the registry, and flushes that to its disk.
-    package var generation: UInt64
-
-    package init(
-        generation: UInt64 = 0
-    ) {
-        self.generation = generation
-    }
-
-    package init(_ message: Kv__GetRegistryCopyRequest) {
-        self.generation = message.generation
-    }
-
-    package var maxEncodedBytes: Int {
-        10
-    }
-
-    @inline(__always)
-    static var blank: Kv__GetRegistryCopyRequest {
-        var message = Kv__GetRegistryCopyRequest()
-        kv__get_registry_copy_request__init(&message)
-        return message
-    }
-
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-    @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__GetRegistryCopyRequest {
-        var message = Self.blank
-        message.generation = self.generation
-        return message
-    }
-}
-
-package struct GetRegistryCopyResponse: GeneratedMessage, Hashable {
-    package var entries: [HeartbeatResponse.ViewEntry]
-    /// The only generation of the registry that the node accepts.
-    package var generation: UInt64
-    /// The process has registered. Otherwise its entries come from its disk.
-    package var isRegistered: Bool
-    /// The id of the node's data directory, or 0 if it has none or that is damaged.
-    package var disk: UInt64
-    /// The node has just read its registry, which has all of these entries, or lacks some. Neither is set if the registry
-    /// has not answered, or the request has a generation.
-    package var findsRegistrySound: Bool
-    package var findsRegistryStale: Bool
-
-    package init(
-        entries: [HeartbeatResponse.ViewEntry] = [],
-        generation: UInt64 = 0,
-        isRegistered: Bool = false,
-        disk: UInt64 = 0,
-        findsRegistrySound: Bool = false,
-        findsRegistryStale: Bool = false
-    ) {
-        self.entries = entries
-        self.generation = generation
-        self.isRegistered = isRegistered
-        self.disk = disk
-        self.findsRegistrySound = findsRegistrySound
-        self.findsRegistryStale = findsRegistryStale
-    }
-
-    package init(_ message: Kv__GetRegistryCopyResponse) {
-        self.entries = UnsafeBufferPointer(start: message.entries, count: message.n_entries).map { HeartbeatResponse.ViewEntry($0!.pointee) }
-        self.generation = message.generation
-        self.isRegistered = message.is_registered != 0
-        self.disk = message.disk
-        self.findsRegistrySound = message.finds_registry_sound != 0
-        self.findsRegistryStale = message.finds_registry_stale != 0
-    }
-
-    package var maxEncodedBytes: Int {
-        var count = 36
-        count += 7 * self.entries.count
-        for element in self.entries { count += element.maxEncodedBytes }
-        return count
-    }
-
-    @inline(__always)
-    static var blank: Kv__GetRegistryCopyResponse {
-        var message = Kv__GetRegistryCopyResponse()
-        kv__get_registry_copy_response__init(&message)
-        return message
-    }
-
-    static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
-
-    @inline(__always)
-    func cMessage(in arena: inout Arena) -> Kv__GetRegistryCopyResponse {
-        var message = Self.blank
-        message.n_entries = self.entries.count
-        message.entries = arena.list(self.entries) { element, arena in element.stored(in: &arena) }
-        message.generation = self.generation
-        message.is_registered = self.isRegistered ? 1 : 0
-        message.disk = self.disk
-        message.finds_registry_sound = self.findsRegistrySound ? 1 : 0
-        message.finds_registry_stale = self.findsRegistryStale ? 1 : 0
-        return message
-    }
+extension AuthenticateRequest: RequestMessage {
+    package typealias Response = AuthenticateResponse
+    package static var method: Method { .authenticate }
 }
