@@ -98,12 +98,10 @@ let package = Package(
             path: "Sources/Command"
         ),
 
-        // Tools, benchmarks and examples
+        // Tools and examples
         .tool("FakeCluster", ["KVCluster", .argumentParser, .nioCore, .nioPosix]),
-        .program("client-benchmark", ["ShardKV"], path: "Benchmarks/Sources/client-benchmark"),
         .program("example-rate-limiter", ["ShardKV"], path: "examples/swift/RateLimiter"),
         .program("example-idempotency", ["ShardKV"], path: "examples/swift/Idempotency"),
-        .program("planner-benchmark", ["PlannerModel"], path: "Benchmarks/Sources/planner-benchmark"),
         .tool("Fuzz", ["Fuzzing", "KVRedis", "KVRegistries", "KVTLS", "TestCluster", .argumentParser]),
         .tool("Simulate", ["Simulation", .argumentParser]),
         .tool(

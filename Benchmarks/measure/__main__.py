@@ -1,7 +1,7 @@
 """Measures ShardKV, and compares it with other servers.
 
 A command prints Markdown; --save also writes it to docs/results. Missing programs are installed or built first.
-SHARDKV_BINARY=PROGRAM measures that program instead of building one; so does CLIENT_BENCHMARK_BINARY=PROGRAM.
+SHARDKV_BINARY=PROGRAM measures that program instead of building one.
 """
 
 from __future__ import annotations
@@ -28,8 +28,8 @@ from programs import VERSIONS, MeasureError, note
 from report import Report
 
 FIGURES = (
-    "requests instructions memory growth expiry storage durability client moves events faults protection experiments"
-    " placement stability replication copies isolation tls grpc registry calls reference scaling failovers redis-cpu"
+    "requests instructions memory growth expiry durability moves events faults protection experiments"
+    " stability replication copies isolation tls grpc registry calls reference scaling failovers redis-cpu"
     " redis-collections slow-disk overload nodes"
 ).split()
 """The modules of figures/: each is a command, and has PARTS by name."""

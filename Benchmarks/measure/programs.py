@@ -58,11 +58,6 @@ def c_program(name: str, *options: str) -> Path:
     return program
 
 
-def swift_client() -> Path:
-    named = os.environ.get("CLIENT_BENCHMARK_BINARY")
-    return Path(named).resolve() if named else swift_program("client-benchmark")
-
-
 def python_package(name: str, *requirement: str) -> Path:
     """The folder of a package of PyPI."""
     folder = TOOLS / name

@@ -1,4 +1,3 @@
-internal import Glibc
 package import KVCluster
 package import KVSharding
 
@@ -13,8 +12,6 @@ package struct PlannerModel {
     /// The replicas that were copied, and the maps that were written.
     package var moves = 0
     package var maps = 0
-    /// The CPU time of the longest plan.
-    package var longestSeconds = 0.0
     package var reasons: [Plan.Reason] = []
 
     /// - Parameter zones: the nodes are in them in turn; 0 = each is on a host of its own.
@@ -53,9 +50,7 @@ package struct PlannerModel {
     /// Runs the planner once. Nothing is copied.
     @discardableResult
     package mutating func step() throws -> Plan {
-        let began = clock()
         let plan = try planner.plan()
-        longestSeconds = max(longestSeconds, Double(clock() - began) / 1e6)
         reasons = plan.reasons
         guard let next = plan.map else { return plan }
         for move in plan.moves where planner.map != nil && move.to != nil {
