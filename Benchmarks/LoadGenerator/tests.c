@@ -40,8 +40,6 @@ static void test_keys(void) {
 
     // FNV-1 of "key-0000000000ff".
     EXPECT(shard_of_key(255, 1000003) == 0x50a98f0b % 1000003);
-    // CLUSTER KEYSLOT key-0000000000ff
-    EXPECT(slot_range_of_key(255, 16384) == 12395);
 
     uint8_t value[100];
     write_value(7, pattern, 100, value);
@@ -178,10 +176,6 @@ static void test_kv_requests(void) {
     deletion = kv__delete_request__unpack(NULL, protocol_kv.encode(&shared, &removal, frame) - 16, frame + 16);
     EXPECT(deletion != NULL && deletion->condition != NULL && deletion->condition->value.len == KEY_BYTES);
     kv__delete_request__free_unpacked(deletion, NULL);
-
-    // The echo's request is ours, and asks for a reply of our reply's size.
-    count = protocol_echo.encode(&shared, &get, frame);
-    EXPECT(count == sizeof golden && load32(frame + 12) == 36 && memcmp(frame + 16, golden + 16, sizeof golden - 16) == 0);
 }
 
 /// Every proper prefix of a reply is incomplete; the whole is read whole.
@@ -208,7 +202,6 @@ static void test_kv_replies(void) {
         found.value = (ProtobufCBinaryData){ .len = size, .data = value };
         found.was_found = 1;
         size_t count = kv__get_response__pack(&found, frame + 16);
-        EXPECT(count == kv_reply_payload_bytes(OPERATION_GET, size));
         Reply reply = drip_frame(3, 0, count, frame);
         EXPECT(reply.kind == REPLY_VALUE && reply.id == 4711 && reply.count == size);
         EXPECT(is_value(9, pattern, size, reply.bytes));
@@ -260,18 +253,14 @@ static Reply drip_text(const Protocol *protocol, const char *text) {
     return drip(protocol, (const uint8_t *)text, strlen(text));
 }
 
-static void test_text_protocols(void) {
-    const Protocol *resp = &protocol_resp, *memcached = &protocol_memcached;
+static void test_resp(void) {
+    const Protocol *resp = &protocol_resp;
     expect_request(resp, OPERATION_GET, 0, "*2\r\n$3\r\nGET\r\n$16\r\nkey-0000000000ff\r\n");
     expect_request(resp, OPERATION_DELETE, 0, "*2\r\n$3\r\nDEL\r\n$16\r\nkey-0000000000ff\r\n");
     expect_request(resp, OPERATION_SET, 0, "*3\r\n$3\r\nSET\r\n$16\r\nkey-0000000000ff\r\n$8\r\n%s\r\n");
     expect_request(
         resp, OPERATION_SET, 5000, "*5\r\n$3\r\nSET\r\n$16\r\nkey-0000000000ff\r\n$8\r\n%s\r\n$2\r\nPX\r\n$4\r\n5000\r\n"
     );
-    expect_request(memcached, OPERATION_GET, 0, "mg key-0000000000ff v\r\n");
-    expect_request(memcached, OPERATION_DELETE, 0, "md key-0000000000ff\r\n");
-    expect_request(memcached, OPERATION_SET, 0, "ms key-0000000000ff 8\r\n%s\r\n");
-    expect_request(memcached, OPERATION_SET, 4001, "ms key-0000000000ff 8 T5\r\n%s\r\n");
 
     Reply value = drip_text(resp, "$5\r\na\r\nbc\r\n");
     EXPECT(value.kind == REPLY_VALUE && value.count == 5 && memcmp(value.bytes, "a\r\nbc", 5) == 0);
@@ -280,13 +269,6 @@ static void test_text_protocols(void) {
     EXPECT(drip_text(resp, ":1\r\n").kind == REPLY_DONE);
     EXPECT(drip_text(resp, ":0\r\n").kind == REPLY_MISSING);
     EXPECT(drip_text(resp, "-ERR no\r\n").kind == REPLY_ERROR);
-    value = drip_text(memcached, "VA 5\r\na\r\nbc\r\n");
-    EXPECT(value.kind == REPLY_VALUE && value.count == 5 && memcmp(value.bytes, "a\r\nbc", 5) == 0);
-    EXPECT(drip_text(memcached, "HD\r\n").kind == REPLY_DONE);
-    EXPECT(drip_text(memcached, "EN\r\n").kind == REPLY_MISSING);
-    EXPECT(drip_text(memcached, "NF\r\n").kind == REPLY_MISSING);
-    Reply error = drip_text(memcached, "SERVER_ERROR out of memory\r\n");
-    EXPECT(error.kind == REPLY_ERROR && error.count == 26);
 
     Reply ignored;
     EXPECT(resp->decode((const uint8_t *)"what\r\n", 6, &ignored) == -1);
@@ -310,7 +292,7 @@ int main(void) {
     test_histogram();
     test_kv_requests();
     test_kv_replies();
-    test_text_protocols();
+    test_resp();
     test_cpu_time();
     puts(failures == 0 ? "load generator: all tests passed" : "load generator: FAILED");
     return failures != 0;

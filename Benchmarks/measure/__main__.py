@@ -1,7 +1,8 @@
 """Measures ShardKV, and compares it with other servers.
 
-A command prints Markdown; --save also writes it to docs/results. Missing programs are installed or built first.
-SHARDKV_BINARY=PROGRAM measures that program instead of building one.
+`all` measures every result, and writes docs/results. Each of its steps is also a command, which prints Markdown; --save
+writes that to docs/results too. Missing programs are installed or built first. SHARDKV_BINARY=PROGRAM measures that
+program instead of building one.
 """
 
 from __future__ import annotations
@@ -12,27 +13,25 @@ import os
 import re
 import resource
 import signal
+import subprocess
 import sys
+import tempfile
+import time
 from pathlib import Path
 
 sys.path.insert(1, str(Path(__file__).resolve().parents[2] / "Tests/Support"))
 
-import subprocess
-import tempfile
-
 import index
 import measure_tests
-from harness import HarnessError
+from harness import HarnessError, etcd_program, install
 from harness.results import RESULTS, read_section, save_section
-from programs import VERSIONS, MeasureError, note
+from programs import VERSIONS, MeasureError, c_program, note, redis_py_folder, shardkv, valkey_server
 from report import Report
+from targets import MEASURED
 
-FIGURES = (
-    "requests instructions memory growth expiry durability moves events faults protection experiments"
-    " stability replication copies isolation tls grpc registry calls reference scaling failovers redis-cpu"
-    " redis-collections slow-disk overload nodes"
-).split()
+FIGURES = [*MEASURED, "instructions"]
 """The modules of figures/: each is a command, and has PARTS by name."""
+STEP_LIMIT_SECONDS = 15 * 60
 RECORDED = ["simulation", "chaos", "drill", "fuzz", "fuzz-address-sanitizer", "threads"]
 """The sections of docs/results that test scripts write."""
 
@@ -48,6 +47,8 @@ def parser() -> argparse.ArgumentParser:
     style = argparse.RawDescriptionHelpFormatter
     whole = argparse.ArgumentParser(prog="measure", description=__doc__, formatter_class=style)
     commands = whole.add_subparsers(dest="command", required=True, metavar="COMMAND")
+    everything = commands.add_parser("all", help="Measures all results in half an hour, and writes docs/results.")
+    everything.add_argument("--quick", type=Path, metavar="DIR", help="only try each step, and write to this folder")
     for name in FIGURES:
         figure = importlib.import_module(f"figures.{name.replace('-', '_')}")
         about = f"{figure.__doc__}\nParts: {', '.join(figure.PARTS)}"
@@ -56,7 +57,7 @@ def parser() -> argparse.ArgumentParser:
         command.add_argument("--only", type=pattern, default="", metavar="REGEX", help="only the parts that match")
         command.add_argument("--quick", action="store_true", help="less of everything: a look, not a figure")
         command.add_argument("--save", nargs="?", type=Path, const=RESULTS, metavar="DIR", help="[docs/results]")
-        for option, (kind, usual, quick, meaning) in getattr(figure, "OPTIONS", {}).items():
+        for option, (kind, usual, quick, meaning) in figure.OPTIONS.items():
             command.add_argument(f"--{option}", type=kind, help=f"{meaning} [{usual}; quick: {quick}]")
     commands.add_parser("test", help="Tests this tool and the load generator, in a minute.")
     commands.add_parser("index", help="Writes docs/results/README.md and the README's chart, as each --save does.")
@@ -67,16 +68,27 @@ def parser() -> argparse.ArgumentParser:
     return whole
 
 
+def refuse_debug_build() -> None:
+    shardkv()
+    if "+debug" in VERSIONS["ShardKV"]:
+        raise MeasureError("docs/results takes no figures of a debug build; unset SHARDKV_BINARY")
+
+
 def measure(options: argparse.Namespace) -> None:
     figure = options.figure
-    for option, (kind, usual, quick, _) in getattr(figure, "OPTIONS", {}).items():
+    for option, (_, usual, quick, _) in figure.OPTIONS.items():
         if getattr(options, option) is None:
             setattr(options, option, quick if options.quick else usual)
-        if kind is not str and getattr(options, option) <= 0:
+        if getattr(options, option) <= 0:
             raise MeasureError(f"--{option} must be above 0")
     parts = {name: part for name, part in figure.PARTS.items() if options.only.search(name)}
     if not parts:
         raise MeasureError(f"--only {options.only.pattern} matches no part; --help lists them")
+    is_published = options.save and options.save.resolve() == RESULTS
+    if is_published:
+        refuse_debug_build()
+        if options.quick or (options.only.pattern and options.command in MEASURED):
+            raise MeasureError("docs/results takes only whole measurements; name another folder after --save")
     if options.save:
         options.save.mkdir(parents=True, exist_ok=True)
     report = Report(figure.__doc__)
@@ -87,13 +99,48 @@ def measure(options: argparse.Namespace) -> None:
             note(name)
             part(report, options)
     report.finish()
-    is_published = options.save and options.save.resolve() == RESULTS
-    if is_published and "+debug" in VERSIONS.get("ShardKV", ""):
-        raise MeasureError("docs/results takes no figures of a debug build; unset SHARDKV_BINARY")
     if options.save:
         report.save(options.save, options.command)
     if is_published:
         index.write()
+
+
+def run_step(*arguments: object) -> bool:
+    """Runs a command in a process of its own, so that its failure affects no other. Returns whether it succeeded."""
+    command = [sys.executable, Path(__file__).parent, *arguments]
+    with subprocess.Popen(command, env={**os.environ, "SHARDKV_BINARY": str(shardkv())}) as step:
+        try:
+            return step.wait(STEP_LIMIT_SECONDS) == 0
+        except subprocess.TimeoutExpired:
+            note(f"error: the step has not ended after {STEP_LIMIT_SECONDS} s")
+            return False
+        finally:
+            step.terminate()
+
+
+def measure_all(options: argparse.Namespace) -> None:
+    """Everything is built and fetched first, so that a missing program is noticed at once."""
+    if os.geteuid() != 0:
+        raise MeasureError("run this as root: `failovers` and `faults` create network namespaces")
+    install("ip:iproute2", "nft:nftables", "strace:strace")
+    for provide in (etcd_program, valkey_server, redis_py_folder, shardkv):
+        provide()
+    c_program("load-generator")
+    if not options.quick:
+        refuse_debug_build()
+    arguments = ["--quick", f"--save={options.quick}"] if options.quick else ["--save"]
+    outcomes, failed = [], []
+    for name in MEASURED:
+        note(f"== {name}")
+        began = time.monotonic()
+        if not run_step(name, *arguments):
+            failed.append(name)
+        outcomes.append(f"== {name}: {time.monotonic() - began:.0f} s" + (", FAILED" if name in failed else ""))
+        note(outcomes[-1])
+    note("\n".join(["", *outcomes]))
+    if failed:
+        again = (f"  python3 Benchmarks/measure {name} {' '.join(arguments)}" for name in failed)
+        raise MeasureError("\n".join(["the failed steps have kept their earlier figures. To repeat them:", *again]))
 
 
 def record(options: argparse.Namespace) -> None:
@@ -115,7 +162,12 @@ def main() -> None:
     # An exit lets each `with` end its processes.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     try:
-        others = {"test": lambda _: measure_tests.run(), "index": lambda _: index.write(), "record": record}
+        others = {
+            "all": measure_all,
+            "test": lambda _: measure_tests.run(),
+            "index": lambda _: index.write(),
+            "record": record,
+        }
         others.get(options.command, measure)(options)
     except HarnessError as error:
         sys.exit(f"error: {error}")

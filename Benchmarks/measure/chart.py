@@ -20,16 +20,14 @@ def line(x1: float, y1: float, x2: float, y2: float, style: str) -> str:
     return f'<line x1="{x1:.1f}" y1="{y1:.1f}" x2="{x2:.1f}" y2="{y2:.1f}" {style}/>'
 
 
-def draw(title: str, series: Mapping[str, Points], events: Mapping[str, float] | None = None) -> str:
-    """Values on a logarithmic axis of whole decades: over time, with a mark for each event, or else over sizes."""
-    xs = sorted({x for points in series.values() for x, _ in points})
+def draw(title: str, series: Mapping[str, Points], events: Mapping[str, float]) -> str:
+    """Values over seconds, on a logarithmic axis of whole decades, with a mark for each event."""
+    last = max(x for points in series.values() for x, _ in points)
     ys = [y for points in series.values() for _, y in points if y > 0]
     low, high = math.floor(math.log10(min(ys))), math.floor(math.log10(max(ys))) + 1
-    scale = math.log10 if events is None else float
-    first, last = (scale(xs[0]), scale(xs[-1])) if events is None else (0, xs[-1])
 
     def across(x: float) -> float:
-        return LEFT + (scale(x) - first) / ((last - first) or 1) * (RIGHT - LEFT)
+        return LEFT + x / last * (RIGHT - LEFT)
 
     def up(y: float) -> float:
         return BOTTOM - (math.log10(max(y, 10**low)) - low) / (high - low) * (BOTTOM - TOP)
@@ -38,16 +36,16 @@ def draw(title: str, series: Mapping[str, Points], events: Mapping[str, float] |
     for power in range(low, high + 1):
         drawn += [line(LEFT, up(10**power), RIGHT, up(10**power), 'stroke="#ddd"')]
         drawn += [text(LEFT - 8, up(10**power) + 4, "end", f"{10**power:,.9g}")]
-    for x in xs if events is None else range(0, int(last) + 1, max(1, round(last / 10))):
+    for x in range(0, int(last) + 1, max(1, round(last / 10))):
         drawn += [text(across(x), BOTTOM + 18, "middle", f"{x:,.0f}")]
     for (name, points), colour in zip(series.items(), COLOURS):
         places = " ".join(f"{across(x):.1f},{up(y):.1f}" for x, y in points)
         drawn += [f'<polyline points="{places}" fill="none" stroke="{colour}" stroke-width="1.5"/>']
         drawn += [text(LEFT + 110 * COLOURS.index(colour), 40, "start", name, colour)]
-    for place, (event, second) in enumerate((events or {}).items()):
+    for place, (event, second) in enumerate(events.items()):
         drawn += [line(across(second), TOP, across(second), BOTTOM, 'stroke="#555" stroke-dasharray="4 3"')]
         # The first of two labels stands before its line, so the labels of close events do not overlap.
-        offset, anchor = (-4, "end") if place == 0 and len(events or {}) > 1 else (4, "start")
+        offset, anchor = (-4, "end") if place == 0 and len(events) > 1 else (4, "start")
         drawn += [text(across(second) + offset, TOP - 8, anchor, event, "#555")]
     return document(drawn, 330)
 

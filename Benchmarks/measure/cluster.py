@@ -1,232 +1,113 @@
-"""The clusters that are measured: the reference cluster, and bare ones, to which a benchmark adds one feature."""
+"""The clusters that are measured: the reference cluster, and the bare one whose instructions are counted."""
 
 from __future__ import annotations
 
-import json
-import re
 import time
-from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, contextmanager
-from dataclasses import replace
-from pathlib import Path
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 import harness
-from harness import ROOT, Network, eventually, fetch, free_port
-from processes import Process, cores_for, prefer
-from programs import MeasureError, c_program, messages, shardkv
+from harness import eventually
+from processes import load_core, prefer, server_core
+from programs import MeasureError, messages, shardkv
 from servers import Server, listed
 from wire import GET_VIEW, Connection
 
-Owners = dict[str, list[str]]
-"""Of each shard, numbered from 1, the nodes that hold it."""
-Command = Sequence[object]
+SHARDS = (int, 256, 8, "of the cluster")
+"""The option of each command that starts the reference cluster. 256 is the default of `shardkv init`."""
 
 
-def all_on(*nodes: str, shards: int = 8) -> Owners:
-    return {str(shard): list(nodes) for shard in range(1, shards + 1)}
-
-
-def in_a_ring(nodes: int, shards: int, replicas: int) -> Owners:
-    return {str(shard): names for shard, names in enumerate(harness.in_a_ring(nodes, shards, replicas), 1)}
-
-
-def by_number(owners: Owners) -> list[list[str]]:
-    return [owners[shard] for shard in sorted(owners, key=int)]
-
-
-def stored_owners(name: str) -> Owners:
-    return json.loads((ROOT / f"shardmaps/{name}.json").read_text())["shards"]
-
-
-class Cluster:
-    """Nodes n1, n2, … with a map file, and without disks, TLS and etcd. All serve when the `with` begins."""
+class ReferenceCluster(harness.Cluster):
+    """The harness's default cluster. Each planned primary leads its shard when this returns."""
 
     def __init__(
-        self,
-        size: int,
-        owners: Owners,
-        threads: int = 0,
-        program: Command | dict[str, Command] = (),
-        network: Network | None = None,
-        etcd_members: int = 1,
-        delay_microseconds: int = 0,
-        **options: object,
+        self, shards: int, nodes: int = 3, *, is_pinned: bool = False, wrapper: Sequence[object] = (), **departures: Any
     ) -> None:
-        """With `threads`, servers have cores of their own. `program` runs `shardkv`; the options are the servers'.
-
-        A program or option that is a dict has a value for each node. The delay is that of each way between all hosts.
-        In a network, each node and each member of etcd has its own host.
+        """is_pinned: all nodes share one core, and the load generator has another.
+        wrapper: a command under which n1 runs.
+        departures: the harness's other arguments.
         """
-        self._size, self.owners, self._delay = size, owners, delay_microseconds
-        self._program, self._options = program or [shardkv()], {"threads": threads or 1, **options}
-        self._cores, self._load_cores = cores_for(threads) if threads else ([], [])
-        self._place = {"network": network, "etcd_members": etcd_members if network else 0}
-        self.nodes: dict[str, Server] = {}
-        """The running nodes."""
-
-    def _layout(self) -> dict[str, Any]:
-        """The harness's arguments that place the shards."""
-        return {"shard_map": by_number(self.owners)}
-
-    def _routing(self) -> dict[str, object]:
-        """Writes name no view where the node may have to forward them."""
-        return {"shards": len(self.owners), "view": int(len(self.ports) == 1)}
-
-    def __enter__(self) -> Cluster:
-        bare = {"disks": False, "secure": False, "admin": False, **self._place, **self._layout()}
-        with ExitStack() as stack:
-            self._servers = stack.enter_context(
-                harness.Cluster(self._size, **bare, program=shardkv(), cores=self._cores, start=False)
-            )
-            self.folder, self.map, self.etcd = self._servers.folder, self._servers.map, self._servers.etcd
-            for member in self.etcd.processes.values() if self.etcd else ():
+        cores, self._load_cores = (server_core(), load_core()) if is_pinned else ([], [])
+        super().__init__(nodes, policy={"shards": shards}, **departures, program=shardkv(), cores=cores, start=False)
+        with self.starting():
+            for member in self.etcd.processes.values():
                 prefer(member.id)
-            if self._delay:
-                # The map names a relay before each server, so that every connection passes through one.
-                behind = {node: free_port() for node in self.ports}
-                self._options["listen"] = {node: f"127.0.0.1:{port}" for node, port in behind.items()}
-                pairs = [port for node in behind for port in (self.ports[node], behind[node])]
-                stack.enter_context(Process(c_program("delay-relay"), self._delay, *pairs))
-            for node in self.ports:
-                self.start(node)
-            self.wait_ready()
-            self._stack = stack.pop_all()
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self._stack.close()
-
-    @property
-    def ports(self) -> dict[str, int]:
-        return {name: node.port for name, node in self._servers.nodes.items()}
+            self.nodes["n1"].program = [*wrapper, *self.nodes["n1"].program]
+            self.start()
+            self.settle()
 
     @property
     def processes(self) -> list[harness.Process]:
         return [node.process for node in self.nodes.values()]
 
-    def add(self, node: str) -> str:
-        """Prepares another node, and returns its address."""
-        return self._servers.add_node(node).address
+    def start(self, *names: str) -> None:
+        super().start(*names)
+        for name in names or self.nodes:
+            prefer(self.nodes[name].process.id)
 
-    def start(self, name: str) -> None:
-        def own(value: Any) -> Any:
-            return value[name] if isinstance(value, dict) else value
+    def is_settled(self) -> bool:
+        """Each shard has its planned members, and the planned primary. A node that returns takes its primaries back."""
+        return all(
+            shard["members"][:1] == shard["wanted"][:1] and set(shard["members"]) == set(shard["wanted"])
+            for shard in self.status()["shards"]
+        )
 
-        node = self._servers.nodes[name]
-        node.program = own(self._program)
-        node.options |= {option: own(value) for option, value in self._options.items()}
-        self._servers.start(name)
-        prefer(node.process.id)
-        self.nodes[name] = Server(node.process, "kv", node.port, self._load_cores, self._routing())
-
-    def stop(self, node: str) -> None:
-        del self.nodes[node]
-        self._servers.stop(node)
-
-    def kill(self, node: str) -> None:
-        del self.nodes[node]
-        self._servers.kill(node)
-
-    def restart(self, node: str) -> Server:
-        """Shuts a server down cleanly, restarts it, and waits until it serves."""
-        self.stop(node)
-        self.start(node)
+    def settle(self) -> None:
         self.wait_ready()
-        return self.nodes[node]
+        eventually("the planned primaries lead their shards", self.is_settled, pause=0.3)
 
-    def write_map(self, name: str, ports: dict[str, int]) -> Path:
-        """A map file for clients."""
-        return self._servers.write_map(by_number(self.owners), ports, name)
+    def join(self, name: str) -> None:
+        """Starts a new node, and waits until it has copied nine tenths of its share, and no copy is under way."""
+        self.add_node(name)
+        self.start(name)
 
-    def move(self, owners: Owners) -> None:
-        self.owners = owners
-        self._servers.write_map(by_number(owners))
+        def has_its_share() -> bool:
+            replicas = [member for shard in self.status()["shards"] for member in shard["members"]]
+            return replicas.count(name) >= int(0.9 * len(replicas) / len(self.nodes)) and self.is_settled()
 
-    def wait_ready(self) -> None:
-        self._servers.wait_ready()
+        eventually(f"{name} has its share of the shards", has_its_share, seconds=600, pause=1)
 
-    def wait_settled(self) -> None:
-        """Waits until each shard's first node is its primary, which takes some seconds longer."""
+    def routed(self) -> Server:
+        """For a load whose clients send each write to its shard's present primary."""
+        primaries = [self.nodes[shard["members"][0]].port for shard in self.status()["shards"]]
+        routing = {"primaries": listed(primaries), "view": 1}
+        routing |= {"tls": True, "token": self.credentials.token} if self.credentials else {}
+        return Server(self.processes[0], "kv", primaries[0], self._load_cores, routing)
+
+
+class BareCluster(harness.Cluster):
+    """Nodes that follow a map file and hold all its shards, without disks, TLS and etcd. n1 is the primary."""
+
+    def __init__(self, programs: Mapping[str, Sequence[object]], shards: int, grpc: bool = False) -> None:
+        """programs: the command that runs `shardkv`, for each of n1, n2, …"""
+        bare = {"disks": False, "secure": False, "admin": False, "etcd_members": 0, "options": {"threads": 1}}
+        self._shards = shards
+        super().__init__(
+            len(programs), shard_map=[list(programs)] * shards, **bare, grpc=grpc, program=shardkv(), start=False
+        )
+        with self.starting():
+            for name, program in programs.items():
+                self.nodes[name].program = program
+                self.start(name)
+                prefer(self.nodes[name].process.id)
+            self.wait_ready()
+
+    def server(self, name: str) -> Server:
+        """Writes name no view where the node may have to forward them."""
+        node = self.nodes[name]
+        return Server(node.process, "kv", node.port, (), {"shards": self._shards, "view": int(len(self.nodes) == 1)})
+
+    def settle(self) -> None:
+        """Waits until n1 is the primary of each shard, which takes some seconds longer than `wait_ready`."""
         for _ in range(200):
-            if all(self.view(shard)[1] == nodes[0] for shard, nodes in self.owners.items()):
+            if all(self.view(shard)[1] == "n1" for shard in range(1, self._shards + 1)):
                 return self.wait_ready()
             time.sleep(0.3)
         raise MeasureError("the primaries are not those that the map lists first")
 
-    def command(self, *words: object) -> str:
-        return self._servers.run(*words)
-
-    def launch(self, *words: object) -> harness.Process:
-        return self._servers.launch(*words)
-
-    def view(self, shard: str) -> tuple[int, str]:
+    def view(self, shard: int) -> tuple[int, str]:
         """The number of a shard's view, and its primary."""
-        with Connection(self.ports[self.owners[shard][0]], GET_VIEW) as connection:
-            request = messages().GetViewRequest(shard=int(shard)).SerializeToString()
+        with Connection(self.nodes["n1"].port, GET_VIEW) as connection:
+            request = messages().GetViewRequest(shard=shard).SerializeToString()
             view = messages().View.FromString(connection.call([request])[0])
         return view.epoch, view.members[0].node if view.members else ""
-
-    def routed(self) -> Server:
-        """For a load whose clients know the views: they send writes to the primaries, and Gets to all nodes."""
-        self.wait_settled()
-        primaries = listed(self.ports[nodes[0]] for nodes in self.owners.values())
-        routing = {"primaries": primaries, "replicas": listed(self.ports.values()), "view": 1}
-        return replace(self.nodes["n1"], routing=routing)
-
-    def keys(self) -> tuple[set[str], set[str]]:
-        """The keys on which all replicas agree, and the keys on which they differ."""
-        same: set[str] = set()
-        different: set[str] = set()
-        for shard, owners in self.owners.items():
-            # A line is a record, and begins with its key.
-            records = [set(self.command("contents", shard, "--node", owner).splitlines()) for owner in owners]
-            same |= {record.split()[0] for record in set.intersection(*records)}
-            different |= {record.split()[0] for record in set.union(*records) - set.intersection(*records)}
-        return same, different
-
-
-class ReferenceCluster(harness.Cluster):
-    """The harness's default cluster. Its nodes share one core, and n1 runs under the command `wrapper`.
-
-    The other arguments are the harness's.
-    """
-
-    def __init__(self, nodes: int = 3, wrapper: Sequence[object] = (), **departures: Any) -> None:
-        cores, load_cores = cores_for(1)
-        super().__init__(nodes, **departures, program=shardkv(), cores=cores, start=False)
-        with self.starting():
-            self.nodes["n1"].program = [*wrapper, *self.nodes["n1"].program]
-            self.start()
-            self.wait_ready()
-            self.processes = [node.process for node in self.nodes.values()]
-            for process in [*self.processes, *self.etcd.processes.values()]:
-                prefer(process.id)
-            primaries = eventually("the planned primaries lead their shards", self._primaries, pause=0.3)
-            routing = {"primaries": listed(primaries), "view": 1}
-            routing |= {"tls": True, "token": self.credentials.token} if self.credentials else {}
-            self.routed = Server(self.processes[0], "kv", primaries[0], load_cores, routing)
-            """For a load whose clients send each write to its shard's primary."""
-
-    def _primaries(self) -> list[int] | None:
-        """The port of each shard's primary, unless one is still going to change."""
-        shards = self.status()["shards"]
-        if any(shard["members"][:1] != shard["wanted"][:1] for shard in shards):
-            return None
-        return [self.nodes[shard["members"][0]].port for shard in shards]
-
-
-@contextmanager
-def one_node(shards: int = 8, **options: Any) -> Iterator[Server]:
-    """A server of ours with all shards, on cores of its own."""
-    with Cluster(1, all_on("n1", shards=shards), **{"threads": 1, **options}) as cluster:
-        yield cluster.nodes["n1"]
-
-
-def metric(address: str, pattern: str) -> float:
-    """A sample of a node's /metrics. The pattern is for its name behind `shardkv_`, with its labels."""
-    text = fetch(f"http://{address}/metrics").decode()
-    sample = re.search(rf"^shardkv_{pattern} (\S+)", text, re.IGNORECASE | re.MULTILINE)
-    if not sample:
-        raise MeasureError(f"/metrics has no shardkv_{pattern}")
-    return float(sample[1])

@@ -5,57 +5,57 @@ from __future__ import annotations
 import re
 
 from chart import Bar, panels
-from figures.reference import DEFAULT, EQUAL, SLOW_MILLISECONDS
-from harness.results import PAGES, RESULTS, link, read_section
+from figures.workloads import DEFAULT, EQUAL, SLOW_MILLISECONDS
+from harness.results import RESULTS, link, read_section
 from report import markdown
 from tables import number, rows
-from targets import TARGETS, Target
+from targets import LONG_RUNS, MEASURED, Target
 
-COLUMNS = ["figure", "measured", "target", "verdict", "revision"]
-INTRODUCTION = """# Results
+COLUMNS = ["figure", "measured", "target", "verdict", "date", "revision"]
+PAGE = """# Results
 
-This page lists each figure that has a target, with the revision at which it was last measured. A figure says nothing
-about later revisions. All servers and their clients shared one machine with two cores, so ratios are more reliable than
-absolute times. If a figure covers several cases, it shows the worst. "16 × 1" means 16 clients with one request in
-flight each. `python3 Benchmarks/measure index` writes this page; [Benchmarks](../../Benchmarks/README.md) explains the
-method.
+`python3 Benchmarks/measure all` measures these figures on the reference cluster, and writes this page
+([the method](../../Benchmarks/README.md)). Where a figure departs from that cluster, its page says how. All servers and
+their clients share one machine with two cores, so ratios are more reliable than absolute times. If a figure covers
+several cases, it shows the worst. It says nothing about later revisions.
+
+{measured}
+
+## Long runs
+These have [commands of their own](../testing.md).
+
+{long_runs}
+
+## Other pages
+- [Redis compatibility](redis.md): the tested libraries, random commands and third-party suites.
+- [Instructions per request](instructions.md), which CI checks.
+- [Generated stubs through faults, containers and the dashboard](tests.md).
+- [Older figures](2026-12.md), with their misses. They are no longer measured.
 """
 
 
-def evaluate(target: Target, text: str) -> tuple[str, str, str]:
-    """The worst value in a section's text, whether it meets the target, and its revision."""
+def evaluate(target: Target, text: str) -> list[str]:
+    """The worst value in a section's text, the target, the verdict, the date and the revision."""
+    limit = f"≤ {target.limit:,g}" if target.limit else "0"
     found = [row for row in rows(text, target.row) if row.get(target.column)]
     if not found:
-        return "–", "not measured", "–"
+        return ["–", limit, "not yet measured", "–", "–"]
     revision = found[-1].get("revision")
-    values = [number(row[target.column], target.place) for row in found if row.get("revision") == revision]
-    value = min(values) if target.is_minimum else max(values)
-    is_met = value >= target.limit if target.is_minimum else value <= target.limit
+    value = max(number(row[target.column], target.place) for row in found if row.get("revision") == revision)
     if not revision:
-        named = re.search(r"(?:revision |shardkv [\d.]+(?:, |\+))((?:before )?[0-9a-f]{7,}(?:-dirty)?)", text)
+        named = re.search(r"shardkv [\d.]+(?:, |\+|; the checkout was at )([0-9a-f]{7,}(?:[-.]dirty)?)", text)
         revision = named[1] if named else "not recorded"
-    return f"{value:,g}", "met" if is_met else "**missed**", revision
+    date = re.search(r"(?m)^- `.*`, (\d{4}-\d\d-\d\d)", text)
+    return [f"{value:,g}", limit, "met" if value <= target.limit else "**missed**", date[1] if date else "–", revision]
 
 
-def page() -> str:
-    lines = [INTRODUCTION]
-    for name, (title, sections) in PAGES.items():
-        table = []
-        for section in sections:
-            text = read_section(section)
-            for target in TARGETS.get(section, []):
-                value, verdict, revision = evaluate(target, text)
-                limit = f"{'≥' if target.is_minimum else '≤'} {target.limit:,g}" if target.limit else "0"
-                table.append([f"[{target.name}]({link(section)})", value, limit, verdict, revision])
-            # A section can also state its own verdicts, in a table with the index's columns.
-            stated = [list(row.values()) for row in rows(text) if list(row) == COLUMNS]
-            table += [[f"[{figure}]({link(section)})", *cells] for figure, *cells in stated]
-        lines.append(f"## [{title}]({name}.md)\n")
-        if table:
-            lines += [*map(markdown, [COLUMNS, ["---"] * len(COLUMNS), *table]), ""]
-        else:
-            lines.append("See the page for its results.\n")
-    return "\n".join(lines)
+def table(targets: dict[str, list[Target]]) -> str:
+    lines = [
+        [f"[{target.name}]({link(section)})", *evaluate(target, read_section(section))]
+        for section in targets
+        for target in targets[section]
+    ]
+    return "\n".join(map(markdown, [COLUMNS, ["---"] * len(COLUMNS), *lines]))
 
 
 def loss_bars() -> list[Bar]:
@@ -70,11 +70,11 @@ def loss_bars() -> list[Bar]:
     return bars
 
 
-def reference_bars(load: str, columns: list[str], unit: str = "ms") -> list[Bar]:
-    """A bar for each store under one load of `reference`: the sum of some columns, which are in µs."""
+def workload_bars(load: str, columns: list[str], unit: str = "ms") -> list[Bar]:
+    """A bar for each store under one load of `workloads`: the sum of some columns, which are in µs."""
     labels = {EQUAL: "Valkey, fsync always and WAIT 2", DEFAULT: "Valkey, default replication"}
     bars = []
-    for row in rows(read_section("reference"), f"^{load} "):
+    for row in rows(read_section("workloads"), f"^{load} "):
         value = sum(number(row[column] or "0") for column in columns)
         caption = f"{value / 1000:.2f} ms" if unit == "ms" else f"{value:,.0f} µs"
         bars.append(Bar(labels.get(row["servers"], row["servers"]), value, caption))
@@ -85,14 +85,14 @@ def chart() -> str:
     faults, median = rows(read_section("failovers"), "^all ")[0]["faults"], ["p50, µs"]
     groups = {
         f"Acknowledged writes lost in {faults} kills, hangs and partitions of the primary": loss_bars(),
-        "Median latency of 2,000 calls a second for sessions, counters and locks": reference_bars(
+        "Median latency of 2,000 calls a second for sessions, counters and locks": workload_bars(
             "the application, 2,000", median
         ),
-        "Median latency of a Set, with 1 caller": reference_bars("1 caller", median),
-        f"The same with 8 callers, while one disk takes {SLOW_MILLISECONDS} ms for a flush": reference_bars(
+        "Median latency of a Set, with 1 caller": workload_bars("1 caller", median),
+        f"The same with 8 callers, while one disk takes {SLOW_MILLISECONDS} ms for a flush": workload_bars(
             "one slow disk,", median
         ),
-        "CPU time of a Set on all servers together, with 64 callers": reference_bars(
+        "CPU time of a Set on all servers together, with 64 callers": workload_bars(
             "64 callers", ["CPU of a call, µs", "registry, µs"], unit="µs"
         ),
     }
@@ -102,5 +102,5 @@ def chart() -> str:
 
 
 def write() -> None:
-    (RESULTS / "README.md").write_text(page())
+    (RESULTS / "README.md").write_text(PAGE.format(measured=table(MEASURED), long_runs=table(LONG_RUNS)))
     (RESULTS / "comparison.svg").write_text(chart())

@@ -8,16 +8,20 @@ import tempfile
 import unittest
 from pathlib import Path
 
-from cluster import Cluster, in_a_ring, one_node
+from cluster import BareCluster
 from figures.failovers import Period, summary
 from harness import ROOT
-from harness.results import PAGES, RESULTS, read_section, save_section
+from harness.results import RESULTS, read_section, save_section
 from index import evaluate
 from processes import Process
-from programs import c_program
+from programs import c_program, shardkv
 from samples import in_turns, ratios, spread
-from servers import Server, serving
-from targets import Target
+from servers import Server, listed
+from targets import MEASURED, Target
+
+
+def bare(nodes: int = 1, shards: int = 8) -> BareCluster:
+    return BareCluster({f"n{number + 1}": [shardkv()] for number in range(nodes)}, shards)
 
 
 class GeneratorTests(unittest.TestCase):
@@ -47,14 +51,11 @@ class GeneratorTests(unittest.TestCase):
         self.expect(server, 0, '"rate":5000', **load, rate=5000)
         self.expect(server, 0, '"connections":500', **load, connections=500)
 
-    def test_echo(self) -> None:
-        with serving("echo") as server:
+    def test_wrong_answers_are_noticed(self) -> None:
+        with bare() as cluster:
+            server = cluster.server("n1")
             self.answers(server)
             self.expect(Server(server.process, "resp", server.port), 2, "load-generator:", requests=1)
-
-    def test_wrong_answers_are_noticed(self) -> None:
-        with one_node() as server:
-            self.answers(server)
             self.expect(server, 0, '"ops":100,', "load", keys=100, value_bytes=65536, ttl_ms=60_000)
             self.expect(server, 1, "wrong length", keys=100, value_bytes=65535, requests=10)
             self.expect(server, 0, '"ops":50,', "delete", keys=50, stride=2)
@@ -62,20 +63,24 @@ class GeneratorTests(unittest.TestCase):
             odd = {"distribution": "sequential", "first": 1, "stride": 2}
             self.expect(server, 0, '"ops":50,', **odd, value_bytes=65536, requests=50)
 
-    def test_writes_find_their_primaries_behind_a_delay(self) -> None:
+    def test_writes_find_their_primaries(self) -> None:
         """A node refuses a write that names a view, unless it is the primary."""
-        with Cluster(3, in_a_ring(3, shards=6, replicas=3), delay_microseconds=500) as cluster:
-            self.expect(cluster.routed(), 0, '"ops":300,', "load", keys=300, depth=16)
-            self.expect(cluster.routed(), 0, '"ops":300,', keys=300, get_percent=50, depth=16, requests=300)
-            self.expect(cluster.nodes["n1"], 1, "failed", "load", keys=300, view=1)
+        with bare(nodes=3, shards=1) as cluster:
+            cluster.settle()
+            replica, ports = cluster.server("n2"), [node.port for node in cluster.nodes.values()]
+            routed = {"keys": 300, "depth": 16, "view": 1, "primaries": ports[0], "replicas": listed(ports)}
+            self.expect(replica, 0, '"ops":300,', "load", **routed)
+            self.expect(replica, 0, '"ops":300,', **routed, get_percent=50, requests=300)
+            self.expect(replica, 1, "failed", "load", keys=300, view=1)
 
     def test_increments_are_counted(self) -> None:
-        with Cluster(1, in_a_ring(1, shards=1, replicas=1)) as cluster:
-            self.expect(cluster.nodes["n1"], 0, '"ops":300,', increment=True, keys=1, depth=4, requests=300)
-            self.assertEqual(cluster.command("contents", 1, "--node", "n1").split()[1], '"300"')
+        with bare(shards=1) as cluster:
+            self.expect(cluster.server("n1"), 0, '"ops":300,', increment=True, keys=1, depth=4, requests=300)
+            self.assertEqual(cluster.run("contents", 1, "--node", "n1").split()[1], '"300"')
 
     def test_mixes_read_the_keys_that_they_write(self) -> None:
-        with one_node() as server:
+        with bare() as cluster:
+            server = cluster.server("n1")
             self.expect(server, 1, "not found", keys=10, get_percent=50, requests=1000)
             self.expect(server, 0, '"get_p99_us":', keys=10, get_percent=50, requests=1000)
             application = {"application": True, "ttl_ms": 60_000, "connections": 4, "requests": 200}
@@ -91,44 +96,40 @@ class FigureTests(unittest.TestCase):
         self.assertEqual(spread(ratios(runs["ours"], runs["theirs"], "cpu")), "0.75 [0.50–0.83]")
 
     def test_commands(self) -> None:
-        """Each in its shortest form, without peers and clients that would have to be fetched or built."""
-        for command in (
-            ["requests", "--only=^GET 32B P=16 C=16 T=1", "--peers=echo", "--rounds=1", "--seconds=0.05"],
-            ["memory", "--only=churn", "--peers="],
-            ["growth", "--only=maps"],
-            ["expiry", "--only=sets", "--rounds=1", "--seconds=0.05"],
-            ["isolation", "--only=status", "--seconds=0.05"],
-            ["tls", "--only=cpu", "--rounds=1", "--seconds=0.05"],
-            ["replication", "--only=zipf", "--rounds=1", "--seconds=0.05"],
-            ["calls", "--only=lock"],
-            ["moves", "--only=step"],
-            ["protection", "--only=one-stops"],
-            ["experiments", "--only=move", "--seconds=2"],
+        """Those that need neither Valkey nor root, in their shortest form. The index must find their figures."""
+        for command, figures in (
+            (["data", "--only=restart|copy"], 2),
+            (["nodes", "--only=three"], 1),
+            (["experiments", "--only=move", "--seconds=2"], 1),
         ):
             with self.subTest(command), tempfile.TemporaryDirectory() as folder:
                 measure = [sys.executable, ROOT / "Benchmarks/measure", *command, "--quick", f"--save={folder}"]
                 result = subprocess.run(measure, capture_output=True, text=True, check=False)
                 self.assertEqual(result.returncode, 0, result.stderr)
-                self.assertIn("| --- |", read_section(command[0], Path(folder)))
+                text = read_section(command[0], Path(folder))
+                values = [evaluate(target, text)[0] for target in MEASURED[command[0]]]
+                self.assertEqual(len(values) - values.count("–"), figures, text)
 
 
 class ResultTests(unittest.TestCase):
     def test_a_section_replaces_only_itself(self) -> None:
         with tempfile.TemporaryDirectory() as name:
-            folder, texts = Path(name), {"tls": "# TLS\n\n## Part\nnew\n", "requests": "# A\n", "grpc": "# B\n"}
-            for section, text in [("tls", "# Old\n"), *reversed(texts.items())]:
+            folder, texts = Path(name), {"fuzz": "# Fuzz\n\n## Part\nnew\n", "chaos": "# A\n", "threads": "# B\n"}
+            for section, text in [("fuzz", "# Old\n"), *reversed(texts.items())]:
                 save_section(section, text, folder)
             self.assertEqual({section: read_section(section, folder) for section in texts}, texts)
 
     def test_the_index_knows_every_page(self) -> None:
-        self.assertLessEqual({page.stem for page in RESULTS.glob("*.md")}, {"README", *PAGES})
+        index = (RESULTS / "README.md").read_text()
+        self.assertEqual([page.name for page in RESULTS.glob("*.md") if f"({page.name}" not in index], ["README.md"])
 
     def test_the_worst_row_decides(self) -> None:
-        text = "| load | ms |\n| --- | --- |\n| a | 3 [2–9] |\n|  | 1,200 |\n| b | 5 |\n\n- revision abc1234\n"
-        self.assertEqual(evaluate(Target("", "^a", "ms", 5), text), ("1,200", "**missed**", "abc1234"))
-        self.assertEqual(evaluate(Target("", "^b", "ms", 5), text)[:2], ("5", "met"))
-        self.assertEqual(evaluate(Target("", "", "ms", 5, is_minimum=True), text)[:2], ("3", "**missed**"))
-        self.assertEqual(evaluate(Target("", "^c", "ms", 5), text)[1], "not measured")
+        text = "| load | ms |\n| --- | --- |\n| a | 3 [2–9] |\n|  | 1,200 |\n| b | 5 |\n\n"
+        text += "- `measure a`, 2026-12-29, 1.0 minutes\n- shardkv 0.1.0+abc1234; the checkout was at def5678\n"
+        missed = ["1,200", "≤ 5", "**missed**", "2026-12-29", "abc1234"]
+        self.assertEqual(evaluate(Target("", "^a", "ms", 5), text), missed)
+        self.assertEqual(evaluate(Target("", "^b", "ms", 5), text)[:3], ["5", "≤ 5", "met"])
+        self.assertEqual(evaluate(Target("", "^c", "ms", 5), text)[2], "not yet measured")
 
     def test_a_failover_is_summarized(self) -> None:
         observed = {"acknowledged": [[1, 2, 9, 11]], "lost": [2, 11], "tenures": [[1, 5], [2, 3], [4, 6], [6, 7]]}

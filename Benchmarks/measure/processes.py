@@ -18,16 +18,20 @@ class Process(harness.Process):
         prefer(self.id)
 
 
-def prefer(process: int, nice: int = -19) -> None:
+def prefer(process: int) -> None:
     """The kernel shares the CPU between sessions first; only root may ask for more than the others."""
     with contextlib.suppress(OSError):
-        Path(f"/proc/{process}/autogroup").write_text(str(nice))
+        Path(f"/proc/{process}/autogroup").write_text("-19")
 
 
-def cores_for(threads: int) -> tuple[Sequence[int], Sequence[int]]:
-    """A core for each thread of a server, and one for its load; on a machine with fewer they share all."""
+def server_core() -> list[int]:
+    """The core that all servers share, while the load has another. A machine with a single core pins nothing."""
     cores = sorted(os.sched_getaffinity(0))
-    return (cores[:threads], cores[threads : threads + 1]) if len(cores) > threads else ([], [])
+    return cores[:1] if len(cores) > 1 else []
+
+
+def load_core() -> list[int]:
+    return sorted(os.sched_getaffinity(0))[1:2]
 
 
 def with_slow_disk(milliseconds: int) -> list[object]:
@@ -41,12 +45,10 @@ def with_slow_disk(milliseconds: int) -> list[object]:
     return ["strace", "--daemonize", "--follow-forks", "--seccomp-bpf", "--output=/dev/null", *delay]
 
 
-def free_threads(process: int, but: str) -> None:
-    """Lets the threads of a process run on any core, except those of one name."""
-    for name in Path(f"/proc/{process}/task").glob("*/comm"):
-        with contextlib.suppress(OSError):
-            if name.read_text().strip() != but:
-                os.sched_setaffinity(int(name.parent.name), os.sched_getaffinity(0))
+def lifetime_cpu_seconds(process: int) -> float:
+    """The CPU time of a process since its start, including that of threads that have exited."""
+    fields = Path(f"/proc/{process}/stat").read_text().rpartition(")")[2].split()
+    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
 def cpu_seconds_with_children(process: int) -> float:

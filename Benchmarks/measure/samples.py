@@ -26,3 +26,9 @@ def ratios(ours: Results, theirs: Results, field: str) -> list[float]:
 def spread(values: Sequence[float]) -> str:
     """The median and the range: 0.45 [0.36–0.52]."""
     return f"{median(values):,.2f} [{min(values):,.2f}–{max(values):,.2f}]"
+
+
+def compared(runs: Mapping[str, Results], field: str, unit: str) -> dict[str, object]:
+    """The cells of two kinds of runs, and of the first beside the second."""
+    cells = {f"{name}, {unit}": f"{middle(results, field):,.2f}" for name, results in runs.items()}
+    return {**cells, " / ".join(runs): spread(ratios(*runs.values(), field))}

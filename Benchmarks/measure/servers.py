@@ -1,4 +1,4 @@
-"""Servers by name, ours and the peers, and the load generator, which speaks to all of them."""
+"""The load generator, which speaks to ShardKV, Valkey and etcd."""
 
 from __future__ import annotations
 
@@ -9,12 +9,10 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any
 
-from harness import flags, free_port
-from processes import Process, cores_for
-from programs import MeasureError, c_program, debian_program, valkey_server
+from harness import flags
+from processes import Process
+from programs import MeasureError, c_program
 
-PEERS = ["valkey", "memcached", "redis", "echo"]
-"""The first is the one to beat. The echo server only receives and sends: its cost is the kernel's."""
 Result = dict[str, Any]
 """A run's line of JSON: ops, server_cpu_us, p99_us, errors, … (`load-generator --help`)"""
 
@@ -80,28 +78,3 @@ def checked(line: str, client: Process, accepts_errors: bool = False) -> Result:
 
 def listed(ports: Iterable[int]) -> str:
     return ",".join(map(str, ports))
-
-
-def command_of(peer: str, port: int, threads: int) -> tuple[str, list[object]]:
-    """The protocol and the command of a server that keeps everything in memory."""
-    if peer not in PEERS:
-        raise MeasureError(f"no peer is called {peer}; there are: {' '.join(PEERS)}")
-    if peer == "echo":
-        return "echo", [c_program("echo-server"), "--port", port]
-    if peer == "memcached":
-        # Started by root, it wants to be told a user. By default it keeps 64 MiB.
-        options = ["-l", "127.0.0.1", "-p", port, "-t", threads, "-m", 4096, "-u", "root"]
-        return "memcached", [*debian_program("memcached", "memcached"), *options]
-    program = valkey_server() if peer == "valkey" else debian_program("redis-server", "redis-server")
-    return "resp", [*program, "--port", port, "--bind", "127.0.0.1", "--save", "", "--appendonly", "no"]
-
-
-@contextmanager
-def serving(peer: str, threads: int = 1, options: Sequence[object] = ()) -> Iterator[Server]:
-    """A peer, on cores of its own; the options are its program's."""
-    port, (cores, load_cores) = free_port(), cores_for(threads)
-    protocol, command = command_of(peer, port, threads)
-    with Process(*command, *options, cores=cores) as process:
-        server = Server(process, protocol, port, load_cores)
-        server.wait()
-        yield server

@@ -10,10 +10,9 @@ from pathlib import Path
 from typing import Any
 
 import chart
-from cluster import Cluster
-from harness import flags
-from processes import Process
-from programs import MeasureError, shardkv
+from harness import Cluster, flags
+from processes import prefer
+from programs import MeasureError
 from report import Report
 
 
@@ -22,14 +21,14 @@ class Stress:
 
     def __init__(self, cluster: Cluster, **options: Any) -> None:
         """The options of `shardkv stress`. Some requests catch up after a pause, but never all at once."""
-        self._cluster, folder = cluster, Path(tempfile.mkdtemp(dir=cluster.folder))
+        folder = Path(tempfile.mkdtemp(dir=cluster.folder))
         self._summary, self._log = folder / "summary.json", folder / "latencies.tsv"
         rate = max(options.get("get_qps", 0), options.get("set_qps", 0))
         files = {"json": self._summary, "latency_log": self._log}
-        load = {"shardmap": cluster.map, "qps_burst": max(20, int(rate / 10)), "max_pending": 1000, **options, **files}
+        load = {"qps_burst": max(20, int(rate / 10)), "max_pending": 1000, **options, **files}
         self.began, self.events = time.time(), dict[str, float]()
-        self._cpu_before = self._cpu_seconds()
-        self._process = Process(shardkv(), "stress", *flags(load))
+        self._process = cluster.launch("stress", *flags(load))
+        prefer(self._process.id)
 
     def __enter__(self) -> Stress:
         return self
@@ -40,9 +39,6 @@ class Stress:
                 self._process.finish()
                 self._read()
 
-    def _cpu_seconds(self) -> float:
-        return sum(node.process.cpu_seconds for node in self._cluster.nodes.values())
-
     def _read(self) -> None:
         if not self._summary.exists():
             raise MeasureError(f"the stress tester failed: {self._process.errors}")
@@ -51,15 +47,14 @@ class Stress:
             raise MeasureError(f"{self.summary['wrong_responses']} wrong answers: {self._process.errors[-1000:]}")
         names, *rows = [line.split("\t") for line in self._log.read_text().splitlines()]
         self.latencies = [dict(zip(names, row)) for row in rows]
-        reads = self.summary["gets_by_node"]
-        self.attempts = sum(reads.values())
-        self.cores = (self._cpu_seconds() - self._cpu_before) / (time.time() - self.began)
-        self.mebibytes = sum(node.process.resident_bytes for node in self._cluster.nodes.values()) / 2**20
-        self.shares = {node: round(100 * count / self.attempts, 2) for node, count in reads.items()}
 
     def end(self) -> None:
         """Stops the load early."""
         self._process.send(signal.SIGINT)
+
+    def latency(self, kind: str, field: str) -> float:
+        """A latency of the whole run in ms, such as the "p99" of "get"."""
+        return self.summary[kind]["latency_microseconds"][field] / 1000
 
     def mark(self, event: str) -> None:
         """Notes when something happens."""
@@ -80,11 +75,6 @@ class Stress:
         rows = [row for row in self.latencies if row["operation"] == kind and row[field] != "-"]
         points = [(int(row["unix_ms"]) / 1000 - self.began, int(row[field]) / 1000) for row in rows]
         return [(second, latency) for second, latency in points if begin <= second < end]
-
-    def longest_silence(self, kind: str) -> float:
-        """The longest time in seconds in which no call of a kind succeeded, to a tenth of a second."""
-        times = [int(row["unix_ms"]) for row in self.latencies if row["operation"] == kind and row["succeeded"] != "0"]
-        return max((later - earlier - 100 for earlier, later in zip(times, times[1:])), default=0) / 1000
 
     def draw(self, report: Report, name: str, title: str) -> None:
         fields = {"p99": "p99_us", "p50": "p50_us"}

@@ -21,7 +21,5 @@ def rows(markdown: str, pattern: str = "") -> list[Row]:
 
 
 def number(cell: str, place: int = 0) -> float:
-    """One of the numbers in a cell such as "1,204.5 [980–1,310]". A cell such as "over 10" has no upper bound."""
-    if cell.startswith("over "):
-        return float("inf")
+    """One of the numbers in a cell such as "1,204.5 [980–1,310]"."""
     return float(re.findall(r"\d+(?:,\d{3})*(?:\.\d+)?", cell)[place].replace(",", ""))

@@ -9,8 +9,7 @@ from typing import Any
 
 from programs import MeasureError, messages
 
-SET, GET_SHARD_CONTENTS, GET_STATUS, GET_VIEW = 1, 3, 4, 6
-DELETE, INCREMENT, TOUCH, LOCK = 2, 11, 12, 14
+SET, DELETE, GET_VIEW, INCREMENT, TOUCH, LOCK = 1, 2, 6, 11, 12, 14
 
 
 class Connection:

@@ -75,11 +75,6 @@ static void check(Load *load, const Waiting *request, const Reply *reply) {
     case REPLY_DONE:
         if (reads) count_error(load, "not found", request, reply);
         return;
-    case REPLY_ECHO:
-        if (reply->count != kv_reply_payload_bytes((Operation)request->operation, request->value_bytes)) {
-            count_error(load, "wrong length", request, reply);
-        }
-        return;
     case REPLY_VALUE:
         if (!reads) return count_error(load, "answered by a value", request, reply);
         if (reply->count != request->value_bytes) return count_error(load, "wrong length", request, reply);
@@ -141,8 +136,7 @@ static void issue(Load *load, uint32_t client, uint64_t started) {
     // The calls of a lane must not overlap.
     if (options->is_application && load->clients[client].in_flight == 0) waiting.lane = connection->client;
     if (operation != OPERATION_GET) {
-        uint32_t shard = load->protocol == &protocol_resp ? slot_range_of_key(key, options->shards)
-                                                          : shard_of_key(key, options->shards);
+        uint32_t shard = shard_of_key(key, options->shards);
         if (options->primaries != NULL) connection += options->primaries[shard];
         waiting.series = &connection->series[shard];
         waiting.call_number = ++waiting.series->begun;

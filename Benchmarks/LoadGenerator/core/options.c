@@ -6,7 +6,7 @@
 #include <string.h>
 
 static const char usage[] =
-    "usage: load-generator COMMAND --protocol kv|resp|memcached|etcd|echo --port N [options]\n"
+    "usage: load-generator COMMAND --protocol kv|resp|etcd --port N [options]\n"
     "\n"
     "commands\n"
     "  run        closed loop: each connection sends --depth requests, waits for the replies, repeats;\n"
@@ -19,8 +19,7 @@ static const char usage[] =
     "  --host ADDRESS [127.0.0.1]       --pid PID,PID,…: count the CPU time of these processes\n"
     "  --shards N [1]                   each connection counts its calls for each shard (kv)\n"
     "  --primaries N,N,…                the port of each shard's primary, in place of --shards. Each of the\n"
-    "                                   --connections is then a client that connects to every node.\n"
-    "                                   With resp: the primaries of a Valkey Cluster, with equal ranges of slots\n"
+    "                                   --connections is then a client that connects to every node\n"
     "  --replicas N,N,…                 with --primaries: more nodes. Gets go to any node, so all need all shards\n"
     "  --tls: speak TLS, and accept any certificate (not for wait)\n"
     "  --token TOKEN                    each connection authenticates before the run (kv)\n"

@@ -186,33 +186,9 @@ static ptrdiff_t decode(const uint8_t *bytes, size_t count, Reply *reply) {
     return (ptrdiff_t)(FRAME_HEADER_BYTES + payload_bytes);
 }
 
-size_t kv_reply_payload_bytes(Operation operation, uint32_t value_bytes) {
-    if (operation != OPERATION_GET) return 0;
-    return (value_bytes == 0 ? 0 : 1 + varint_bytes(value_bytes) + value_bytes) + 2;
-}
-
 static const uint8_t preface[] = { 'S', 'h', 'a', 'r', 'd', 'K', 'V', 2 };
 
 const Protocol protocol_kv = {
     .name = "kv", .preface = preface, .preface_bytes = sizeof preface, .has_ids = true,
     .encode = encode, .decode = decode,
-};
-
-/// The echo server's requests are ours, and say in place of a timeout how long the reply's payload shall be.
-static size_t encode_echo(RequestContext *context, const Request *request, uint8_t *bytes) {
-    size_t count = encode(context, request, bytes);
-    store32(bytes + 12, (uint32_t)kv_reply_payload_bytes(request->operation, request->value_bytes));
-    return count;
-}
-
-static ptrdiff_t decode_echo(const uint8_t *bytes, size_t count, Reply *reply) {
-    if (count < FRAME_HEADER_BYTES) return 0;
-    size_t payload_bytes = load32(bytes);
-    if (count - FRAME_HEADER_BYTES < payload_bytes) return 0;
-    *reply = (Reply){ .kind = REPLY_ECHO, .id = load32(bytes + 8), .count = payload_bytes };
-    return (ptrdiff_t)(FRAME_HEADER_BYTES + payload_bytes);
-}
-
-const Protocol protocol_echo = {
-    .name = "echo", .has_ids = true, .encode = encode_echo, .decode = decode_echo,
 };

@@ -1,4 +1,4 @@
-// The peers' text protocols: RESP (Redis) and memcached's meta commands. Both answer in the requests' order.
+// RESP, the protocol of Valkey. Replies come in the requests' order.
 #include <stdbool.h>
 
 #include "bytes.h"
@@ -113,43 +113,10 @@ static ptrdiff_t decode_resp(const uint8_t *bytes, size_t count, Reply *reply) {
     return line + 2;
 }
 
-static size_t encode_memcached(RequestContext *context, const Request *request, uint8_t *bytes) {
-    uint8_t *end = bytes;
-    switch (request->operation) {
-    case OPERATION_GET:
-        end = append(append_key(append(end, "mg "), request->key), " v\r\n");
-        break;
-    case OPERATION_DELETE:
-        end = append(append_key(append(end, "md "), request->key), "\r\n");
-        break;
-    default: break;
-    case OPERATION_SET:
-        end = append_key(append(end, "ms "), request->key);
-        end = append_number(append(end, " "), request->value_bytes);
-        if (context->ttl_milliseconds > 0) {
-            end = append_number(append(end, " T"), (context->ttl_milliseconds + 999) / 1000);
-        }
-        end = append_value(append(end, "\r\n"), context, request);
-    }
-    return (size_t)(end - bytes);
-}
-
-static ptrdiff_t decode_memcached(const uint8_t *bytes, size_t count, Reply *reply) {
-    ptrdiff_t line = line_length(bytes, count);
-    if (line < 0) return 0;
-    *reply = (Reply){ .kind = REPLY_ERROR, .bytes = bytes, .count = (size_t)line };
-    // HD answers a Set and a Delete alike.
-    if (line_starts(bytes, line, "VA ")) return decode_value(bytes, count, line, 3, reply);
-    if (line_starts(bytes, line, "HD")) reply->kind = REPLY_DONE;
-    else if (line_starts(bytes, line, "EN") || line_starts(bytes, line, "NF")) reply->kind = REPLY_MISSING;
-    return line + 2;
-}
-
 const Protocol protocol_resp = { .name = "resp", .encode = encode_resp, .decode = decode_resp };
-const Protocol protocol_memcached = { .name = "memcached", .encode = encode_memcached, .decode = decode_memcached };
 
 const Protocol *protocol_named(const char *name) {
-    const Protocol *all[] = { &protocol_kv, &protocol_resp, &protocol_memcached, &protocol_etcd, &protocol_echo };
+    const Protocol *all[] = { &protocol_kv, &protocol_resp, &protocol_etcd };
     for (size_t index = 0; index < sizeof all / sizeof *all; index++) {
         if (strcmp(all[index]->name, name) == 0) return all[index];
     }

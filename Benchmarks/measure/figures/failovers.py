@@ -18,38 +18,40 @@ command is retried. A pause is the longest time during a fault for which a write
 from __future__ import annotations
 
 import json
-import signal
+import sys
 import time
 from argparse import Namespace
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack
 from functools import partial
 from itertools import cycle, islice
 from statistics import median
 from typing import Any, NamedTuple
 
-from figures.calls import caller, ended
-from harness import Cluster, Network, Process, etcd_program, eventually, flags, install
+from cluster import SHARDS, ReferenceCluster
+from figures.faults import hang, kill, partition
+from harness import ROOT, Network, Process, etcd_program, eventually, flags, install
 from harness.processes import Resources
-from programs import MeasureError, note, python_package, redis_py, redis_py_folder, shardkv, valkey_server
+from processes import load_core, prefer
+from programs import MeasureError, note, redis_py, redis_py_folder, shardkv, valkey_server
 from report import Report
-from servers import Result
+from servers import Result, result
 
 OPTIONS = {
-    "faults": (int, 20, 3, "in all; the kinds take turns"),
+    "faults": (int, 9, 3, "in all; the kinds take turns"),
     "seconds": (float, 5, 5, "the minimum length of a fault"),
-    "shards": (int, 256, 4, "of the cluster"),
+    "shards": SHARDS,
 }
 PORT = 6379
 
 
-class ShardKV(Cluster):
+class ShardKV(ReferenceCluster):
     """The reference cluster. Its nodes answer as Sentinels."""
 
     label = "ShardKV"
 
     def __init__(self, network: Network, shards: int) -> None:
-        super().__init__(redis=True, network=network, program=shardkv(), policy={"shards": shards})
+        super().__init__(shards, redis=True, network=network)
         self.sentinels = [(node.host, node.redis_port) for node in self.nodes.values()]
         self.client_options = {"ssl": True, "ssl_ca_certs": str(self.credentials.authority)}
         self.client_options["password"] = self.credentials.token
@@ -58,9 +60,8 @@ class ShardKV(Cluster):
         """A node rejoins by itself."""
 
     def is_settled(self) -> bool:
-        """A node that returns takes its primaries back, and the next fault must wait for that."""
         self.wait_ready()
-        return all(shard["members"][:1] == shard["wanted"][:1] for shard in self.status()["shards"])
+        return super().is_settled()
 
 
 class Valkey(Resources):
@@ -95,6 +96,7 @@ class Valkey(Resources):
         options |= {"dir": self._folder / name, "logfile": self._folder / f"{name}.log"}
         process = Process(*self._network.on(name), *valkey_server(), *words, *flags(options))
         self._processes[name] = self.enter_context(process)
+        prefer(process.id)
 
     def start(self, name: str) -> None:
         self._run(name, *flags({"appendonly": "yes", "save": "", "repl_diskless_sync_delay": 0, **self._options}))
@@ -149,27 +151,6 @@ def primary_of(store: ShardKV | Valkey, network: Network, other_than: str = "") 
         return named.pop() if len(named) == 1 and other_than not in named else None
 
     return eventually("the Sentinels agree on a primary", agreed, pause=0.2)
-
-
-@contextmanager
-def kill(store: ShardKV | Valkey, name: str, _: Network) -> Iterator[None]:
-    store.kill(name)
-    yield
-    store.start(name)
-
-
-@contextmanager
-def hang(store: ShardKV | Valkey, name: str, _: Network) -> Iterator[None]:
-    store.send(signal.SIGSTOP, name)
-    yield
-    store.send(signal.SIGCONT, name)
-
-
-@contextmanager
-def partition(_: ShardKV | Valkey, name: str, network: Network) -> Iterator[None]:
-    network.cut(name, [address for host, address in network.addresses.items() if host != name])
-    yield
-    network.mend(name)
 
 
 PARTS = {fault.__name__: fault for fault in (kill, hang, partition)}
@@ -229,16 +210,18 @@ def fail_over(stores: Sequence[ShardKV | Valkey], network: Network, kind: str, s
     settle(stores)
 
 
+def application(store: ShardKV | Valkey) -> Process:
+    settings = json.dumps({"sentinels": store.sentinels, "options": store.client_options})
+    command = [sys.executable, ROOT / "Benchmarks/measure/sentinel_client.py", settings]
+    process = Process(*command, environment={"PYTHONPATH": str(redis_py_folder())}, cores=load_core())
+    prefer(process.id)
+    return process
+
+
 def measure(report: Report, options: Namespace, parts: dict[str, object]) -> None:
     # Nothing can be downloaded from inside the private network.
     install("ip:iproute2", "nft:nftables")
-    for fetch in (
-        shardkv,
-        etcd_program,
-        valkey_server,
-        redis_py,
-        partial(python_package, "protobuf", "protobuf>=4.21"),
-    ):
+    for fetch in (shardkv, etcd_program, valkey_server, redis_py):
         fetch()
     with (
         Network() as network,
@@ -251,9 +234,7 @@ def measure(report: Report, options: Namespace, parts: dict[str, object]) -> Non
         settle(stores)
         start = time.monotonic()
         for store in stores:
-            settings = json.dumps({"sentinels": store.sentinels, "options": store.client_options})
-            program = caller("sentinel_client", settings, packages=(redis_py_folder(),))
-            programs[store.label] = stack.enter_context(program)
+            programs[store.label] = stack.enter_context(application(store))
         eventually("the programs have started", lambda: all(program.errors for program in programs.values()))
         for kind in islice(cycle(parts), options.faults):
             for program in programs.values():
@@ -263,7 +244,9 @@ def measure(report: Report, options: Namespace, parts: dict[str, object]) -> Non
             fail_over(stores, network, kind, options.seconds)
             periods.append(Period(kind, start, time.monotonic()))
             start = periods[-1].end
-        observed = {name: ended(program) for name, program in programs.items()}
+        for program in programs.values():
+            program.terminate()
+        observed = {name: result(program) for name, program in programs.items()}
     for kind in [*dict.fromkeys(period.kind for period in periods), "all"]:
         chosen = [period for period in periods if kind in ("all", period.kind)]
         for name in observed:

@@ -1,11 +1,13 @@
-"""Faults under load: each of five machines in turn is killed, hangs, is cut off from the network, or restarts.
+"""Faults under load.
 
-1,000 Gets and 1,000 Sets a second on 100 keys, so many Sets of one key wait together for a failover. 20 shards have
-three replicas, and all options of servers and clients are as they are by default. `shardkv stress` checks every answer.
-A Set in doubt may have happened: its caller is told so. Latencies are ms: p50, p99, longest; the longest Set bounds the
-time in which a shard took no writes. Servers, etcd and load share this machine's cores.
+Each node of the reference cluster suffers each fault in turn. Every node and every member of etcd has a host of its
+own, which is a network namespace. A fault lasts 3 s, and the next one begins when the cluster has settled. A restart is
+SIGTERM and a start at once. To replace a node, a new one joins, and `shardkv node remove` takes the old one out.
 
-Variants: on *one machine* the registry is a directory.
+The load is 1,000 Gets and 1,000 Sets a second on 100 keys, so many Sets of one key wait together for a failover.
+`shardkv stress` has the client's default timeout, and checks every answer. A call in doubt counts as failed. Latencies
+are ms: p50, p99, longest; the longest Set bounds the time in which a shard took no writes. Servers, etcd and load share
+this machine's cores.
 """
 
 from __future__ import annotations
@@ -13,96 +15,112 @@ from __future__ import annotations
 import signal
 import time
 from argparse import Namespace
-from collections.abc import Callable
-from contextlib import ExitStack, nullcontext
-from dataclasses import dataclass
-from functools import partial
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager
+from typing import NamedTuple
 
-from cluster import Cluster, in_a_ring
-from harness import Network
-from programs import shardkv
+from cluster import SHARDS, ReferenceCluster
+from harness import Cluster, Network, etcd_program, eventually, install
+from programs import note, shardkv
 from report import Report
 from stress import Stress
 
-OPTIONS = {
-    "rounds": (int, 5, 1, "in which each machine has the fault once; variants have one round"),
-    "seconds": (float, 3.0, 1.5, "of a fault: longer than others wait for a replica"),
-}
-NODES, KINDS = 5, ("Get", "Set")
+OPTIONS = {"nodes": (int, 3, 1, "of the three, that suffer each fault"), "shards": SHARDS}
 LOAD = {"get_qps": 1000, "set_qps": 1000, "num_keys": 100, "ttl": "none", "duration": "900s"}
-Fault = Callable[[Cluster, Network, str, float], None]
+QUICK_LOAD = {**LOAD, "get_qps": 100, "set_qps": 100}
 
 
-def kill(cluster: Cluster, _: Network, node: str, seconds: float) -> None:
+@contextmanager
+def kill(cluster: Cluster, node: str, _: Network) -> Iterator[None]:
     cluster.kill(node)
-    time.sleep(seconds)
+    yield
     cluster.start(node)
 
 
-def hang(cluster: Cluster, _: Network, node: str, seconds: float) -> None:
-    process = cluster.nodes[node].process
-    process.send(signal.SIGSTOP)
-    time.sleep(seconds)
-    process.send(signal.SIGCONT)
+@contextmanager
+def hang(cluster: Cluster, node: str, _: Network) -> Iterator[None]:
+    cluster.send(signal.SIGSTOP, node)
+    yield
+    cluster.send(signal.SIGCONT, node)
 
 
-def cut(_: Cluster, network: Network, node: str, seconds: float) -> None:
-    network.connect(node, False)
-    time.sleep(seconds)
-    network.connect(node, True)
+@contextmanager
+def partition(_: Cluster, node: str, network: Network) -> Iterator[None]:
+    """Clients still reach the node."""
+    network.cut(node, [address for host, address in network.addresses.items() if host != node])
+    yield
+    network.mend(node)
 
 
-def restart(cluster: Cluster, _: Network, node: str, _seconds: float) -> None:
+@contextmanager
+def unplug(_: Cluster, host: str, network: Network) -> Iterator[None]:
+    network.connect(host, False)
+    yield
+    network.connect(host, True)
+
+
+@contextmanager
+def unplug_etcd_leader(cluster: Cluster, _: str, network: Network) -> Iterator[None]:
+    with unplug(cluster, eventually("etcd has a leader", cluster.etcd.leader), network):
+        yield
+
+
+@contextmanager
+def unplug_with_etcd_leader(cluster: Cluster, node: str, network: Network) -> Iterator[None]:
+    with unplug_etcd_leader(cluster, node, network), unplug(cluster, node, network):
+        yield
+
+
+@contextmanager
+def restart(cluster: Cluster, node: str, _: Network) -> Iterator[None]:
     cluster.stop(node)
+    yield
     cluster.start(node)
 
 
-@dataclass(frozen=True)
-class Case:
-    fault: Fault
-    shards: int = 20
-    replicas: int = 3
-    one_machine: bool = False
+@contextmanager
+def replace(cluster: ReferenceCluster, node: str, _: Network) -> Iterator[None]:
+    cluster.join(f"new-{node}")
+    yield
+    cluster.run("node", "remove", node)
+    cluster.stop(node)
+    del cluster.nodes[node]
 
 
-def under_load(name: str, case: Case, report: Report, options: Namespace) -> None:
-    rounds = options.rounds if name in FAULTS else 1
-    with ExitStack() as stack:
-        network = None if case.one_machine else stack.enter_context(Network())
-        cluster = stack.enter_context(Cluster(NODES, in_a_ring(NODES, case.shards, case.replicas), network=network))
-        stress = stack.enter_context(Stress(cluster, **LOAD))
-        time.sleep(1)
-        for node in list(cluster.nodes) * rounds:
-            case.fault(cluster, network, node, options.seconds)
-            cluster.wait_ready()
-        time.sleep(1)
-        stress.end()
-    summary = stress.summary
-    cells = {"calls": f"{summary['total_requests']:,}"}
-    cells["failed or in doubt, target 0"] = sum(summary[kind.lower()]["failed"] for kind in KINDS)
-    cells["in doubt"] = summary["failures"].get("UNKNOWN", 0)
-    cells["failures"] = ", ".join(f"{count} {code}" for code, count in summary["failures"].items()) or "–"
-    cells |= {kind: stress.row()[kind] for kind in KINDS}
-    cells |= {f"no {kind} succeeded, s": f"{stress.longest_silence(kind.lower()):.1f}" for kind in KINDS}
-    report.row({"": f"{name}, {NODES * rounds} times", **cells})
+class Fault(NamedTuple):
+    inject: Callable[[ReferenceCluster, str, Network], AbstractContextManager[None]]
+    seconds: float = 3
 
 
-def first_start(report: Report, _: Namespace) -> None:
-    shardkv()
-    for registry, place in (("a directory", nullcontext), ("etcd", Network)):
-        with place() as network:
-            began = time.monotonic()
-            with Cluster(NODES, in_a_ring(NODES, shards=5000, replicas=3), network=network):
-                seconds = f"{time.monotonic() - began:.1f} s, target 30"
-                report.row({"registry": registry, "5,000 shards are ready after": seconds})
-
-
-FAULTS = {"killed": Case(kill), "hangs": Case(hang), "cut off": Case(cut), "restarted": Case(restart)}
-VARIANTS = {
-    "killed (one machine)": Case(kill, one_machine=True),
-    "killed (one machine; 1,000 shards)": Case(kill, shards=1000, one_machine=True),
-    "hangs (1,000 shards)": Case(hang, shards=1000),
-    "restarted (two replicas)": Case(restart, replicas=2),
+PARTS = {
+    "a node is killed": Fault(kill),
+    "a node hangs": Fault(hang),
+    "a node is cut off from the other nodes and etcd": Fault(partition),
+    "a host drops all packets": Fault(unplug),
+    "etcd's leader drops all packets": Fault(unplug_etcd_leader),
+    "a host and etcd's leader drop all packets": Fault(unplug_with_etcd_leader),
+    "a node restarts": Fault(restart, seconds=0),
+    "a node is replaced": Fault(replace, seconds=0),
 }
-PARTS = {name: partial(under_load, name, case) for name, case in (FAULTS | VARIANTS).items()}
-PARTS["first start"] = first_start
+
+
+def measure(report: Report, options: Namespace, parts: dict[str, Fault]) -> None:
+    # Nothing can be downloaded from inside the private network.
+    install("ip:iproute2", "nft:nftables")
+    shardkv()
+    etcd_program()
+    with Network() as network, ReferenceCluster(options.shards, network=network) as cluster:
+        for name, fault in parts.items():
+            note(name)
+            victims = list(cluster.nodes)[: options.nodes]
+            with Stress(cluster, **QUICK_LOAD if options.quick else LOAD) as stress:
+                time.sleep(1)
+                for node in victims:
+                    with fault.inject(cluster, node, network):
+                        time.sleep(fault.seconds)
+                    # A node learns only a moment later that it was dropped.
+                    time.sleep(1)
+                    cluster.settle()
+                stress.end()
+            failures = ", ".join(f"{count} {code}" for code, count in stress.summary["failures"].items())
+            report.row({"fault": name, "times": len(victims), **stress.row(), "failures": failures or "–"})

@@ -24,8 +24,8 @@ from functools import partial
 from pathlib import Path
 
 from callgrind import counted, counting
-from cluster import Cluster, all_on
-from harness import HarnessError, free_port
+from cluster import BareCluster
+from harness import HarnessError
 from harness.results import RESULTS
 from programs import MeasureError, messages, note, shardkv
 from report import Report
@@ -43,13 +43,13 @@ Counts = Iterator[tuple[str, int]]
 class Counter:
     """Counts the instructions of a cluster's nodes, which run under callgrind."""
 
-    def __init__(self, cluster: Cluster, folder: Path) -> None:
+    def __init__(self, cluster: BareCluster, folder: Path) -> None:
         self.cluster, self._folder = cluster, folder
 
     def _totals(self) -> dict[str, int]:
         """callgrind writes down what it counted whenever a connection comes."""
-        for server in self.cluster.nodes.values():
-            server.wait()
+        for node in self.cluster.nodes:
+            self.cluster.server(node).wait()
         return {node: counted(self._folder / node) for node in self.cluster.nodes}
 
     def _during(self, action: Callable[[], object]) -> tuple[dict[str, int], float]:
@@ -73,11 +73,11 @@ class Counter:
     def steadily(self, load: Callable[[str], Load], requests: int, at: int = 0) -> list[int]:
         """Counts at each node, primary first. The node at this index gets the load. A disturbed run is repeated."""
         for _ in range(5):
-            self.cluster.wait_settled()
-            view, nodes = self.cluster.view("1")[0], self.cluster.owners["1"]
+            self.cluster.settle()
+            view, nodes = self.cluster.view(1)[0], list(self.cluster.nodes)
             try:
                 counts = self.per_request(load(nodes[at]), requests)
-                if self.cluster.view("1")[0] == view:
+                if self.cluster.view(1)[0] == view:
                     return [counts[node] for node in nodes]
                 problem = "the view has changed"
             except HarnessError as error:
@@ -87,22 +87,22 @@ class Counter:
 
     def native(self, operation: str, depth: int, node: str) -> Load:
         load = {"connections": 1, "keys": KEYS, "get_percent": GET_PERCENT[operation], "depth": depth, "view": 1}
-        return lambda requests: self.cluster.nodes[node].run(requests=requests, **load)
+        return lambda requests: self.cluster.server(node).run(requests=requests, **load)
 
 
 @contextmanager
-def counted_cluster(nodes: list[str], shards: int, **options: object) -> Iterator[Counter]:
+def counted_cluster(nodes: list[str], shards: int, grpc: bool = False) -> Iterator[Counter]:
     with tempfile.TemporaryDirectory(prefix="shardkv-measure.") as name:
         folder = Path(name)
         for node in nodes:
             (folder / node).mkdir()
         programs = {node: counting(shardkv(), folder / node, "--dump-before=linux_accept4") for node in nodes}
-        with Cluster(len(nodes), all_on(*nodes, shards=shards), program=programs, **options) as cluster:
-            cluster.wait_settled()
+        with BareCluster(programs, shards, grpc) as cluster:
+            cluster.settle()
             # The first requests are slow, because valgrind translates their code. They may fail.
-            result(cluster.nodes["n1"].start("load", connections=1, keys=DEPTH), accepts_errors=True)
-            cluster.wait_settled()
-            cluster.nodes["n1"].fill(connections=1, keys=KEYS, depth=DEPTH)
+            result(cluster.server("n1").start("load", connections=1, keys=DEPTH), accepts_errors=True)
+            cluster.settle()
+            cluster.server("n1").fill(connections=1, keys=KEYS, depth=DEPTH)
             yield Counter(cluster, folder)
 
 
@@ -139,9 +139,9 @@ CALLS: dict[str, tuple[bytes, list[Call]]] = {
 """The prefix of the keys, and the calls that each key gets in turn."""
 
 
-def as_clients(prefix: bytes, calls: list[Call], cluster: Cluster, node: str) -> Load:
+def as_clients(prefix: bytes, calls: list[Call], cluster: BareCluster, node: str) -> Load:
     """Each of 64 callers has a key, and one call in flight."""
-    kv = messages()
+    kv, port = messages(), cluster.nodes[node].port
     ids = [kv.CallId(client=number, lane=number) for number in memoryview(os.urandom(8 * 64)).cast("Q")]
 
     def encode(name: str, fields: dict[str, object], caller: int) -> bytes:
@@ -153,7 +153,7 @@ def as_clients(prefix: bytes, calls: list[Call], cluster: Cluster, node: str) ->
 
     def send(requests: int) -> None:
         with ExitStack() as stack:
-            connections = [stack.enter_context(Connection(cluster.ports[node], method)) for method, _, _ in calls]
+            connections = [stack.enter_context(Connection(port, method)) for method, _, _ in calls]
             for sent in range(0, requests // len(calls), len(ids)):
                 callers = range(min(len(ids), requests // len(calls) - sent))
                 for connection, (_, name, fields) in zip(connections, calls):
@@ -169,13 +169,14 @@ def calls(options: Namespace) -> Counts:
             yield f"{name}, as clients send it", counter.steadily(load, options.requests // 2)[0]
 
 
-def over_grpc(operation: str, ports: dict[str, int], node: str) -> Load:
+def over_grpc(operation: str, cluster: BareCluster, node: str) -> Load:
     """As a generated stub calls: without a view or a call id."""
     message = messages().GetRequest if operation == "GET" else partial(messages().SetRequest, value=bytes(32))
     batch = [message(key=b"key-%012x" % (KEYS - 1 - index)).SerializeToString() for index in range(DEPTH)]
+    port = int(str(cluster.nodes[node].options["grpc_listen"]).rpartition(":")[2])
 
     def send(requests: int) -> None:
-        with GRPCConnection(ports[node], f"/kv.Kv/{operation.title()}") as connection:
+        with GRPCConnection(port, f"/kv.Kv/{operation.title()}") as connection:
             for sent in range(0, requests, DEPTH):
                 connection.call(batch[: requests - sent])
 
@@ -183,9 +184,7 @@ def over_grpc(operation: str, ports: dict[str, int], node: str) -> Load:
 
 
 def replicated(options: Namespace) -> Counts:
-    ports = {node: free_port() for node in ("n1", "n2", "n3")}
-    addresses = {node: f"127.0.0.1:{port}" for node, port in ports.items()}
-    with counted_cluster(list(ports), shards=1, grpc_listen=addresses) as counter:
+    with counted_cluster(["n1", "n2", "n3"], shards=1, grpc=True) as counter:
         for place, role in enumerate(("the primary", "a replica")):
             counts = counter.steadily(partial(counter.native, "GET", DEPTH), options.requests, at=place)
             yield f"GET P={DEPTH}, three replicas, at {role}", counts[place]
@@ -193,7 +192,7 @@ def replicated(options: Namespace) -> Counts:
         yield f"SET P={DEPTH}, three replicas, at the primary", counts[0]
         yield f"SET P={DEPTH}, three replicas, at a replica", sum(counts[1:]) // 2
         for operation in GET_PERCENT:
-            counts = counter.steadily(partial(over_grpc, operation, ports), options.requests // 4)
+            counts = counter.steadily(partial(over_grpc, operation, counter.cluster), options.requests // 4)
             yield f"{operation} P={DEPTH}, three replicas, over gRPC at the primary", counts[0]
 
 

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from .cluster import Cluster, Node
 from .programs import HarnessError
 
-SET, AUTHENTICATE, SCAN = 1, 8, 15
+SET, AUTHENTICATE = 1, 8
 _REQUEST, _RESPONSE, _ROUTED, _ID = 2, 3, 2, 0xA1B2C3D4
 
 

@@ -81,11 +81,6 @@ class Network(Resources):
         """Undoes all cuts of this host."""
         call(*self.on(host), "nft", "flush", "ruleset")
 
-    def sent_bytes(self, host: str) -> int:
-        """All that a host has sent, with the headers of the packets."""
-        devices = Path(f"/proc/{self._holders[host].id}/net/dev").read_text()
-        return int(devices.partition("eth0:")[2].split()[8])
-
     def _link(self, host: str) -> str:
         return "host" + self.addresses[host].rpartition(".")[2]
 

@@ -11,19 +11,16 @@ RESULTS = ROOT / "docs/results"
 PAGES = {
     "comparison": (
         "ShardKV compared with Valkey and etcd",
-        ["failovers", "reference", "scaling", "redis-cpu", "sessions"],
+        ["failovers", "workloads", "redis-cpu", "redis-collections"],
     ),
-    "redis": ("Redis compatibility", ["redis"]),
-    "replication": ("Replication", ["replication", "nodes", "calls", "copies"]),
-    "requests": ("The cost of a request", ["requests", "instructions", "growth", "isolation", "tls", "grpc"]),
-    "storage": ("Memory and disks", ["memory", "redis-collections", "expiry", "storage", "durability", "slow-disk"]),
-    "clients": ("Clients", ["client", "protection", "overload", "grpc-faults"]),
-    "faults": ("Failovers", ["faults", "registry", "stability"]),
-    "operations": ("Operations", ["events", "moves", "placement", "containers", "dashboard", "other"]),
+    "faults": ("Faults under load", ["faults"]),
+    "capacity": ("Memory, restarts and growth", ["data", "nodes"]),
     "experiments": ("Stress experiments", ["experiments"]),
     "drill": ("The disaster drill", ["drill"]),
     "simulation": ("Deterministic simulation", ["simulation"]),
     "chaos": ("Chaos, fuzzing and sanitizers", ["chaos", "fuzz", "fuzz-address-sanitizer", "threads"]),
+    "tests": ("Generated stubs, containers and the dashboard", ["grpc-faults", "containers", "dashboard"]),
+    "instructions": ("Instructions per request", ["instructions"]),
 }
 """The title and the sections of each page. A page with a single section is just that section's text."""
 PAGE_OF = {section: page for page, (_, sections) in PAGES.items() for section in sections}

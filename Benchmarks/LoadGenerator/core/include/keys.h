@@ -26,19 +26,6 @@ static inline uint32_t shard_of_key(uint64_t index, uint32_t shards) {
     return hash % shards;
 }
 
-/// The key's primary in a Valkey Cluster whose primaries have equal ranges of the 16,384 slots. The slot is a CRC-16.
-static inline uint32_t slot_range_of_key(uint64_t index, uint32_t ranges) {
-    if (ranges == 1) return 0;
-    uint8_t key[KEY_BYTES];
-    write_key(index, key);
-    uint32_t crc = 0;
-    for (int place = 0; place < KEY_BYTES; place++) {
-        crc ^= (uint32_t)key[place] << 8;
-        for (int bit = 0; bit < 8; bit++) crc = crc << 1 ^ (crc & 0x8000 ? 0x1021 : 0);
-    }
-    return crc % 16384 * ranges / 16384;
-}
-
 typedef enum { DISTRIBUTION_UNIFORM, DISTRIBUTION_ZIPF, DISTRIBUTION_SEQUENTIAL } Distribution;
 
 typedef struct {

@@ -49,8 +49,6 @@ typedef enum {
     REPLY_MISSING,
     /// The shard has not executed the write, because its call began too early.
     REPLY_TOO_OLD,
-    /// From the echo server: only its length says anything.
-    REPLY_ECHO,
     /// Answers no request.
     REPLY_NOTICE,
     REPLY_ERROR,
@@ -81,7 +79,7 @@ typedef struct {
 
 enum { MAX_REQUEST_OVERHEAD = 256, FRAME_HEADER_BYTES = 16 };
 
-extern const Protocol protocol_kv, protocol_resp, protocol_memcached, protocol_etcd, protocol_echo;
+extern const Protocol protocol_kv, protocol_resp, protocol_etcd;
 
 /// NULL if there is none of that name.
 const Protocol *protocol_named(const char *name);
@@ -91,6 +89,3 @@ uint8_t resp_extra_commands(const RequestContext *context, Operation operation);
 
 /// Writes the Authenticate request, of at most the token's length + MAX_REQUEST_OVERHEAD bytes; returns its length.
 size_t kv_encode_token(const char *token, uint8_t *bytes);
-
-/// How many bytes the payload of a kv reply has.
-size_t kv_reply_payload_bytes(Operation operation, uint32_t value_bytes);

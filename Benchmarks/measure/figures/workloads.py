@@ -21,7 +21,6 @@ listed separately, and is in no ratio. Runs alternate, and a ratio is the median
 
 from __future__ import annotations
 
-import tempfile
 import time
 from argparse import Namespace
 from collections.abc import Callable, Mapping, Sequence
@@ -29,17 +28,17 @@ from contextlib import ExitStack
 from functools import partial
 from typing import NamedTuple
 
-from cluster import ReferenceCluster
+from cluster import SHARDS, ReferenceCluster
 from etcd import etcd
 from harness import Process
-from processes import cores_for, with_slow_disk
+from processes import load_core, with_slow_disk
 from programs import VERSIONS
 from report import Report
 from samples import Results, in_turns, middle, ratios, spread
 from servers import Result, Server, listed
 from valkeys import Valkeys
 
-OPTIONS = {"rounds": (int, 5, 2, "runs of each"), "seconds": (float, 1.0, 0.3, "of a run")}
+OPTIONS = {"rounds": (int, 5, 2, "runs of each"), "seconds": (float, 1.0, 0.3, "of a run"), "shards": SHARDS}
 CPU, SLOW_MILLISECONDS = "server_cpu_us", 20
 SESSIONS = {"keys": 10_000, "value_bytes": "200-4096", "ttl_ms": 1_800_000, "slack_ms": 180_000}
 APPLICATION = {**SESSIONS, "application": True, "connections": 200}
@@ -50,19 +49,19 @@ EQUAL, DEFAULT = "Valkey, fsync always, WAIT 2", "Valkey, fsync everysec, no WAI
 PEERS = [OURS, EQUAL, ETCD, DEFAULT]
 
 
-class Part(NamedTuple):
+class Workload(NamedTuple):
     load: Mapping[str, object]
     stores: Sequence[str]
     has_slow_disk: bool = False
 
 
 PARTS = {
-    "the application, 2,000 calls a second": Part(AT_A_RATE, [OURS, WITHOUT_SLACK, EQUAL, DEFAULT]),
-    "the application, closed loop": Part(APPLICATION, [OURS, WITHOUT_SLACK]),
-    "1 caller": Part({**SETS, "connections": 1}, PEERS),
-    "8 callers": Part({**SETS, "connections": 8}, PEERS),
-    "64 callers": Part({**SETS, "connections": 64}, PEERS),
-    "one slow disk, 8 callers": Part({**SETS, "connections": 8, "view": 0}, PEERS, has_slow_disk=True),
+    "the application, 2,000 calls a second": Workload(AT_A_RATE, [OURS, WITHOUT_SLACK, EQUAL, DEFAULT]),
+    "the application, closed loop": Workload(APPLICATION, [OURS, WITHOUT_SLACK]),
+    "1 caller": Workload({**SETS, "connections": 1}, PEERS),
+    "8 callers": Workload({**SETS, "connections": 8}, PEERS),
+    "64 callers": Workload({**SETS, "connections": 64}, PEERS),
+    "one slow disk, 8 callers": Workload({**SETS, "connections": 8, "view": 0}, PEERS, has_slow_disk=True),
 }
 
 
@@ -86,25 +85,25 @@ class Store(NamedTuple):
 class Stores(ExitStack):
     """Starts each store when it is first needed. One server of each runs under the command `wrapper`."""
 
-    def __init__(self, wrapper: Sequence[object] = (), nodes: int = 3, level: str = "durable") -> None:
+    def __init__(self, shards: int, wrapper: Sequence[object]) -> None:
         super().__init__()
-        self._wrapper, self._nodes, self._level = wrapper, nodes, level
+        self._shards, self._wrapper = shards, wrapper
         self._started: dict[str, Store] = {}
 
     def _start(self, name: str) -> Store:
         """The load without a slack has a cluster of its own, because it would take the slack from the sessions."""
         if name in (OURS, WITHOUT_SLACK):
-            ours = self.enter_context(ReferenceCluster(self._nodes, self._wrapper, options={"durability": self._level}))
-            return Store(name, ours.routed, ours.processes, ours)
+            ours = self.enter_context(ReferenceCluster(self._shards, is_pinned=True, wrapper=self._wrapper))
+            return Store(name, ours.routed(), ours.processes, ours)
         if name == ETCD:
-            members, port = self.enter_context(etcd(self.enter_context(tempfile.TemporaryDirectory()), self._wrapper))
+            members, port = self.enter_context(etcd(self._wrapper))
             label = VERSIONS["etcd"].replace(" Version:", "")
-            return Store(label, Server(members[0], "etcd", port, cores_for(1)[1]), members)
-        primaries, appendfsync = 1 if self._nodes == 3 else self._nodes, "always" if name == EQUAL else "everysec"
-        theirs = self.enter_context(Valkeys(primaries, appendfsync, tls=True, wrapper=self._wrapper))
+            return Store(label, Server(members[0], "etcd", port, load_core()), members)
+        appendfsync = "always" if name == EQUAL else "everysec"
+        theirs = self.enter_context(Valkeys(appendfsync, tls=True, wrapper=self._wrapper))
         return Store(name, theirs.routed, theirs.processes)
 
-    def run(self, part: Part, options: Namespace) -> dict[str, Results]:
+    def run(self, part: Workload, options: Namespace) -> dict[str, Results]:
         """The runs of each store. The generator counts the CPU, because it knows when the warm-up is over."""
         for name in part.stores:
             if name not in self._started:
@@ -134,9 +133,9 @@ def add_rows(report: Report, name: str, runs: dict[str, Results]) -> None:
         report.row({"load": name if results is ours else "", "servers": store, **cells})
 
 
-def measure(report: Report, options: Namespace, parts: dict[str, Part]) -> None:
+def measure(report: Report, options: Namespace, parts: dict[str, Workload]) -> None:
     for has_slow_disk in sorted({part.has_slow_disk for part in parts.values()}):
-        with Stores(with_slow_disk(SLOW_MILLISECONDS) if has_slow_disk else ()) as stores:
+        with Stores(options.shards, with_slow_disk(SLOW_MILLISECONDS) if has_slow_disk else ()) as stores:
             for name, part in parts.items():
                 if part.has_slow_disk == has_slow_disk:
                     add_rows(report, name, stores.run(part, options))
