@@ -4,7 +4,7 @@
 #   scripts/test.sh containers [IMAGE.tar] [--save]
 #
 # Without an image it takes the one in .build/package: run scripts/package.sh first. --save writes
-# docs/results/operations.md#containers.
+# docs/results/tests.md#containers.
 #
 # PATH must have docker-compose (version 2 or later), helm, kubectl, kube-apiserver and kube-controller-manager. Debian
 # lacks them. conda-forge has them as docker-compose, kubernetes-helm, kubernetes-client and kubernetes-server.

@@ -5,7 +5,7 @@
 #   scripts/test.sh grpc-faults [--short] [--save] [--note TEXT]
 #
 # --short has one kill and one hang before the restarts.
-# --save writes docs/results/clients.md#grpc-faults, and --note adds a sentence on the build or the machine to it.
+# --save writes docs/results/tests.md#grpc-faults, and --note adds a sentence on the build or the machine to it.
 
 install_missing protoc:protobuf-compiler go:golang-go protoc-gen-go:protoc-gen-go \
     protoc-gen-go-grpc:protoc-gen-go-grpc /usr/sbin/nft:nftables ip:iproute2 make:make cc:gcc \

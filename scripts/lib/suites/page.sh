@@ -2,7 +2,7 @@
 # the dashboard says. It also shows made-up clusters of 3 and 50 nodes.
 #
 #   scripts/test.sh page          leaves its screenshots, light and dark, in .build/page
-#   scripts/test.sh page --save   also writes docs/results/operations.md#dashboard and the README's picture
+#   scripts/test.sh page --save   also writes docs/results/tests.md#dashboard and the README's picture
 
 [[ $* == "" || $* == --save ]] || refuse_arguments "$@"
 install_missing chromium:chromium python3:python3 pngquant:pngquant
