@@ -159,6 +159,19 @@ provide_grpc_python() {
         grpcio grpcio-tools grpcio-reflection grpcio-health-checking grpcio-status buf-bin==1.75.0
 }
 
+# provide_grpc_example compiles the C++ example of docs/grpc.md, as .build/tools/grpc-stubs/example.
+provide_grpc_example() {
+    local stubs=.build/tools/grpc-stubs plugin libraries
+    [[ examples/grpc/example.cc -nt $stubs/example || proto/kv.proto -nt $stubs/example ]] || return 0
+    install_missing protoc:protobuf-compiler grpc_cpp_plugin:protobuf-compiler-grpc g++:g++
+    pkg-config --exists grpc++ || install_packages libgrpc++-dev libprotobuf-dev
+    mkdir -p $stubs
+    plugin=$(command -v grpc_cpp_plugin)
+    protoc -I proto --cpp_out=$stubs --grpc_out=$stubs --plugin=protoc-gen-grpc="$plugin" kv.proto
+    read -ra libraries < <(pkg-config --cflags --libs grpc++ protobuf)
+    g++ -I $stubs -o $stubs/example examples/grpc/example.cc $stubs/kv.*.cc "${libraries[@]}"
+}
+
 # release_build PRODUCT [OPTION…] makes a release build, and prints the program's path. With SHARDKV_ABLATIONS=1 it
 # has the switches that disable rules, and a build folder of its own.
 release_build() {

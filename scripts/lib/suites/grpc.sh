@@ -17,6 +17,7 @@ esac
 install_missing h2load:nghttp2-client
 provide_server
 provide_grpc_python
+[[ $* == --short || $* == --restart ]] || provide_grpc_example
 
 environment=$PWD/.build/tools/grpc-python
 "$environment/bin/buf" lint proto
@@ -26,14 +27,5 @@ stubs=.build/tools/grpc-stubs
 mkdir -p "$stubs"
 "$environment/bin/python" -m grpc_tools.protoc -I proto --python_out="$stubs" --grpc_python_out="$stubs" \
     kv.proto admin.proto
-example=$stubs/example
-if [[ $* != --short && $* != --restart && (examples/grpc/example.cc -nt $example || proto/kv.proto -nt $example) ]]; then
-    install_missing protoc:protobuf-compiler grpc_cpp_plugin:protobuf-compiler-grpc g++:g++
-    pkg-config --exists grpc++ || install_packages libgrpc++-dev libprotobuf-dev
-    plugin=$(command -v grpc_cpp_plugin)
-    protoc -I proto --cpp_out="$stubs" --grpc_out="$stubs" --plugin=protoc-gen-grpc="$plugin" kv.proto
-    read -ra libraries < <(pkg-config --cflags --libs grpc++ protobuf)
-    g++ -I "$stubs" -o "$example" examples/grpc/example.cc "$stubs"/kv.*.cc "${libraries[@]}"
-fi
 mapfile -t modules < <(basename -s .py "${files[@]}")
 PYTHONPATH=$stubs:Tests/Process/GRPC:Tests/Support:examples/grpc "$environment/bin/python" -B -m unittest "${modules[@]}"

@@ -35,6 +35,7 @@ if [ -n "$quick" ]; then
 fi
 
 step "programs that the tests start"
+install_missing openssl:openssl curl:curl pgrep:procps h2load:nghttp2-client
 provide_etcd
 export SHARDKV_BINARY=$PWD/.build/debug/shardkv SHARDKV_FAKE_CLUSTER=$PWD/.build/debug/shardkv-fake-cluster
 
@@ -50,17 +51,22 @@ clients() {
     finish
 }
 
-# The tests with processes mostly wait, so the others run in the time that they leave.
+# The tests with processes mostly wait, so the others run in the time that they leave. These compute for longer, so
+# they need both cores. Their priority is only a little lower: at nice 10 a busy machine would starve them.
 step "Swift tests with processes; beside them the other Swift tests, and those of the clients"
-beside .build/unit-tests.log nice -n 10 "${tests[@]}" --skip "$with_processes"
+computing='^(SimulationTests|KVStorageTests)\.'
+beside .build/computing-tests.log nice -n 3 "${tests[@]}" --filter "$computing"
+computing_tests=$job
+beside .build/unit-tests.log nice -n 3 "${tests[@]}" --skip "$with_processes|$computing"
 unit_tests=$job
 beside .build/clients.log clients
 "${tests[@]}" --filter "$with_processes" 2>&1 | tee .build/process-tests.log ||
     failed_steps+=("the Swift tests with processes")
-wait "$unit_tests" || failed_steps+=("the Swift tests without processes")
+wait "$computing_tests" || failed_steps+=("the Swift tests of simulation and storage")
+wait "$unit_tests" || failed_steps+=("the other Swift tests without processes")
 wait "$job" || failed_steps+=("the clients' tests")
-cat .build/unit-tests.log .build/clients.log
-logs=(.build/process-tests.log .build/unit-tests.log)
+cat .build/{computing-tests,unit-tests,clients}.log
+logs=(.build/{process,computing,unit}-tests.log)
 status=0
 finish || status=1
 [ $status -eq 0 ] || grep -h '^✘' "${logs[@]}" | cut -c -2000 || true

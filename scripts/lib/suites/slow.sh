@@ -15,8 +15,23 @@ case "$*" in
 *) refuse_arguments "$@" ;;
 esac
 install_missing make:make cc:gcc valgrind:valgrind
-provide_etcd
-provide_prometheus
+
+# The suites would each install their own. That mostly waits, and the release build often leaves a core idle.
+provide_tools() {
+    install_missing openssl:openssl curl:curl pgrep:procps ip:iproute2 /usr/sbin/nft:nftables h2load:nghttp2-client \
+        protoc:protobuf-compiler protoc-c:protobuf-c-compiler shellcheck:shellcheck
+    provide_etcd
+    provide_prometheus
+    provide_redis_server
+    provide_redis_py
+    provide_grpc_python
+    provide_grpc_example
+}
+# In the background, sudo could not ask for a password.
+[ "$(id -u)" -eq 0 ] || provide_tools
+beside .build/tools.log provide_tools
+tools=$job
+
 release=$(swift build -c release --show-bin-path)
 export SHARDKV_BINARY=$release/shardkv
 chaos_server=$SHARDKV_BINARY
@@ -40,6 +55,9 @@ fi
 # It comes last, so that the program in the build folder is the one for users.
 step "release build"
 SHARDKV_ABLATIONS=0 swift build -c release --product shardkv
+
+step "rest of the installations"
+wait "$tools" || fail "cannot install the tests' tools: $(cat .build/tools.log)"
 
 # The fuzzer and chaos come from the debug build. It takes the CPU that the next steps leave.
 beside .build/debug-build.log nice -n 19 swift build --build-tests "${debug_options[@]}"
@@ -65,17 +83,25 @@ check scripts/test.sh redis "$@"
 step "rest of the debug build"
 wait "$job" || fail "the debug build failed: $(cat .build/debug-build.log)"
 
+# slow_swift_tests JOBS runs the patterns of its input, so many at a time. Each prints its output in one piece.
 slow_swift_tests() {
-    # They mostly wait, so three run at a time. Each prints its output in one piece.
     # shellcheck disable=SC2016
-    slow_test_patterns | SHARDKV_BINARY=$PWD/.build/debug/shardkv xargs -d '\n' -n 1 -P 3 bash -c '
+    SHARDKV_BINARY=$PWD/.build/debug/shardkv xargs -d '\n' -n 1 -P "$1" bash -c '
         output=$("$@" 2>&1) || { printf "%s\n" "$output" "== failed: ${*: -1}"; exit 1; }
         echo "$output"' bash "${swift_tests[@]}" --filter
 }
+waiting='ProcessTests|IntegrationTests|KVRegistryTests|NetworkTests'
+waiting_tests() { slow_test_patterns | grep -E "$waiting" | slow_swift_tests 3; }
+computing_tests() {
+    swift_tests=(nice -n 19 "${swift_tests[@]}")
+    slow_test_patterns | grep -vE "$waiting" | slow_swift_tests 1
+}
 
-step "slow Swift tests; beside them the rest of the gRPC tests"
+step "slow Swift tests that wait; beside them those that compute, and the rest of the gRPC tests"
+beside .build/computing-tests.log computing_tests
+computing=$job
 beside .build/grpc.log scripts/test.sh grpc --rest
-check slow_swift_tests
+check waiting_tests
 wait "$job" || failed_steps+=("the gRPC tests: $(cat .build/grpc.log)")
 tail -n 3 .build/grpc.log
 
@@ -84,6 +110,10 @@ SHARDKV_FAKE_CLUSTER=$PWD/.build/debug/shardkv-fake-cluster check scripts/test.s
 
 step "reference cluster"
 check "${swift_tests[@]}" --filter 'ReferenceClusterTests|aClusterAndTheStoreForTestsAgree'
+
+step "rest of the slow Swift tests that compute"
+check wait "$computing"
+cat .build/computing-tests.log
 
 random_histories() {
     # The seeds follow from the commit's sources, so each change of them tries new ones, and a second run the same.
