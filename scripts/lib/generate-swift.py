@@ -29,6 +29,7 @@ TYPE_NAMES = {
 NOT_GENERATED = {"CallId": "CallID", "SetResponse": "MutationResponse", "DeleteResponse": "MutationResponse"}
 # Two words are an argument's label and its name.
 FIELD_NAMES = {
+    "ChangePolicyRequest.dry_run": "isDryRun",
     "GatherResponse.now_ms": "now",
     "GetPlanResponse.planned": "isPlanned",
     "GetPositionsResponse.Position.mixed": "isMixed",

@@ -3169,7 +3169,7 @@ const ProtobufCMessageDescriptor kv__get_policy_request__descriptor =
   (ProtobufCMessageInit) kv__get_policy_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__change_policy_request__field_descriptors[7] =
+static const ProtobufCFieldDescriptor kv__change_policy_request__field_descriptors[11] =
 {
   {
     "mode",
@@ -3255,20 +3255,72 @@ static const ProtobufCFieldDescriptor kv__change_policy_request__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "address",
+    8,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ChangePolicyRequest, address),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "zone",
+    9,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ChangePolicyRequest, zone),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "shard_map",
+    10,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ChangePolicyRequest, shard_map),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "dry_run",
+    11,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ChangePolicyRequest, dry_run),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__change_policy_request__field_indices_by_name[] = {
   6,   /* field[6] = add */
+  7,   /* field[7] = address */
+  10,   /* field[10] = dry_run */
   2,   /* field[2] = min_members */
   0,   /* field[0] = mode */
   4,   /* field[4] = pause_ms */
   5,   /* field[5] = remove */
   3,   /* field[3] = replace_after_ms */
   1,   /* field[1] = replicas */
+  9,   /* field[9] = shard_map */
+  8,   /* field[8] = zone */
 };
 static const ProtobufCIntRange kv__change_policy_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 7 }
+  { 0, 11 }
 };
 const ProtobufCMessageDescriptor kv__change_policy_request__descriptor =
 {
@@ -3278,7 +3330,7 @@ const ProtobufCMessageDescriptor kv__change_policy_request__descriptor =
   "Kv__ChangePolicyRequest",
   "kv",
   sizeof(Kv__ChangePolicyRequest),
-  7,
+  11,
   kv__change_policy_request__field_descriptors,
   kv__change_policy_request__field_indices_by_name,
   1,  kv__change_policy_request__number_ranges,

@@ -4,7 +4,7 @@
     public import Foundation
 #endif
 internal import KVClient
-internal import KVWire
+package import KVWire
 
 /// Why a call failed.
 ///
@@ -19,7 +19,7 @@ internal import KVWire
 public struct ShardKVError: Error, Hashable, Sendable, CustomStringConvertible {
     /// A canonical gRPC status code; `description` is its name in capitals, such as `UNAVAILABLE`.
     public struct Code: Hashable, Sendable, CustomStringConvertible {
-        let status: StatusCode
+        package let status: StatusCode
 
         /// The caller's task was cancelled, or the client is closed.
         public static let cancelled = Code(status: .cancelled)

@@ -360,8 +360,8 @@ extension Problem {
         let first = hasEnded ? "start it, or" : "check its machine and the network to it; if it is gone for good,"
         let then =
             shardCount > 0
-            ? "replace it: shardkv shardmap replace \(node) NEW --address HOST:PORT"
-            : "remove it: shardkv shardmap remove \(node)"
+            ? "replace it: shardkv node replace \(node) NEW --address HOST:PORT"
+            : "remove it: shardkv node remove \(node)"
         return Problem(
             .nodeDown,
             .warning,
@@ -568,7 +568,7 @@ extension Problem {
             remedy: cause != nil
                 ? "a shard cannot be split, so spread its keys over more hash tags, or raise --max-memory"
                 : "raise --max-memory, or "
-                    + (isPlanned ? "start another node" : "add a node: shardkv shardmap add NEW --address HOST:PORT")
+                    + (isPlanned ? "start another node" : "add a node: shardkv node add NEW --address HOST:PORT")
         )
     }
 

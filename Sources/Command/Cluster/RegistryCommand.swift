@@ -1,10 +1,6 @@
 import ArgumentParser
-import Glibc
+import KVAdmin
 import KVCluster
-import KVSharding
-import KVStatus
-import KVWire
-import ShardKV
 
 struct RegistryCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
@@ -45,9 +41,6 @@ struct RegistryCommand: ParsableCommand {
         @OptionGroup var json: JSONOption
         @OptionGroup var options: ClientOptions
 
-        /// The timeout of the rebuild, and of the wait for the nodes to follow it.
-        private static let timeout = Duration.seconds(60)
-
         private struct Document: Encodable {
             let registry: String
             let nodes: [String]
@@ -55,37 +48,15 @@ struct RegistryCommand: ParsableCommand {
         }
 
         func run() async throws {
-            try await options.withClient { client throws(CommandFailure) in
-                let map = try await options.shardMap(of: client)
-                let names = options.node.map { [$0] }
-                let status = await ClusterStatus.ask(client, map, nodes: names, timeout: options.plainTimeout)
-                // The node with the newest map knows the most addresses.
-                let nodes = status.statuses.sorted { $0.mapEpoch > $1.mapEpoch }.map(\.node)
-                if !yes { try confirm(await rebuild(at: nodes, client, isConfirmed: false)) }
-                let outcome = try await rebuild(at: nodes, client, isConfirmed: true)
-                try await awaitNodes(outcome.nodes.filter { map.nodes[$0] != nil }, client, map)
+            try await options.withAdmin { admin in
+                let rebuild = try await RegistryRebuild(without: without, admin)
+                if !yes { try confirm(await rebuild.preview()) }
+                let outcome = try await rebuild.run()
                 try json.print(
                     Document(registry: outcome.registry, nodes: outcome.nodes, doubtfulShards: outcome.doubtfulShards),
                     or: (yes ? warnings(outcome) : "") + "rebuilt \(outcome.registry) from \(outcome.nodes.listed)\n"
                 )
             }
-        }
-
-        /// Has the first of these nodes that finds the registry stale rebuild it.
-        private func rebuild(at nodes: [String], _ client: ShardKVClient, isConfirmed: Bool)
-            async throws(CommandFailure) -> RebuildRegistryResponse
-        {
-            let request = RebuildRegistryRequest(without: without, isConfirmed: isConfirmed)
-            var failure = CommandFailure("no node answers: see shardkv status")
-            for node in nodes {
-                do throws(ShardKVError) {
-                    return try await client.send(request, to: node, timeout: options.timeout ?? Self.timeout)
-                } catch {
-                    failure = CommandFailure(error)
-                    if error.code != .alreadyExists { break }
-                }
-            }
-            throw failure
         }
 
         private func warnings(_ outcome: RebuildRegistryResponse) -> String {
@@ -110,33 +81,7 @@ struct RegistryCommand: ParsableCommand {
         private func confirm(_ preview: RebuildRegistryResponse) throws(CommandFailure) {
             let plan = "\(preview.registry) will be rebuilt from \(preview.nodes.listed).\n"
             if !json.isOn { try StandardStream.output.write(plan + warnings(preview)) }
-            guard !json.isOn, isatty(STDIN_FILENO) == 1 else {
-                throw CommandFailure("nothing was changed: add --yes to confirm")
-            }
-            try StandardStream.output.write("Continue? Type yes: ")
-            guard readLine()?.trimmingPrefix(while: { $0 == " " }) == "yes" else {
-                throw CommandFailure("nothing was changed")
-            }
-        }
-
-        /// Waits until the nodes use the new registry.
-        private func awaitNodes(_ names: [String], _ client: ShardKVClient, _ map: ShardMap)
-            async throws(CommandFailure)
-        {
-            let deadline = ContinuousClock.now + Self.timeout
-            while true {
-                let status = await ClusterStatus.ask(client, map, nodes: names, timeout: options.plainTimeout)
-                let problems = status.statuses.flatMap(\.problems)
-                guard let problem = problems.first(where: { $0.kind == Problem.Kind.registryFails.rawValue }) else {
-                    return
-                }
-                guard ContinuousClock.now < deadline else {
-                    throw CommandFailure(
-                        "the registry is rebuilt, but \(problem.nodes.listed) cannot use it: \(problem.summary)"
-                    )
-                }
-                try? await Task.sleep(for: .milliseconds(200))
-            }
+            try Confirmation.require(isJSON: json.isOn)
         }
     }
 }

@@ -1,5 +1,6 @@
 import ArgumentParser
 import Glibc
+import KVAdmin
 import KVCluster
 import KVCore
 import KVDiskLog
@@ -66,9 +67,6 @@ struct BackupCommand: AsyncParsableCommand {
     @OptionGroup var options: ClientOptions
 
     @OptionGroup var transferOptions: TransferOptions
-
-    /// How many nodes are asked to record the backup before the command gives up.
-    private static let recordAttempts = 3
 
     private struct Document: Encodable {
         let records: Int
@@ -180,20 +178,10 @@ struct BackupCommand: AsyncParsableCommand {
     /// registry has failed.
     private func record(_ label: BackupLabel) async {
         let request = ChangeSettingsRequest(lastBackupMilliseconds: label.takenAt.milliseconds)
+        var options = options
+        options.timeout = options.plainTimeout
         do throws(CommandFailure) {
-            try await options.withClient { client throws(CommandFailure) in
-                let map = try await options.shardMap(of: client)
-                let status = await ClusterStatus.ask(client, map, timeout: options.plainTimeout)
-                var failure = CommandFailure("no node of the cluster answers")
-                for node in status.statuses.filter({ $0.cluster == label.cluster }).prefix(Self.recordAttempts) {
-                    do throws(ShardKVError) {
-                        _ = try await client.send(request, to: node.node, timeout: options.plainTimeout)
-                        return
-                    } catch { failure = CommandFailure(error) }
-                    if !failure.isTransient { break }
-                }
-                throw failure
-            }
+            _ = try await options.withAdmin { try await $0.call(request) }
         } catch {
             StandardStream.note("warning: the backup is good, but shardkv status does not know of it: \(error.message)")
         }

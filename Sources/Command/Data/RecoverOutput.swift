@@ -1,20 +1,16 @@
+import KVAdmin
 import KVCluster
-import KVSharding
 import KVWire
 
 /// The report of `shardkv recover`: the planned outcome for each shard, and the shards to which it has been applied.
 struct RecoverOutput {
-    private var answers: [(shard: Int, answer: RecoverResponse)] = []
-    private(set) var applied: Set<Int> = []
-
-    mutating func add(_ answer: RecoverResponse, for shard: Int) { answers.append((shard, answer)) }
-
-    mutating func markApplied(_ shards: [Int]) { applied.formUnion(shards) }
+    var steps: [Recovery.Step] = []
+    var applied: Set<Int> = []
 
     /// Formats the planned outcomes, worst first. Shards with the same outcome share a line, and every kind of outcome
     /// appears even if the text is shortened.
     func preview(on screen: Screen) -> String {
-        let groups = Dictionary(grouping: answers, by: \.answer.text).values
+        let groups = Dictionary(grouping: steps, by: \.answer.text).values
             .map { (shards: $0.map(\.shard), answer: $0[0].answer) }
             .sorted { ($1.answer.outcome.rawValue, $0.shards[0]) < ($0.answer.outcome.rawValue, $1.shards[0]) }
         let lines = groups.map { screen.shortened("\($0.shards.listedShards): \($0.answer.text)", toRows: 3) }
@@ -27,12 +23,12 @@ struct RecoverOutput {
     /// The report for `--json`:
     /// `{"shards": [{"shard": 1, "outcome": "older_copy", "message": "…", "applied": true}]}`.
     var document: some Encodable {
-        let shards = answers.map { shard, answer in
+        let shards = steps.map { step in
             ShardDocument(
-                shard: shard,
-                outcome: Self.name(of: answer.outcome),
-                message: answer.text,
-                applied: applied.contains(shard)
+                shard: step.shard,
+                outcome: Self.name(of: step.answer.outcome),
+                message: step.answer.text,
+                applied: applied.contains(step.shard)
             )
         }
         return ["shards": shards]

@@ -1,11 +1,11 @@
 import ArgumentParser
 import KVSharding
 
-/// `shardkv shardmap` creates, inspects and changes shard maps. The logic is in KVCluster.
+/// `shardkv shardmap` creates, inspects and publishes shard maps. The logic is in KVCluster.
 struct ShardMapCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "shardmap",
-        abstract: "Make, check and show shard maps.",
+        abstract: "Make, check, show and publish shard maps.",
         discussion: """
             A shard map is the JSON file that says which nodes host which shard. All servers and clients of a cluster \
             read the same map and follow its changes.
@@ -15,9 +15,7 @@ struct ShardMapCommand: ParsableCommand {
               shardkv shardmap check map.json
               shardkv shardmap show map.json
             """,
-        subcommands: [
-            Make.self, Check.self, Show.self, Get.self, Publish.self, Replace.self, Add.self, Remove.self,
-        ]
+        subcommands: [Make.self, Check.self, Show.self, Get.self, Publish.self]
     )
 
     /// The argument that names a subcommand's shard map file.
@@ -27,6 +25,16 @@ struct ShardMapCommand: ParsableCommand {
 
         func load() throws -> ShardMap {
             try ShardMapCommand.orFaults { () throws(ShardMapError) in try ShardMap(path: file) }
+        }
+
+        /// Returns the text of a valid map as it was written, which tells an omitted shard from one without nodes.
+        func text() throws -> String {
+            var content: [UInt8] = []
+            _ = try ShardMapCommand.orFaults { () throws(ShardMapError) in
+                content = file == "-" ? try FileSnapshot.readStandardInput() : try FileSnapshot(path: file).content
+                do throws(ShardMapError) { return try ShardMap(json: content) } catch { throw error.located(in: file) }
+            }
+            return String(decoding: content, as: UTF8.self)
         }
     }
 

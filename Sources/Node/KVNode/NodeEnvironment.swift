@@ -1,4 +1,4 @@
-package import KVCluster
+package import KVAdmin
 package import KVCore
 package import KVRegistry
 package import KVWire
@@ -51,23 +51,11 @@ package protocol NodeEnvironment: Sendable {
         _ completion: @escaping @Sendable (RegistryError?) -> Void
     )
 
-    /// Changes the cluster's settings in the registry, unless some node cannot support the new settings.
-    func changeSettings(
-        _ change: SettingsChange,
-        _ completion: @escaping @Sendable (Result<SettingsReport, RPCError>) -> Void
-    )
-
-    /// Changes the cluster's policy in the registry. An empty change only reads it.
-    func changePolicy(
-        _ change: ChangePolicyRequest,
-        _ completion: @escaping @Sendable (Result<PolicyReport, RPCError>) -> Void
-    )
-
-    /// Previews the shard moves that the planner would make, without changing anything. It runs off the event loops.
-    func forecast(
-        _ request: GetPlanRequest,
+    /// Has `AdminService` answer an operator's request, off the event loops.
+    func administer<Request: AdminRequest>(
+        _ request: Request,
         at node: Node,
-        _ completion: @escaping @Sendable (Result<GetPlanResponse, RPCError>) -> Void
+        _ completion: @escaping @Sendable (Result<Request.Response, RPCError>) -> Void
     )
 }
 
@@ -90,25 +78,11 @@ extension NodeEnvironment {
         completion(RegistryError(.unusable, "the registry of this cluster cannot be rebuilt"))
     }
 
-    package func changeSettings(
-        _ change: SettingsChange,
-        _ completion: @escaping @Sendable (Result<SettingsReport, RPCError>) -> Void
-    ) {
-        completion(.failure(RPCError(.failedPrecondition, "the settings of this cluster are fixed")))
-    }
-
-    package func changePolicy(
-        _ change: ChangePolicyRequest,
-        _ completion: @escaping @Sendable (Result<PolicyReport, RPCError>) -> Void
-    ) {
-        completion(.failure(RPCError(.failedPrecondition, "the policy of this cluster is fixed")))
-    }
-
-    package func forecast(
-        _ request: GetPlanRequest,
+    package func administer<Request: AdminRequest>(
+        _ request: Request,
         at node: Node,
-        _ completion: @escaping @Sendable (Result<GetPlanResponse, RPCError>) -> Void
+        _ completion: @escaping @Sendable (Result<Request.Response, RPCError>) -> Void
     ) {
-        completion(.failure(RPCError(.failedPrecondition, "this cluster does not show its plans")))
+        completion(.failure(RPCError(.failedPrecondition, "the settings and the policy of this cluster are fixed")))
     }
 }

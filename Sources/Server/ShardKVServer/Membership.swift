@@ -1,29 +1,18 @@
-package import KVCluster
-package import KVRegistries
-package import KVRegistry
-package import KVSharding
+import KVAdmin
+import KVCluster
+import KVRegistries
+import KVRegistry
+import KVSharding
 
-/// A process's access to its cluster's registry, through which it learns the cluster's identity and registers as a
-/// node.
-package struct Membership: Sendable {
-    package let registry: GenerationalRegistry
+/// A server's access to its cluster's registry, through which it learns the cluster's identity and registers as a node.
+struct Membership: Sendable {
+    let registry: GenerationalRegistry
     let node: String
-    package let process: UInt64
-
-    /// Gives an operator's command access to the registry, without joining as a node.
-    package init(operatorOf registry: GenerationalRegistry) {
-        self.init(registry: registry, node: "an operator", process: 1)
-    }
-
-    private init(registry: GenerationalRegistry, node: String, process: UInt64) {
-        self.registry = registry
-        self.node = node
-        self.process = process
-    }
+    let process: UInt64
 
     /// Opens the registry, and claims the node's name there.
     /// - Parameter openRegistry: returns nil to use the local directory registry that belongs to the map file.
-    package static func join(
+    static func join(
         openRegistry: () throws(RegistryError) -> (any Registry)?,
         mapPath: String,
         map: ShardMap?,
@@ -56,7 +45,7 @@ package struct Membership: Sendable {
 
     /// Returns the cluster's identity from the registry. If there is none yet, it creates one with `routing`, or throws
     /// if `routing` is nil.
-    package func identity(routing: KeyRouting?, fileSecret: String? = nil) async throws(RegistryError)
+    func identity(routing: KeyRouting?, fileSecret: String? = nil) async throws(RegistryError)
         -> ClusterIdentity
     {
         while true {
@@ -66,6 +55,20 @@ package struct Membership: Sendable {
             }
             let identity = ClusterIdentity(routing: routing, fileSecret: fileSecret)
             _ = try await registry.replace([RegistryChange(key: "cluster", expected: 0, value: identity.json)])
+        }
+    }
+
+    /// Stores the fingerprint of the secret that this server uses, which is the first in its file. So the registry
+    /// follows a rotation, and afterwards refuses a server that has only the old secret.
+    func recordFingerprint(of fileSecret: String) async throws(RegistryError) {
+        while let stored = try await entry("cluster") {
+            var identity: ClusterIdentity = try registry.value(of: stored)
+            _ = try identity.unlocked(by: fileSecret)
+            if identity.secret == ClusterIdentity.entry(fileSecret) { return }
+            identity.secret = ClusterIdentity.entry(fileSecret)
+            _ = try await registry.replace([
+                RegistryChange(key: stored.key, expected: stored.revision, value: identity.json)
+            ])
         }
     }
 
@@ -88,9 +91,5 @@ package struct Membership: Sendable {
 
     func entry(_ key: String) async throws(RegistryError) -> RegistryEntry? {
         try await registry.read().entries.first { $0.key == key }
-    }
-
-    func damaged(_ key: String) -> RegistryError {
-        RegistryError(.unusable, "the entry \(key) of \(registry.location) is damaged")
     }
 }

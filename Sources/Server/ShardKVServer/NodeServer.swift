@@ -1,4 +1,5 @@
 import Glibc
+import KVAdmin
 package import KVCluster
 import KVCore
 import KVDiskLog
@@ -118,7 +119,7 @@ package final class NodeServer: Sendable {
         self.server = server
         self.data = data
         self.scripts = scripts
-        publisher = MapPublisher(membership)
+        publisher = MapPublisher(membership.registry)
         security = SecurityFollower(
             node: configuration.node,
             configuration.security,

@@ -1,3 +1,4 @@
+import KVAdmin
 import KVCluster
 import KVCore
 import KVMembership
@@ -114,33 +115,19 @@ final class ServerEnvironment: NodeEnvironment {
         }
     }
 
-    func changeSettings(
-        _ change: SettingsChange,
-        _ completion: @escaping @Sendable (Result<SettingsReport, RPCError>) -> Void
-    ) {
-        serve(completion) { [registry] () throws(RPCError) in try await StoredSettings(registry).change(change) }
-    }
-
-    func changePolicy(
-        _ change: ChangePolicyRequest,
-        _ completion: @escaping @Sendable (Result<PolicyReport, RPCError>) -> Void
-    ) {
-        serve(completion) { [registry] () throws(RPCError) in try await StoredPolicy(registry).change(change) }
-    }
-
-    func forecast(
-        _ request: GetPlanRequest,
+    func administer<Request: AdminRequest>(
+        _ request: Request,
         at node: Node,
-        _ completion: @escaping @Sendable (Result<GetPlanResponse, RPCError>) -> Void
+        _ completion: @escaping @Sendable (Result<Request.Response, RPCError>) -> Void
     ) {
-        serve(completion) { [registry] () throws(RPCError) in
+        let service = AdminService(registry) {
             let observation = node.plannerObservation
             let statuses: [GetStatusResponse] = await withCheckedContinuation { continuation in
                 node.survey(observation.conditions) { continuation.resume(returning: $0) }
             }
-            let record = try await StoredPolicy(registry).record()
-            return try Forecast(record, statuses: statuses, observation: observation).answer(request)
+            return (statuses, observation)
         }
+        serve(completion) { () throws(RPCError) in try await service.call(request) }
     }
 
     /// Runs an operator's call in a task, unless too many are running.

@@ -1,3 +1,4 @@
+import KVAdmin
 import KVCluster
 import KVConnections
 import KVDiskLog
@@ -174,7 +175,7 @@ struct Startup {
     private func publishMap(_ identity: ClusterIdentity, _ record: ClusterRecord) async throws(RegistryError) -> String
     {
         try await mapFollower.publishInitialMap(
-            with: MapPublisher(membership),
+            with: MapPublisher(membership.registry),
             routing: identity.routing,
             isPlanned: record.isPlanned
         )
@@ -200,7 +201,7 @@ struct Startup {
             if let address = filed ?? inForce { return (address, address) }
             throw StartFailure(
                 "the shard map has no node \(node), only \((record.map?.nodeNames ?? []).listed): give it a place first, "
-                    + "with shardkv shardmap add \(node) --address HOST:PORT"
+                    + "with shardkv node add \(node) --address HOST:PORT"
             )
         }
         let ownHost = isOneMachine ? "127.0.0.1" : NodeServer.Configuration.hostName

@@ -39,7 +39,7 @@ extension ProcessTests {
             try await expect(
                 cluster,
                 "n2 does not answer, and 2 shards lack a replica",
-                "shardkv shardmap replace n2 NEW"
+                "shardkv node replace n2 NEW"
             )
 
             // The others say so once, and once that it is back.
@@ -137,7 +137,7 @@ extension ProcessTests {
             let cluster = try await healthy(.own(.mapFile([[1]]), .noDisks, .serverOptions(["--max-memory", "8MiB"])))
             let value = String(repeating: "v", count: 100_000)
             _ = try await cluster.shell((0..<100).map { "set k\($0) \(value)" })
-            try await expect(cluster, "the memory of n1 is", "% full", "--max-memory", "shardkv shardmap add NEW")
+            try await expect(cluster, "the memory of n1 is", "% full", "--max-memory", "shardkv node add NEW")
         }
 
         /// The network changes a key on its way from the primary to the other replica.

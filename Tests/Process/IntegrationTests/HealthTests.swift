@@ -66,7 +66,7 @@ extension ProcessTests {
                 get("/metrics", admin[0]).contains(#"shardkv_problem{kind="minority""#)
             }
             let page = get("/status.json", admin[0])
-            #expect(!page.contains("shardkv recover") && !page.contains("shardmap replace"), "\(page)")
+            #expect(!page.contains("shardkv recover") && !page.contains("node replace"), "\(page)")
 
             for link in cluster.links.values { link.state.withLock { $0.cut = [] } }
             try await eventually("n1 is ready again") { try isReady(admin[0]) && health(grpc) == 1 }

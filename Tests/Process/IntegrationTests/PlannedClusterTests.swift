@@ -47,7 +47,10 @@ extension ProcessTests {
             #expect(
                 try await run("node", "remove", "n3", in: cluster).errors.contains("2 nodes cannot hold 3 replicas")
             )
-            #expect(try await run("shardmap", "remove", "n3", in: cluster).errors.contains("the cluster is planned"))
+            let file = cluster.directory.appendingPathComponent("next.json").path
+            try map(cluster).json().write(toFile: file, atomically: true, encoding: .utf8)
+            #expect(try await run("shardmap", "publish", file, in: cluster).errors.contains("the cluster is planned"))
+            #expect(try await run("node", "remove", "n3", "--dry-run", in: cluster).errors.contains("shardkv plan"))
 
             try cluster.start("n4")
             try await waitForNodes("n1", "n2", "n3", "n4", in: cluster)
@@ -66,7 +69,9 @@ extension ProcessTests {
             try cluster.start("n2", options: ["--address", cluster.address("n5")])
             try await waitForNodes("n1", "n2", "n3", "n4", in: cluster)
             #expect(try map(cluster).nodes["n2"]?.port == cluster.port("n5"))
-            let removed = try await run("node", "remove", "n3", in: cluster)
+            let early = try await run("node", "replace", "n3", "n9", "--wait", "0", in: cluster)
+            #expect(early.exitCode == 2 && early.errors.contains("the shard map lacks n9"), "\(early.errors)")
+            let removed = try await run("node", "replace", "n3", "n2", in: cluster)
             #expect(try removed.exitCode == 0 && map(cluster).nodes["n3"] == nil, "\(removed.errors)")
             #expect(try await run("get", "k", at: "n5", in: cluster).text == "v")
         }
@@ -100,7 +105,7 @@ extension ProcessTests {
             try FileManager.default.copyItem(atPath: cluster.mapPath, toPath: old)
             // It needs no file.
             let removed = try await shardkv(
-                "shardmap",
+                "node",
                 "remove",
                 "n3",
                 "--url",

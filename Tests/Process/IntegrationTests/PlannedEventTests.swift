@@ -52,7 +52,7 @@ extension ProcessTests {
             }
 
             func change(_ words: String...) async throws {
-                let result = try await cluster.command(["shardmap"] + words).finish()
+                let result = try await cluster.command(["node"] + words).finish()
                 try #require(result.exitCode == 0, "\(words): \(result.errors)\n\(cluster.logs)")
             }
 
@@ -105,7 +105,7 @@ extension ProcessTests {
             let cluster = try await Cluster.own(.mapFile([[1, 2], [2, 3]]))
             try await cluster.set("k", String(repeating: "v", count: 100_000))
             let before = try Data(contentsOf: URL(fileURLWithPath: cluster.mapPath))
-            let plan = try await cluster.run("shardmap", "remove", "n2", "--dry-run")
+            let plan = try await cluster.run("node", "remove", "n2", "--dry-run")
             #expect(plan.exitCode == 0 && !plan.text.contains("\"n2\""), "\(plan)")
             #expect(plan.errors.contains("2 shards are copied, 97.7 KiB: 1 to n1, 1 to n3"), "\(plan.errors)")
             #expect(try Data(contentsOf: URL(fileURLWithPath: cluster.mapPath)) == before)
@@ -115,7 +115,7 @@ extension ProcessTests {
             let cluster = try await Cluster.own(.mapFile([[1, 2], [2, 3]]))
             try await cluster.set("k", "v")
             let map = cluster.mapPath
-            let removed = try await cluster.run("shardmap", "remove", "n3")
+            let removed = try await cluster.run("node", "remove", "n3")
             #expect(removed.exitCode == 0, "\(removed.errors)")
             #expect(removed.text.contains("to undo: shardkv shardmap publish \(map).before"), "\(removed.text)")
             let back = try await cluster.run("shardmap", "publish", "\(map).before")
@@ -129,10 +129,35 @@ extension ProcessTests {
             for (words, reason) in [
                 (["remove", "n7"], "there is no node n7"), (["add", "n2", "--address", "h:1"], "n2 already exists"),
                 (["replace", "n1", "n3", "--address", "127.0.0.1:\(cluster.port("n2"))"], "has the same address"),
+                (["add", "n3"], "add --address"), (["remove", "n1", "n2"], "no other node can host it"),
+                (["replace", "n1", "n2"], "n2 already exists"),
             ] {
-                let result = try await cluster.command(["shardmap"] + words).finish()
+                let result = try await cluster.command(["node"] + words).finish()
                 #expect(result.exitCode == 2 && result.errors.contains(reason), "\(words): \(result.errors)")
             }
+            // A node must refuse this too: in the map that a command has parsed, the shard would have no nodes.
+            let omitting = cluster.directory.appendingPathComponent("omitting.json").path
+            try cluster.mapText([[1], []]).replacing(", \"2\": []", with: "")
+                .write(toFile: omitting, atomically: true, encoding: .utf8)
+            #expect(try await cluster.run("shardmap", "publish", omitting).errors.contains("omits shard 2"))
+        }
+
+        @Test func aStoppedClusterIsChangedThroughItsMapFile() async throws {
+            let cluster = try await Cluster.own(.mapFile([[1, 2], [2, 3]]))
+            try await cluster.set("k", "v")
+            try await cluster.stopAll(SIGTERM)
+            #expect(try await cluster.run("settings", "--max-value-bytes", "1MiB").text.contains("1MiB"))
+            // The node stays in the map for as long as it has replicas, however often the command runs.
+            for _ in 1...2 {
+                let begun = try await cluster.run("node", "remove", "n3", "--wait", "0")
+                #expect(begun.text.contains("to finish: shardkv node remove n3"), "\(begun)")
+            }
+            for node in cluster.nodes { try cluster.start(node) }
+            try await cluster.waitReady()
+            let finished = try await cluster.run("node", "remove", "n3")
+            #expect(finished.text.contains("n3 can be stopped"), "\(finished)")
+            #expect(try !String(contentsOfFile: cluster.mapPath, encoding: .utf8).contains("\"n3\""))
+            #expect(try await cluster.get("k").text == "v")
         }
     }
 }

@@ -48,7 +48,7 @@ def broken(names: list[str], shard_count: int) -> dict[str, Any]:
     name = down["node"]
     problem = {"kind": "node_down", "severity": "warning", "nodes": [name], "shards": []}
     problem["summary"] = f"{name} does not answer, and {len(down['shards'])} shards lack a replica"
-    problem["remedy"] = f"start it, or replace it: shardkv shardmap replace {name} NEW --address HOST:PORT"
+    problem["remedy"] = f"start it, or replace it: shardkv node replace {name} NEW --address HOST:PORT"
     registry = {"kind": "registry_fails", "severity": "critical", "nodes": names[:1], "shards": []}
     registry["summary"] = f"{names[0]}: the registry fails, so no shard can change its nodes: etcd does not answer"
     registry["remedy"] = "repair the registry or the network to it, and stop no node meanwhile"

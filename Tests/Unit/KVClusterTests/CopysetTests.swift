@@ -69,7 +69,7 @@ import Testing
         for number in 1...10 {
             let old = map.nodeNames.randomElement(using: &random)!
             let address = NodeAddress(host: "127.0.0.1", port: number)
-            map = try map.emptying(old).dropping(old).adding("new\(number)", at: address, zone: map.zones[old])
+            map = try map.emptying([old]).dropping(old).adding("new\(number)", at: address, zone: map.zones[old])
             #expect(map.mostPartners <= 6 && map.replicaSpread <= 1)
         }
     }

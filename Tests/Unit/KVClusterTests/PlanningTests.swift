@@ -38,10 +38,13 @@ import Testing
     }
 
     @Test func theShardsOfANodeThatGoesAreSpread() throws {
-        let next = try map(nodes: 5, shards: 20, replicas: 2).emptying("n3")
+        let next = try map(nodes: 5, shards: 20, replicas: 2).emptying(["n3"])
         #expect(next.nodeNames.map { next.shards(of: $0).count } == [10, 10, 0, 10, 10])
         // The other nodes have all shards already.
-        #expect(try map(nodes: 2, shards: 4, replicas: 2).emptying("n1").members(of: 1) == ["n2"])
+        #expect(try map(nodes: 2, shards: 4, replicas: 2).emptying(["n1"]).members(of: 1) == ["n2"])
+        let both = try map(nodes: 5, shards: 20, replicas: 2).emptying(["n1", "n2"])
+        #expect(both.shards(of: "n1") == [] && both.shards(of: "n2") == [])
+        #expect(both.shards.allSatisfy { both.members(of: $0).count == 2 })
     }
 
     @Test func aNewNodeGetsNoShardThatItsHostHasAlready() throws {
@@ -80,7 +83,7 @@ import Testing
         for map in [made, plain] {
             let next = [
                 try map.adding("n4", at: address), try map.replacing("n1", by: "n4", at: address),
-                try map.emptying("n1"),
+                try map.emptying(["n1"]),
             ]
             #expect(next.allSatisfy { $0.hashTags == map.hashTags })
         }
@@ -88,8 +91,8 @@ import Testing
 
     @Test func whatCanNotBeIsRefused() throws {
         let one = try map(nodes: 1, shards: 2, replicas: 1)
-        #expect(throws: ShardMapError.self) { try one.emptying("n1") }
-        #expect(throws: ShardMapError.self) { try one.emptying("n7") }
+        #expect(throws: ShardMapError.self) { try one.emptying(["n1"]) }
+        #expect(throws: ShardMapError.self) { try one.emptying(["n7"]) }
         #expect(throws: ShardMapError.self) { try one.adding("n1", at: address) }
         #expect(throws: ShardMapError.self) { try one.replacing("n1", by: "n2", at: one.nodes["n1"]!) }
         #expect(throws: ShardMapError.self) { try one.dropping("n1") }

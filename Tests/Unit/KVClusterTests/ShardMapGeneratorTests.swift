@@ -46,7 +46,7 @@ import Testing
         )
         #expect(map.shards.allSatisfy { Set(map.members(of: $0).map { map.nodes[$0]!.host }).count == 2 })
         #expect(map.exposures == [] && map.replicaSpread <= 1 && map.primarySpread <= 1)
-        #expect(try map.emptying("n2").exposures == [])
+        #expect(try map.emptying(["n2"]).exposures == [])
     }
 
     @Test func replicasGoToDifferentZonesAndThenHosts() throws {

@@ -88,7 +88,7 @@ import Testing
         #expect(
             StatusReport(status).text == """
                 ! n2 does not answer, and 1 shard lacks a replica: check its machine and the network to it; \
-                if it is gone for good, replace it: shardkv shardmap replace n2 NEW --address HOST:PORT
+                if it is gone for good, replace it: shardkv node replace n2 NEW --address HOST:PORT
                 ! n1: the newest shard map is refused: no nodes: correct it; shardkv shardmap check FILE lists its faults
                 survives nothing: one more failure can cause an outage
 

@@ -6,8 +6,7 @@ import Testing
 struct JSONOptionTests {
     /// These print progress, a shard map or records (which are JSON), the shell's replies, or another program's output.
     private static let withoutData: Set = [
-        "server", "init", "lock", "shell", "shardmap make", "shardmap get", "shardmap publish", "shardmap replace",
-        "shardmap add", "shardmap remove", "setup", "export",
+        "server", "init", "lock", "shell", "shardmap make", "shardmap get", "shardmap publish", "setup", "export",
     ]
 
     private func check(_ command: any ParsableCommand.Type, path: [String]) {

@@ -76,7 +76,7 @@ import Testing
     }
 
     @Test func aNodeIsPausedOrHasEnded() throws {
-        let replace = "replace it: shardkv shardmap replace n2 NEW --address HOST:PORT"
+        let replace = "replace it: shardkv node replace n2 NEW --address HOST:PORT"
         let summary = "n2 does not answer, and 1 shard lacks a replica"
         var cluster = try ObservedCluster(nodes: 3)
         cluster.silence("n2")

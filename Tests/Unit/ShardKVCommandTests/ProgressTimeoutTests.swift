@@ -1,6 +1,6 @@
 import Testing
 
-@testable import ShardKVCommand
+@testable import KVAdmin
 
 @Suite struct ProgressTimeoutTests {
     @Test func theTimeCountsFromTheLastProgress() {

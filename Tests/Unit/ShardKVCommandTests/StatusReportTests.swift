@@ -5,6 +5,7 @@ import KVWire
 import ShardKVServer
 import Testing
 
+@testable import KVAdmin
 @testable import KVStatus
 @testable import ShardKVCommand
 
@@ -77,11 +78,14 @@ import Testing
 
     @Test func aRecoveryFitsTheScreenAndShowsEachOutcome() {
         var report = RecoverOutput()
-        for shard in 1...254 {
-            report.add(RecoverResponse(text: "\(shard / 2) s old", outcome: .olderCopy), for: shard)
+        func add(_ answer: RecoverResponse, for shard: Int) {
+            report.steps.append(Recovery.Step(shard: shard, answer: answer))
         }
-        report.add(RecoverResponse(text: "whole", outcome: .nothingLost), for: 255)
-        report.add(RecoverResponse(text: "EMPTY", outcome: .allLost), for: 256)
+        for shard in 1...254 {
+            add(RecoverResponse(text: "\(shard / 2) s old", outcome: .olderCopy), for: shard)
+        }
+        add(RecoverResponse(text: "whole", outcome: .nothingLost), for: 255)
+        add(RecoverResponse(text: "EMPTY", outcome: .allLost), for: 256)
         let text = report.preview(on: Screen(isLimited: true))
         #expect(rows(text) <= 45 && text.contains("shard 255: whole\n"))
         #expect(text.hasPrefix("shard 256: EMPTY\nshard 1: 0 s old\nshards 2, 3: 1 s old\n"))

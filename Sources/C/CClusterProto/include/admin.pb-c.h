@@ -646,7 +646,7 @@ struct  Kv__Policy
   size_t n_removed;
   char **removed;
   /*
-   * Only in the answer to a change to the mode FILE: the planner's last shard map, as JSON.
+   * If the cluster follows a map file: the shard map in force, as JSON.
    */
   char *shard_map;
 };
@@ -690,22 +690,37 @@ typedef enum {
 
 /*
  * A field that is not set keeps its value. Any node answers, once the registry has the change, and a retry does no
- * harm. The call fails with FAILED_PRECONDITION if too few nodes would stay, or the cluster follows a map file.
+ * harm. The call fails with FAILED_PRECONDITION if too few nodes would stay, or a field does not suit the mode. In the
+ * mode FILE, `remove`, `add` and `shard_map` put a new shard map in force; the nodes' files stay as they are.
  */
 struct  Kv__ChangePolicyRequest
 {
   ProtobufCMessage base;
   Kv__PlacementMode mode;
   /*
-   * Nodes that are to have no shards. GetPlan tells whether the others can take them, and when that is done.
+   * Nodes that are to have no shards. GetPlan tells whether the others can take them, and when that is done. In the
+   * mode FILE, send the request again until the shard map lacks them: they stay in it until their shards are copied.
    */
   size_t n_remove;
   char **remove;
   /*
-   * Removed nodes that may have shards again.
+   * Nodes that are to have shards. In the mode FILE, a new node gets those of the first node in `remove`, if any.
    */
   size_t n_add;
   char **add;
+  /*
+   * Only in the mode FILE: HOST:PORT and the zone of the one node in `add`.
+   */
+  char *address;
+  char *zone;
+  /*
+   * Only in the mode FILE: the whole next shard map, as JSON.
+   */
+  char *shard_map;
+  /*
+   * Changes nothing. The answer shows the state when the change would be complete.
+   */
+  protobuf_c_boolean dry_run;
   Kv__ChangePolicyRequest__NewReplicasCase new_replicas_case;
   union {
     uint32_t replicas;
@@ -734,7 +749,7 @@ struct  Kv__ChangePolicyRequest
 };
 #define KV__CHANGE_POLICY_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__change_policy_request__descriptor) \
-    , KV__PLACEMENT_MODE__PLACEMENT_MODE_UNSPECIFIED, 0,NULL, 0,NULL, KV__CHANGE_POLICY_REQUEST__NEW_REPLICAS__NOT_SET, {0}, KV__CHANGE_POLICY_REQUEST__NEW_MIN_MEMBERS__NOT_SET, {0}, KV__CHANGE_POLICY_REQUEST__NEW_REPLACE_AFTER__NOT_SET, {0}, KV__CHANGE_POLICY_REQUEST__NEW_PAUSE__NOT_SET, {0} }
+    , KV__PLACEMENT_MODE__PLACEMENT_MODE_UNSPECIFIED, 0,NULL, 0,NULL, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, KV__CHANGE_POLICY_REQUEST__NEW_REPLICAS__NOT_SET, {0}, KV__CHANGE_POLICY_REQUEST__NEW_MIN_MEMBERS__NOT_SET, {0}, KV__CHANGE_POLICY_REQUEST__NEW_REPLACE_AFTER__NOT_SET, {0}, KV__CHANGE_POLICY_REQUEST__NEW_PAUSE__NOT_SET, {0} }
 
 
 /*

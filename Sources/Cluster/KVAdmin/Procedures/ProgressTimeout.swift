@@ -1,6 +1,5 @@
 import KVCluster
 import KVStatus
-import KVWire
 
 /// A timeout that restarts whenever there is progress, so that it suits shard copies of any size.
 struct ProgressTimeout {

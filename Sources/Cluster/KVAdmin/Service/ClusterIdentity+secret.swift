@@ -1,14 +1,13 @@
 package import KVCluster
-import KVRegistries
 package import KVRegistry
-import KVSharding
+package import KVSharding
 
 extension ClusterIdentity {
     private static let filePrefix = "file:"
 
     /// Creates the identity of a new cluster, to be stored in the registry. If the secret comes from a file, the
     /// identity holds only its fingerprint.
-    init(routing: KeyRouting, fileSecret: String?) {
+    package init(routing: KeyRouting, fileSecret: String?) {
         self.init(
             name: String(ClusterSecret.random().prefix(16)),
             shardCount: routing.shardCount,
@@ -34,25 +33,10 @@ extension ClusterIdentity {
         throw RegistryError(.unusable, "cluster \(name) \(fault)")
     }
 
-    fileprivate static func entry(_ fileSecret: String) -> String { entries(fileSecret)[0] }
+    /// What the registry stores in place of a secret from a file.
+    package static func entry(_ fileSecret: String) -> String { entries(fileSecret)[0] }
 
     private static func entries(_ fileSecret: String) -> [String] {
         ClusterSecret(fileSecret).fingerprints.map { filePrefix + $0 }
-    }
-}
-
-extension Membership {
-    /// Stores the fingerprint of the secret that this server uses, which is the first in its file. So the registry
-    /// follows a rotation, and afterwards refuses a server that has only the old secret.
-    func recordFingerprint(of fileSecret: String) async throws(RegistryError) {
-        while let stored = try await entry("cluster") {
-            var identity: ClusterIdentity = try registry.value(of: stored)
-            _ = try identity.unlocked(by: fileSecret)
-            if identity.secret == ClusterIdentity.entry(fileSecret) { return }
-            identity.secret = ClusterIdentity.entry(fileSecret)
-            _ = try await registry.replace([
-                RegistryChange(key: stored.key, expected: stored.revision, value: identity.json)
-            ])
-        }
     }
 }

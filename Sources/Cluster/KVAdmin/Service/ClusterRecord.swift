@@ -1,6 +1,7 @@
 package import KVCluster
 package import KVRegistry
 package import KVSharding
+import KVWire
 
 /// A decoded snapshot of all cluster metadata in the registry.
 package struct ClusterRecord: Sendable {
@@ -11,9 +12,9 @@ package struct ClusterRecord: Sendable {
     package private(set) var registrations: [String: (node: NodeRegistration, incarnation: UInt64)] = [:]
     package private(set) var views: [Int: ShardView] = [:]
     /// The cluster's settings with their registry revision, or nil if no server has started yet.
-    private(set) var settings: (value: ClusterSettings, revision: UInt64)?
+    package private(set) var settings: (value: ClusterSettings, revision: UInt64)?
     /// The settings that `shardkv init` left for the first server.
-    private(set) var initialSettings: (value: SettingsChange, revision: UInt64)?
+    package private(set) var initialSettings: (value: SettingsChange, revision: UInt64)?
     private var policyRevision: UInt64 = 0
     private var mapEntry: RegistryEntry?
 
@@ -21,7 +22,7 @@ package struct ClusterRecord: Sendable {
 
     /// The nodes that the shard map or a view (a shard's list of current replicas) names. Before the first map, these
     /// are all nodes that have registered.
-    var nodesInUse: Set<String> {
+    package var nodesInUse: Set<String> {
         guard let map else { return Set(registrations.keys) }
         return Set(map.nodes.keys).union(views.values.flatMap(\.replicas).map(\.node))
     }
@@ -32,7 +33,7 @@ package struct ClusterRecord: Sendable {
     }
 
     /// - Throws: if one of the values cannot be read.
-    init(_ entries: [RegistryEntry], of registry: any Registry) throws(RegistryError) {
+    package init(_ entries: [RegistryEntry], of registry: any Registry) throws(RegistryError) {
         for entry in entries {
             let parts = entry.key.split(separator: "/", maxSplits: 1).map(String.init)
             switch parts.first {
@@ -56,8 +57,7 @@ package struct ClusterRecord: Sendable {
 
     /// Replaces the policy by compare-and-set. Afterwards, no map that was computed from the old policy can be written.
     /// - Returns: false if the policy has changed since this record was read, and nothing was written.
-    package func replacePolicy(by policy: ClusterPolicy, in registry: any Registry) async throws(RegistryError) -> Bool
-    {
+    func replacePolicy(by policy: ClusterPolicy, in registry: any Registry) async throws(RegistryError) -> Bool {
         let change = RegistryChange(key: ClusterPolicy.key, expected: policyRevision, value: policy.json)
         guard case .written? = try await registry.replace([change]).first else { return false }
         // Rewrite the map to raise its revision. The compare-and-set of anybody who read the old policy then fails.
@@ -72,12 +72,19 @@ package struct ClusterRecord: Sendable {
 }
 
 extension Registry {
+    /// Reads the cluster's metadata. Throws UNAVAILABLE if the registry fails.
+    func record() async throws(RPCError) -> ClusterRecord {
+        do throws(RegistryError) { return try await ClusterRecord(reading: self) } catch {
+            throw RPCError(.unavailable, error.message)
+        }
+    }
+
     /// - Throws: if the value is malformed, or has a newer format.
-    func value<Value: RegistryValue>(of entry: RegistryEntry) throws(RegistryError) -> Value {
+    package func value<Value: RegistryValue>(of entry: RegistryEntry) throws(RegistryError) -> Value {
         do { return try Value(json: entry.value) } catch { throw unreadable(entry, error.description) }
     }
 
-    fileprivate func unreadable(_ entry: RegistryEntry, _ reason: String) -> RegistryError {
+    func unreadable(_ entry: RegistryEntry, _ reason: String) -> RegistryError {
         RegistryError(
             .unusable,
             "the entry \(entry.key) of \(location) is damaged, or of a newer release: \(reason); upgrade, or put its "

@@ -1,18 +1,17 @@
-package import KVCluster
+import KVCluster
 import KVCore
-import KVNode
 import KVSharding
 import KVStatus
-package import KVWire
+import KVWire
 
 /// Answers GetPlan: runs the planner on the registry's content and the nodes' statuses, and writes nothing.
-package struct Forecast {
+struct Forecast {
     private let record: ClusterRecord
     private let statuses: [GetStatusResponse]
     private let observation: Planner.Observation?
 
     /// - Parameter observation: the nodes' health as the planning node sees it, or nil if that node is unreachable.
-    package init(_ record: ClusterRecord, statuses: [GetStatusResponse], observation: Planner.Observation?) {
+    init(_ record: ClusterRecord, statuses: [GetStatusResponse], observation: Planner.Observation?) {
         self.record = record
         self.statuses = statuses
         self.observation = observation
@@ -20,7 +19,7 @@ package struct Forecast {
 
     /// Computes the moves that the planner would make, as if the nodes in `request.without` were removed.
     /// - Throws: INVALID_ARGUMENT for an unknown node; FAILED_PRECONDITION if there is no cluster, or no valid map.
-    package func answer(_ request: GetPlanRequest) throws(RPCError) -> GetPlanResponse {
+    func answer(_ request: GetPlanRequest) throws(RPCError) -> GetPlanResponse {
         let policy: ClusterPolicy
         if !record.isPlanned, let kept = record.policyKeepingMap {
             policy = kept
@@ -39,7 +38,8 @@ package struct Forecast {
         guard !request.without.isEmpty else { return answer }
         var removal = answer.removal ?? RemovalReport()
         removal.isInForce = record.isPlanned && policy.removed.isSuperset(of: request.without)
-        do throws(RPCError) { _ = try record.policy(after: ChangePolicyRequest(remove: request.without)) } catch {
+        do throws(RPCError) { _ = try record.applying(ChangePolicyRequest(remove: request.without), to: policy) } catch
+        {
             removal.refusal = error.message
         }
         answer.removal = removal

@@ -1,14 +1,12 @@
 import KVCluster
-import KVRegistries
 package import KVRegistry
 package import KVSharding
-import Synchronization
 
-/// Publishes the shard map from a file to the whole cluster, by writing it to the registry.
+/// Publishes a shard map to the whole cluster, by writing it to the registry.
 ///
 /// The registry remembers the fingerprints of earlier maps. So a server that starts with a stale copy of the file
 /// changes nothing, whereas an edit under a running server takes effect even if it restores an earlier map.
-package actor MapPublisher {
+package struct MapPublisher: Sendable {
     package enum Outcome: Equatable {
         /// The map is now the cluster's map, or already was.
         case inForce
@@ -25,18 +23,21 @@ package actor MapPublisher {
 
     private static let earlierMax = 64
 
-    private let membership: Membership
+    private let registry: any Registry
 
-    package init(_ membership: Membership) { self.membership = membership }
+    package init(_ registry: any Registry) { self.registry = registry }
 
     /// Makes `map` the cluster's map, unless it is stale or invalid for this cluster.
     /// - Parameter isChange: true for a deliberate change, such as an edit of a watched file. False for the file that a
     ///   server finds at startup, which may be stale.
-    package func publish(_ map: ShardMap, isChange: Bool, routing: KeyRouting) async throws(RegistryError) -> Outcome {
+    /// - Parameter base: the map from which this one was derived, which must still be in force.
+    package func publish(_ map: ShardMap, isChange: Bool, routing: KeyRouting, after base: ShardMap? = nil)
+        async throws(RegistryError) -> Outcome
+    {
         while true {
-            let snapshot = try await membership.registry.read()
+            let snapshot = try await registry.read()
             if let entry = snapshot.entries.first(where: { $0.key == ClusterPolicy.key }),
-                try (membership.registry.value(of: entry) as ClusterPolicy).isPlanned
+                try (registry.value(of: entry) as ClusterPolicy).isPlanned
             {
                 return .isOld(Self.plannedRefusal)
             }
@@ -48,8 +49,11 @@ package actor MapPublisher {
                 ?? []
             let mark = String(map.fingerprint, radix: 16)
             if let entry {
-                guard let current = try? ShardMap(json: entry.value) else { throw membership.damaged("map") }
+                guard let current = try? ShardMap(json: entry.value) else {
+                    throw registry.unreadable(entry, "it is not a shard map")
+                }
                 if map.hasSameContent(as: current) { return .inForce }
+                if let base, base != current { return .refused("another map has just come into force: try again") }
                 if let outcome = Self.evaluate(
                     map,
                     after: current,
@@ -63,7 +67,7 @@ package actor MapPublisher {
                 if !earlier.contains(last) { earlier.append(last) }
             }
             let marks = (earlier.filter { $0 != mark } + [mark]).suffix(Self.earlierMax).joined(separator: " ")
-            let outcomes = try await membership.registry.replace([
+            let outcomes = try await registry.replace([
                 RegistryChange(key: "map", expected: entry?.revision ?? 0, value: Array(map.json().utf8)),
                 RegistryChange(key: "maps", expected: earlierEntry?.revision ?? 0, value: Array(marks.utf8)),
             ])

@@ -4,7 +4,7 @@ package import KVRegistry
 import KVSharding
 package import KVWire
 
-/// Reads and writes the cluster's policy in the registry, for a server or for a command with `--registry`.
+/// Reads and writes the cluster's policy in the registry.
 ///
 /// The policy tells the planner how to place shards, for example with how many replicas. A cluster is planned if its
 /// shard map comes from the planner and not from a file.
@@ -13,23 +13,14 @@ package struct StoredPolicy: Sendable {
 
     package init(_ registry: any Registry) { self.registry = registry }
 
-    /// Reads the cluster's metadata. Throws UNAVAILABLE if the registry fails.
-    package func record() async throws(RPCError) -> ClusterRecord {
-        do throws(RegistryError) { return try await ClusterRecord(reading: registry) } catch {
-            throw RPCError(.unavailable, error.message)
-        }
-    }
-
-    /// Applies a change, unless it is invalid or would leave too few nodes for the replicas.
+    /// Applies a change, unless it would leave too few nodes for the replicas.
     /// - Returns: the policy in force. An empty change only reads it.
-    package func change(_ change: ChangePolicyRequest) async throws(RPCError) -> PolicyReport {
-        if change == ChangePolicyRequest() {
-            let record = try await record()
-            if record.map != nil, !record.isPlanned { return PolicyReport() }
-            return PolicyReport(try record.plannedPolicy())
+    func change(_ change: ChangePolicyRequest) async throws(RPCError) -> PolicyReport {
+        if change.isDryRun || change == ChangePolicyRequest() {
+            return PolicyReport(try await registry.record().policy(after: change))
         }
         var report = PolicyReport(try await replace { record throws(RPCError) in try record.policy(after: change) })
-        if change.mode == .file, let map = try await record().map { report.shardMap = map.json() }
+        if change.mode == .file, let map = try await registry.record().map { report.shardMap = map.json() }
         return report
     }
 
@@ -41,7 +32,7 @@ package struct StoredPolicy: Sendable {
         -> ClusterPolicy
     {
         while true {
-            let record = try await record()
+            let record = try await registry.record()
             let policy = try next(record)
             if policy == record.policy { return policy }
             do throws(RegistryError) {
@@ -54,33 +45,32 @@ package struct StoredPolicy: Sendable {
 extension ClusterRecord {
     /// The policy to adopt when a cluster switches from a map file to the planner. It is derived from the current map,
     /// and is nil if there is no map.
-    package var policyKeepingMap: ClusterPolicy? {
+    var policyKeepingMap: ClusterPolicy? {
         guard var next = map.map(ClusterPolicy.init(keeping:)) else { return nil }
         next.replaceAfterMilliseconds = policy?.replaceAfterMilliseconds ?? next.replaceAfterMilliseconds
         return next
     }
 
     /// Returns the policy, or throws if the cluster is not planned.
-    /// - Parameter instead: the advice in the error if the cluster uses a map file.
-    func plannedPolicy(or instead: String = "add --mode planned") throws(RPCError) -> ClusterPolicy {
+    func plannedPolicy() throws(RPCError) -> ClusterPolicy {
         if let policy, policy.isPlanned { return policy }
-        if map != nil { throw RPCError(.failedPrecondition, "the cluster follows a map file: \(instead)") }
+        if map != nil { throw RPCError(.failedPrecondition, "the cluster follows a map file: add --mode planned") }
         throw RPCError(.failedPrecondition, "the registry has no cluster: check --registry, or run shardkv init")
     }
 
     func policy(after change: ChangePolicyRequest) throws(RPCError) -> ClusterPolicy {
         if !isPlanned, change.mode != .sameMode, let kept = policyKeepingMap { return try applying(change, to: kept) }
-        if change.remove.isEmpty, change.add.isEmpty { return try applying(change, to: plannedPolicy()) }
-        return try applying(
-            change,
-            to: plannedPolicy(or: "run shardkv shardmap \(change.add.isEmpty ? "remove" : "add")")
-        )
+        return try applying(change, to: plannedPolicy())
     }
 
     /// Returns `policy` with the change applied.
     /// - Throws: INVALID_ARGUMENT for an invalid change, or FAILED_PRECONDITION if too few nodes would remain.
-    package func applying(_ change: ChangePolicyRequest, to policy: ClusterPolicy) throws(RPCError) -> ClusterPolicy {
+    func applying(_ change: ChangePolicyRequest, to policy: ClusterPolicy) throws(RPCError) -> ClusterPolicy {
         if let fault = change.fault { throw RPCError(.invalidArgument, fault) }
+        guard change.shardMap.isEmpty else { throw RPCError(.failedPrecondition, MapPublisher.plannedRefusal) }
+        guard change.address.isEmpty, change.zone.isEmpty else {
+            throw RPCError(.failedPrecondition, "the cluster is planned: give --address and --zone to the new server")
+        }
         try requireKnown(change.remove)
         var policy = policy
         policy.isPlanned = change.mode != .file
@@ -134,12 +124,22 @@ extension ChangePolicyRequest {
         }
         if pauseMilliseconds ?? 0 > Self.maxMilliseconds { return "--pause must be at most 100 years" }
         if mode == .file, self != Self(mode: .file) { return "--mode file has no policy: edit the map instead" }
+        if !address.isEmpty, NodeAddress(parsing: address) == nil { return "--address must be HOST:PORT" }
+        if !address.isEmpty || !zone.isEmpty, add.count != 1 { return "--address and --zone describe one new node" }
+        if let both = add.first(where: remove.contains) { return "\(both) cannot be both added and removed" }
+        if !shardMap.isEmpty, !add.isEmpty || !remove.isEmpty { return "give either a shard map, or nodes" }
         return nil
+    }
+
+    /// Whether the request has nothing that only the planner would follow.
+    var fitsMapFile: Bool {
+        mode == .sameMode && replicas == nil && minMembers == nil && replaceAfterMilliseconds == nil
+            && pauseMilliseconds == nil
     }
 }
 
 extension PolicyReport {
-    package init(_ policy: ClusterPolicy) {
+    init(_ policy: ClusterPolicy) {
         self.init()
         guard policy.isPlanned else { return }
         (isPlanned, shards, replicas) = (true, policy.shardCount, policy.replicas)

@@ -1,9 +1,7 @@
 package import KVCluster
-import KVNode
 package import KVRegistry
-import KVSharding
 import KVStatus
-package import KVWire
+import KVWire
 
 /// Reads and writes the cluster's settings in the registry.
 package struct StoredSettings: Sendable {
@@ -13,12 +11,9 @@ package struct StoredSettings: Sendable {
 
     /// Applies a change, unless the result is invalid or a node of the cluster cannot meet it.
     /// - Returns: the settings in force. An empty change only reads them.
-    package func change(_ change: SettingsChange) async throws(RPCError) -> SettingsReport {
+    func change(_ change: SettingsChange) async throws(RPCError) -> SettingsReport {
         while true {
-            let record: ClusterRecord
-            do throws(RegistryError) { record = try await ClusterRecord(reading: registry) } catch {
-                throw RPCError(.unavailable, error.message)
-            }
+            let record = try await registry.record()
             guard let (settings, revision) = record.settings else {
                 throw RPCError(
                     .failedPrecondition,
@@ -45,7 +40,7 @@ package struct StoredSettings: Sendable {
     /// Stores the options of `shardkv init`, from which the cluster's first server creates the settings.
     /// - Returns: the existing settings if a server has already started, in which case `choices` is ignored. Otherwise
     ///   nil.
-    package func prepare(_ choices: SettingsChange) async throws(RegistryError) -> ClusterSettings? {
+    func prepare(_ choices: SettingsChange) async throws(RegistryError) -> ClusterSettings? {
         while true {
             let record = try await ClusterRecord(reading: registry)
             if let settings = record.settings { return settings.value }
@@ -59,7 +54,7 @@ package struct StoredSettings: Sendable {
 
     /// Replaces the settings by compare-and-set. Returns the new revision, or nil if they have changed since
     /// `revision`.
-    func replace(_ revision: UInt64, by settings: ClusterSettings) async throws(RegistryError) -> UInt64? {
+    package func replace(_ revision: UInt64, by settings: ClusterSettings) async throws(RegistryError) -> UInt64? {
         let change = RegistryChange(key: ClusterSettings.key, expected: revision, value: settings.json)
         guard case .written(let written)? = try await registry.replace([change]).first else { return nil }
         return written

@@ -1218,7 +1218,7 @@ package struct PolicyReport: GeneratedMessage, Hashable {
     package var pausedMilliseconds: UInt64
     /// The nodes that are to have no shards.
     package var removed: [String]
-    /// Only in the answer to a change to the mode FILE: the planner's last shard map, as JSON.
+    /// If the cluster follows a map file: the shard map in force, as JSON.
     package var shardMap: String
 
     package init(
@@ -1314,7 +1314,8 @@ package struct GetPolicyRequest: GeneratedMessage, Hashable {
 }
 
 /// A field that is not set keeps its value. Any node answers, once the registry has the change, and a retry does no
-/// harm. The call fails with FAILED_PRECONDITION if too few nodes would stay, or the cluster follows a map file.
+/// harm. The call fails with FAILED_PRECONDITION if too few nodes would stay, or a field does not suit the mode. In the
+/// mode FILE, `remove`, `add` and `shard_map` put a new shard map in force; the nodes' files stay as they are.
 package struct ChangePolicyRequest: GeneratedMessage, Hashable {
     package var mode: PlacementMode
     package var replicas: Int?
@@ -1324,10 +1325,18 @@ package struct ChangePolicyRequest: GeneratedMessage, Hashable {
     package var replaceAfterMilliseconds: UInt64?
     /// Suspends all replica moves for this time. 0 ends a pause.
     package var pauseMilliseconds: UInt64?
-    /// Nodes that are to have no shards. GetPlan tells whether the others can take them, and when that is done.
+    /// Nodes that are to have no shards. GetPlan tells whether the others can take them, and when that is done. In the
+    /// mode FILE, send the request again until the shard map lacks them: they stay in it until their shards are copied.
     package var remove: [String]
-    /// Removed nodes that may have shards again.
+    /// Nodes that are to have shards. In the mode FILE, a new node gets those of the first node in `remove`, if any.
     package var add: [String]
+    /// Only in the mode FILE: HOST:PORT and the zone of the one node in `add`.
+    package var address: String
+    package var zone: String
+    /// Only in the mode FILE: the whole next shard map, as JSON.
+    package var shardMap: String
+    /// Changes nothing. The answer shows the state when the change would be complete.
+    package var isDryRun: Bool
 
     package init(
         mode: PlacementMode = .sameMode,
@@ -1336,7 +1345,11 @@ package struct ChangePolicyRequest: GeneratedMessage, Hashable {
         replaceAfterMilliseconds: UInt64? = nil,
         pauseMilliseconds: UInt64? = nil,
         remove: [String] = [],
-        add: [String] = []
+        add: [String] = [],
+        address: String = "",
+        zone: String = "",
+        shardMap: String = "",
+        isDryRun: Bool = false
     ) {
         self.mode = mode
         self.replicas = replicas
@@ -1345,6 +1358,10 @@ package struct ChangePolicyRequest: GeneratedMessage, Hashable {
         self.pauseMilliseconds = pauseMilliseconds
         self.remove = remove
         self.add = add
+        self.address = address
+        self.zone = zone
+        self.shardMap = shardMap
+        self.isDryRun = isDryRun
     }
 
     package init(_ message: Kv__ChangePolicyRequest) {
@@ -1367,14 +1384,21 @@ package struct ChangePolicyRequest: GeneratedMessage, Hashable {
         }
         self.remove = UnsafeBufferPointer(start: message.remove, count: message.n_remove).map { String(cString: $0!) }
         self.add = UnsafeBufferPointer(start: message.add, count: message.n_add).map { String(cString: $0!) }
+        self.address = String(cString: message.address!)
+        self.zone = String(cString: message.zone!)
+        self.shardMap = String(cString: message.shard_map!)
+        self.isDryRun = message.dry_run != 0
     }
 
     package var maxEncodedBytes: Int {
-        var count = 56
+        var count = 80
         count += 7 * self.remove.count
         for element in self.remove { count += element.utf8.count }
         count += 7 * self.add.count
         for element in self.add { count += element.utf8.count }
+        count += self.address.utf8.count
+        count += self.zone.utf8.count
+        count += self.shardMap.utf8.count
         return count
     }
 
@@ -1411,6 +1435,10 @@ package struct ChangePolicyRequest: GeneratedMessage, Hashable {
         message.remove = arena.list(self.remove) { element, arena in arena.text(element) }
         message.n_add = self.add.count
         message.add = arena.list(self.add) { element, arena in arena.text(element) }
+        message.address = arena.text(self.address)
+        message.zone = arena.text(self.zone)
+        message.shard_map = arena.text(self.shardMap)
+        message.dry_run = self.isDryRun ? 1 : 0
         return message
     }
 }

@@ -446,3 +446,10 @@ private struct Round {
         )
     }
 }
+
+extension Planner.Memory {
+    package init(_ status: GetStatusResponse) {
+        self.init(usedBytes: status.memoryBytes, limitBytes: status.memoryLimitBytes)
+        for shard in status.shards { add(shard: shard.shard, keys: shard.keys + shard.tombstones, bytes: shard.bytes) }
+    }
+}

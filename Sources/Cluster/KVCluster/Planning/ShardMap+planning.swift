@@ -18,7 +18,7 @@ extension ShardMap {
         let grown = try with(new, at: address, zone: zone)
         let names = grown.nodeNames
         let (giver, taker) = (names.firstIndex(of: old)!, names.firstIndex(of: new)!)
-        var placement = grown.placement(leaving: old, joining: new)
+        var placement = grown.placement(leaving: [old], joining: new)
         for shard in shards(of: old) { placement.move(shard - 1, from: giver, to: taker) }
         let exchanged = placement.lists
         placement.spreadAll()
@@ -36,20 +36,22 @@ extension ShardMap {
         return try next(placement, of: grown)
     }
 
-    /// Moves a node's shards to other nodes, and balances those. A shard that is already on all other nodes loses a
-    /// replica.
-    package func emptying(_ node: String) throws(ShardMapError) -> ShardMap {
-        try requireNode(node)
-        var placement = placement(leaving: node)
-        let old = nodeNames.firstIndex(of: node)!
-        let isHeld = placement.lists.map { $0.contains(old) }
-        for shard in placement.ring.shards(keepingTogether: { isHeld[$0] }) where isHeld[shard] {
-            if placement.place(shard, for: old, [.zonesAndHosts, .zones, .none]) { continue }
-            guard placement.lists[shard].count > 1 else {
-                let place = "shards.\"\(shard + 1)\""
-                throw ShardMapError(place: place, message: "no other node can host it: add one first")
+    /// Moves the shards of some nodes to the others, and balances those. A shard that is already on all other nodes
+    /// loses a replica.
+    package func emptying(_ leaving: [String]) throws(ShardMapError) -> ShardMap {
+        var placement = placement(leaving: leaving)
+        for node in leaving {
+            try requireNode(node)
+            let old = nodeNames.firstIndex(of: node)!
+            let isHeld = placement.lists.map { $0.contains(old) }
+            for shard in placement.ring.shards(keepingTogether: { isHeld[$0] }) where isHeld[shard] {
+                if placement.place(shard, for: old, [.zonesAndHosts, .zones, .none]) { continue }
+                guard placement.lists[shard].count > 1 else {
+                    let place = "shards.\"\(shard + 1)\""
+                    throw ShardMapError(place: place, message: "no other node can host it: add one first")
+                }
+                placement.move(shard, from: old, to: nil)
             }
-            placement.move(shard, from: old, to: nil)
         }
         placement.spreadAll()
         Balancer.level(&placement)
@@ -105,7 +107,7 @@ extension ShardMap {
 
     /// Returns the map as a `Placement`, whose node numbers are indices into `nodeNames`.
     /// - Parameter joining: a new node. Other nodes without shards then get none, because they may have been emptied.
-    func placement(leaving: String? = nil, joining: String? = nil) -> Placement {
+    func placement(leaving: [String] = [], joining: String? = nil) -> Placement {
         let names = nodeNames
         let numbers = Dictionary(uniqueKeysWithValues: zip(names, 0...))
         let lists = lists.map { $0.map { numbers[$0]! } }
@@ -114,8 +116,8 @@ extension ShardMap {
             Placement.Node(
                 zone: zone(of: $0)!,
                 host: self.nodes[$0]!.host,
-                isTarget: $0 != leaving && (joining == nil || $0 == joining || used.contains($0)),
-                isLeaving: $0 == leaving
+                isTarget: !leaving.contains($0) && (joining == nil || $0 == joining || used.contains($0)),
+                isLeaving: leaving.contains($0)
             )
         }
         return Placement(nodes: nodes, lists: lists, replicas: lists.map(\.count))

@@ -62,6 +62,11 @@ package struct RegistryLocation: Sendable {
         return registry
     }
 
+    /// Returns the directory of the registry that servers have used for this map file, or nil. It creates nothing.
+    package func directory(ofMap map: String) -> String? {
+        (try? Self.paths(of: map))?.first(where: exists).map { root + $0 }
+    }
+
     /// Finds a running cluster that a new map file should join, the second case in this type's description.
     private func livingCluster(beside path: String, node: String, nodes: (String) -> Set<String>?) -> String? {
         guard let wanted = nodes(path), let names = try? Folder(path: root + Self.folder(of: path)).names() else {

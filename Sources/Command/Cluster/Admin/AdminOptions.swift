@@ -1,91 +1,93 @@
 import ArgumentParser
+import KVAdmin
 import KVCluster
+import KVRegistries
+import KVRegistry
 import KVSharding
-import KVStatus
 import KVWire
 import ShardKV
-import ShardKVServer
 
-/// How `plan`, `policy` and `node` reach their cluster: through any node, or with `--registry` directly through its
-/// metadata store.
-struct PolicyOptions: ParsableArguments {
+/// How a command reaches the cluster that it changes: through any node, or directly through the registry.
+struct AdminOptions: ParsableArguments {
     @OptionGroup(title: "For a stopped cluster") var registry: RegistryOptions
     @OptionGroup var client: ClientOptions
 
-    /// Applies a change, and returns the resulting policy. An empty change only reads the policy.
-    @discardableResult
-    func change(_ change: ChangePolicyRequest) async throws(CommandFailure) -> PolicyReport {
-        guard registry.location != nil else {
-            return try await client.withClient { connection throws(CommandFailure) in
-                if change == ChangePolicyRequest() { return try await askAnyNode(GetPolicyRequest(), connection) }
-                return try await askAnyNode(change, connection)
+    /// Runs `body` with the way to the cluster that the options name.
+    func withAdmin<Result>(_ body: (Admin) async throws -> Result) async throws(CommandFailure) -> Result {
+        let service = registry.location == nil ? await serviceOfStoppedCluster() : try registry.service()
+        return try await client.withAdmin(service) { admin in
+            do { return try await body(admin) } catch var failure as AdminFailure where failure.isUnanswered {
+                if service == nil { failure.message += "; for a stopped cluster, add --registry" }
+                throw failure
             }
-        }
-        let stored = StoredPolicy(try OperatedCluster(registry).registry)
-        do throws(RPCError) { return try await stored.change(change) } catch { throw CommandFailure(error.message) }
-    }
-
-    func plan(without names: [String]) async throws(CommandFailure) -> GetPlanResponse {
-        let request = GetPlanRequest(without: names)
-        guard registry.location != nil else {
-            return try await client.withClient { connection throws(CommandFailure) in
-                try await askAnyNode(request, connection)
-            }
-        }
-        let record = try await OperatedCluster(registry).read()
-        func forecast(_ statuses: [GetStatusResponse]) throws(CommandFailure) -> GetPlanResponse {
-            do throws(RPCError) {
-                return try Forecast(record, statuses: statuses, observation: nil).answer(request)
-            } catch {
-                throw CommandFailure(error.message)
-            }
-        }
-        guard let map = record.map else { return try forecast([]) }
-        return try await client.withClient {
-            $0.shardMap = .json(Array(map.json().utf8))
-        } _: { connection throws(CommandFailure) in
-            // Prefer a plan from a running node, whose planner tracks the nodes' health over time. The fallback has
-            // only their current statuses.
-            if let plan = try? await askAnyNode(request, connection) { return plan }
-            return try forecast(await ClusterStatus.ask(connection, map, timeout: client.plainTimeout).statuses)
         }
     }
 
-    /// Tries the nodes in the order in which they answer a probe, so that a dead node costs no time. A node that is cut
-    /// off from the registry is skipped.
-    private func askAnyNode<Request: RequestMessage>(_ request: Request, _ connection: ShardKVClient)
-        async throws(CommandFailure) -> Request.Response
+    func call<Request: AdminRequest>(_ request: Request) async throws(CommandFailure) -> Request.Response {
+        try await withAdmin { try await $0.call(request) }
+    }
+
+    /// Writes the shard map in force to the file of `--shardmap`, if there is one. Servers never write their files.
+    func updateMapFile(with json: String) throws(CommandFailure) {
+        if !client.shardMapPath.isEmpty { try FollowedFile.replace(client.shardMapPath, with: json, mode: 0o644) }
+    }
+
+    /// Finds the registry that servers without `--registry` have used for the map file, unless a node answers. It must
+    /// hold the file's map: otherwise it is left over from another cluster, or the file has changes that would be lost.
+    private func serviceOfStoppedCluster() async -> AdminService? {
+        let path = client.shardMapPath
+        guard let directory = try? RegistryLocation().directory(ofMap: path), let map = try? ShardMap(path: path)
+        else { return nil }
+        do throws(CommandFailure) {
+            try await client.withClient { connection throws(CommandFailure) in
+                _ = try await client.mapInForce(connection)
+            }
+            return nil
+        } catch { guard error.isUnavailable else { return nil } }
+        var options = registry
+        options.location = directory
+        guard let service = try? options.service(), (try? await service.record())?.map?.hasSameContent(as: map) == true
+        else { return nil }
+        StandardStream.note("note: no node answers, so this command uses the registry \(directory)")
+        return service
+    }
+}
+
+extension ClientOptions {
+    /// Runs `body` with connections to the nodes.
+    /// - Parameter service: answers in place of the nodes. Its shard map then tells where they are.
+    func withAdmin<Result>(_ service: AdminService? = nil, _ body: (Admin) async throws -> Result)
+        async throws(CommandFailure) -> Result
     {
-        let map = try await client.shardMap(of: connection)
-        let (names, probeTimeout) = (client.node.map { [$0] } ?? map.nodeNames, client.plainTimeout)
-        var result = Result<Request.Response, CommandFailure>.failure(CommandFailure("the shard map has no nodes"))
-        await withTaskGroup(of: Result<String, CommandFailure>.self) { probes in
-            for name in names {
-                probes.addTask {
-                    do throws(ShardKVError) {
-                        _ = try await connection.send(GetStatusRequest(), to: name, timeout: probeTimeout)
-                        return .success(name)
-                    } catch { return .failure(CommandFailure(error)) }
-                }
-            }
-            defer { probes.cancelAll() }
-            var hasAnswer = false
-            for await probe in probes {
-                switch probe {
-                case .failure(let failure): if !hasAnswer { result = .failure(failure) }
-                case .success(let name):
-                    hasAnswer = true
-                    do throws(ShardKVError) {
-                        return result = .success(
-                            try await connection.send(request, to: name, timeout: client.readTimeout)
-                        )
-                    } catch {
-                        result = .failure(CommandFailure(error))
-                        if !error.isRetryable { return }
-                    }
-                }
+        let map: ShardMap?
+        do throws(RPCError) { map = try await service?.record().map } catch { throw CommandFailure(error.message) }
+        return try await withClient {
+            if let map { $0.shardMap = .json(Array(map.json().utf8)) }
+        } _: { client throws(CommandFailure) in
+            let nodes = ConnectedNodes(client: client, options: self)
+            do { return try await body(Admin(nodes: nodes, service: service) { StandardStream.note($0) }) } catch {
+                throw CommandFailure(wrapping: error)
             }
         }
-        return try result.get()
+    }
+}
+
+extension RegistryOptions {
+    /// Opens the registry, and returns the service that changes it.
+    func service() throws(CommandFailure) -> AdminService { AdminService(try opened()) }
+
+    func opened() throws(CommandFailure) -> GenerationalRegistry {
+        let registry: (any Registry)?
+        do throws(RegistryError) { registry = try open() } catch { throw CommandFailure(error.message) }
+        guard let registry else { throw CommandFailure("name the servers' --registry") }
+        return GenerationalRegistry(registry)
+    }
+}
+
+extension CommandFailure {
+    init(wrapping error: any Error) {
+        self = error as? CommandFailure ?? CommandFailure("\(error)")
+        guard let failure = error as? AdminFailure else { return }
+        (isTransient, isUnavailable) = (failure.isTransient, failure.isUnanswered)
     }
 }

@@ -1,22 +1,24 @@
 import ArgumentParser
+import KVAdmin
 import KVCluster
 import KVSharding
 import KVStatus
-import KVWire
 
 struct NodeCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "node",
-        abstract: "Ask whether a node may stop, remove it from a planned cluster, or add it back.",
+        abstract: "Ask whether a node may stop, or remove, add or replace nodes.",
         discussion: """
-            A new node needs no command: it joins when it starts. remove and add need the permission administer.
+            remove, add and replace need the permission administer, or --registry. If the cluster follows a map file, \
+            they put a new shard map in force, and write it to the file of --shardmap.
 
             EXAMPLES
               shardkv node may-stop n4
               shardkv node remove n4
               shardkv node add n4
+              shardkv node replace n2 n4
             """,
-        subcommands: [MayStop.self, Remove.self, Add.self]
+        subcommands: [MayStop.self, Remove.self, Add.self, Replace.self]
     )
 
     struct MayStop: AsyncParsableCommand {
@@ -49,24 +51,7 @@ struct NodeCommand: ParsableCommand {
         }
 
         func run() async throws {
-            let verdict = try await options.withClient { client throws(CommandFailure) in
-                var reader = try await StatusReader(client, options, waitingUntil: nil)
-                var (timeout, told) = (ProgressTimeout(wait), [String]())
-                while true {
-                    let status = await reader.ask()
-                    guard status.map.nodes[name] != nil else {
-                        throw CommandFailure(
-                            "the shard map has no \(name), only \(status.map.nodeNames.joined(separator: ", ")): "
-                                + "check the name; a node that was removed may stop without asking"
-                        )
-                    }
-                    let verdict = StopVerdict(node: name, in: status)
-                    if verdict.mayStop || timeout.isOver(progress: status.copyProgress) { return verdict }
-                    if told.isEmpty { StandardStream.note("waiting: \(verdict.objections[0])") }
-                    told = verdict.objections
-                    try? await Task.sleep(for: .milliseconds(500))
-                }
-            }
+            let verdict = try await options.withAdmin { try await $0.verdict(onStopping: name, wait: wait) }
             let document = Document(node: name, mayStop: verdict.mayStop, objections: verdict.objections)
             try json.print(document, or: verdict.text)
             if !verdict.mayStop { throw CommandFailure("", exitCode: 1) }
@@ -81,6 +66,9 @@ struct NodeCommand: ParsableCommand {
                 add. Interrupting the command does not stop the removal. It refuses, and says why, if the other nodes \
                 cannot take the shards.
 
+                With a map file, a shard that is already on all other nodes loses one replica. After an interruption, \
+                run the command again, to take the emptied nodes out of the map.
+
                 EXAMPLES
                   shardkv node remove n4
                   shardkv node remove n4 n5 --wait 0 --url shardkv://10.0.0.1:9000
@@ -88,103 +76,107 @@ struct NodeCommand: ParsableCommand {
         )
 
         @Argument(help: ArgumentHelp("The nodes to remove.", valueName: "node")) var names: [String]
-
-        @Option(parsing: .unconditional, help: "Give up waiting after this long without progress; 0 does not wait.")
-        var wait: Duration = .seconds(600)
-
         @OptionGroup var json: JSONOption
-        @OptionGroup var options: PolicyOptions
-
-        /// How long an obstacle must last before it is reported. Shorter ones, such as a node's restart, are transient.
-        private static let obstacleTime = Duration.seconds(5)
-
-        private struct Document: Encodable {
-            let nodes: [String]
-            let mayStop: Bool
-        }
+        @OptionGroup var options: ChangeOptions
 
         func run() async throws {
-            let (_, removal) = try await look()
-            guard removal.refusal.isEmpty else { throw CommandFailure(removal.refusal) }
-            guard removal.obstacles.isEmpty else {
-                throw CommandFailure("nothing was changed, since \(removal.obstacles.joined(separator: "; "))")
-            }
-            try await options.change(ChangePolicyRequest(remove: names))
-            guard wait > .zero else {
-                return try json.print(
-                    Document(nodes: names, mayStop: false),
-                    or: "the planner empties \(names.listed)\n"
-                )
-            }
-            try await waitUntilGone()
-            try json.print(Document(nodes: names, mayStop: true), or: "removed: \(names.listed) can be stopped\n")
-        }
-
-        /// Fetches the plan for the removal. It retries for up to `obstacleTime` while the removal is blocked, a shard
-        /// has no in-sync replica, or the request fails transiently.
-        private func look() async throws(CommandFailure) -> (GetPlanResponse, RemovalReport) {
-            let deadline = ContinuousClock.now + Self.obstacleTime
-            while true {
-                let isLast = ContinuousClock.now >= deadline
-                do throws(CommandFailure) {
-                    let plan = try await options.plan(without: names)
-                    guard let removal = plan.removal else { throw CommandFailure("the node's plan lacks the removal") }
-                    let isClear = removal.obstacles.isEmpty && removal.lastCopies.isEmpty
-                    if isClear || isLast || !removal.refusal.isEmpty { return (plan, removal) }
-                } catch { if isLast || !error.isTransient { throw error } }
-                try? await Task.sleep(for: .seconds(1))
-            }
-        }
-
-        private func waitUntilGone() async throws(CommandFailure) {
-            var (timeout, stall, told) = (ProgressTimeout(wait), ProgressTimeout(Self.obstacleTime), [String]())
-            while case (let plan, let removal) = try await look(), plan.awaitedNodes == 0 {
-                guard removal.isInForce else { throw CommandFailure("another command has cancelled the removal") }
-                let silent = names.filter { plan.silent.contains($0) || !plan.nodes.contains($0) }
-                guard removal.lastCopies.isEmpty || silent.isEmpty else {
-                    throw CommandFailure(
-                        "the removal is in force, but \(silent.listed) may have the last copy of "
-                            + "\(removal.lastCopies.listedShards): start \(silent.listed), or if that copy is gone for "
-                            + "good, run shardkv recover --without \(silent[0])"
-                    )
-                }
-                guard removal.obstacles.isEmpty else {
-                    throw CommandFailure("the removal is in force, but \(removal.obstacles.joined(separator: "; "))")
-                }
-                if removal.lastCopies.isEmpty, !names.contains(where: plan.nodes.contains) { return }
-                let progress = CopyProgress(epoch: plan.mapEpoch, served: plan.servingReplicas, bytes: plan.copiedBytes)
-                let (left, isOver) = (removal.replicasLeft, timeout.isOver(progress: progress))
-                // Show the planner's notes only if progress stalls. Until then they describe transient states.
-                let notes = stall.isOver(progress: progress) || isOver ? plan.notes : []
-                let lines = ["\(left) replica\(left == 1 ? " is" : "s are") left on \(names.listed)"] + notes
-                if isOver {
-                    throw CommandFailure(
-                        "no progress for --wait; the removal continues: \(lines.joined(separator: "; "))"
-                    )
-                }
-                for line in lines where !told.contains(line) { StandardStream.note(line) }
-                told = lines
-                try? await Task.sleep(for: .seconds(1))
+            try await options.cluster.withAdmin { admin in
+                try await NodeCommand.remove(ChangePolicyRequest(remove: names), admin, options, json)
             }
         }
     }
 
     struct Add: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Let nodes that were removed have shards again.",
+            abstract: "Give a node its share of the shards.",
             discussion: """
+                In a planned cluster only a node that was removed needs this, because a new one joins when it starts. \
+                With a map file, a new node needs --address: start it while the command waits for it.
+
                 EXAMPLES
                   shardkv node add n4
+                  shardkv node add n6 --address 10.0.0.6:9000 --shardmap /etc/shardkv/map.json
                 """
         )
 
-        @Argument(help: ArgumentHelp("The nodes to add back.", valueName: "node")) var names: [String]
+        @Argument(help: ArgumentHelp("The nodes to add.", valueName: "node")) var names: [String]
+        @OptionGroup var place: Place
         @OptionGroup var json: JSONOption
-        @OptionGroup var options: PolicyOptions
+        @OptionGroup var options: ChangeOptions
 
         func run() async throws {
-            let policy = try await options.change(ChangePolicyRequest(add: names))
-            try json.print(PolicyDocument(policy), or: "once it runs, a node gets its share: \(names.listed)\n")
+            let request = place.request(adding: names)
+            try await options.cluster.withAdmin { admin in
+                guard let change = try await options.mapChange(request, admin) else {
+                    let policy = PolicyDocument(try await admin.call(request))
+                    return try json.print(policy, or: "once it runs, a node gets its share: \(names.listed)\n")
+                }
+                guard let result = try await options.apply(change, admin) else { return }
+                try json.print(PolicyDocument(PolicyReport()), or: result.text)
+            }
         }
+    }
+
+    struct Replace: AsyncParsableCommand {
+        static let configuration = CommandConfiguration(
+            abstract: "Add a node, and remove another one.",
+            discussion: """
+                Start the new node while the command waits for it; stop the old one afterwards. With a map file, the \
+                new node needs --address, and gets the shards of the old one. If that is dead and had the only replica \
+                of a shard, the shard waits for shardkv recover.
+
+                EXAMPLES
+                  shardkv node replace n2 n6
+                  shardkv node replace n2 n6 --address 10.0.0.6:9000 --shardmap /etc/shardkv/map.json
+                """
+        )
+
+        @Argument(help: "The node to remove.") var old: String
+        @Argument(help: "The name of the new node.") var new: String
+        @OptionGroup var place: Place
+        @OptionGroup var json: JSONOption
+        @OptionGroup var options: ChangeOptions
+
+        func run() async throws {
+            let request = place.request(adding: [new], removing: [old])
+            try await options.cluster.withAdmin { try await NodeCommand.remove(request, $0, options, json) }
+        }
+    }
+
+    /// Where a new node is. Only a map file needs this, because in a planned cluster a node registers itself.
+    struct Place: ParsableArguments {
+        @Option(help: "With a map file: where the new node listens, HOST:PORT.") var address: String?
+        @Option(help: "With a map file: the new node's zone. (default: its host)") var zone: String?
+
+        func request(adding names: [String], removing old: [String] = []) -> ChangePolicyRequest {
+            ChangePolicyRequest(remove: old, add: names, address: address ?? "", zone: zone ?? "")
+        }
+    }
+
+    private struct RemovalDocument: Encodable {
+        let nodes: [String]
+        let mayStop: Bool
+    }
+
+    /// Carries out a request that removes nodes, and prints whether they can be stopped.
+    private static func remove(
+        _ request: ChangePolicyRequest,
+        _ admin: Admin,
+        _ options: ChangeOptions,
+        _ json: JSONOption
+    ) async throws {
+        let names = request.remove
+        let (isDone, text): (Bool, String)
+        if let change = try await options.mapChange(request, admin) {
+            guard let result = try await options.apply(change, admin) else { return }
+            isDone = names.allSatisfy { result.map.nodes[$0] == nil }
+            text = result.text + (isDone ? "" : "to finish: shardkv node remove \(names.joined(separator: " "))\n")
+        } else {
+            try await NodeRemoval(request, wait: options.wait, admin).run()
+            isDone = options.wait > .zero
+            text = isDone ? "" : "the planner empties \(names.listed)\n"
+        }
+        let removed = isDone ? "removed: \(names.listed) can be stopped\n" : ""
+        try json.print(RemovalDocument(nodes: names, mayStop: isDone), or: text + removed)
     }
 }

@@ -1,4 +1,5 @@
 import ArgumentParser
+import KVAdmin
 import KVCluster
 import KVSharding
 import KVWire
@@ -26,7 +27,7 @@ struct PlanCommand: AsyncParsableCommand {
     var shards = false
 
     @OptionGroup var json: JSONOption
-    @OptionGroup var options: PolicyOptions
+    @OptionGroup var options: AdminOptions
 
     private struct Document: Encodable {
         struct Move: Encodable {
@@ -53,7 +54,7 @@ struct PlanCommand: AsyncParsableCommand {
     }
 
     func run() async throws {
-        let plan = try await options.plan(without: without)
+        let plan = try await options.withAdmin { try await $0.plan(without: without) }
         let document = Document(plan)
         guard plan.awaitedNodes == 0 else {
             let wait = "the first shard map waits until \(plan.awaitedNodes) nodes run and reach each other"

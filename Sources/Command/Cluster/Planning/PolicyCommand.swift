@@ -1,10 +1,9 @@
 import ArgumentParser
+import KVAdmin
 import KVCluster
 import KVCore
-import KVRegistry
 import KVSharding
 import KVWire
-import ShardKVServer
 
 /// The options of the placement policy that `shardkv init` and `shardkv policy` share.
 struct PolicyValues: ParsableArguments {
@@ -69,48 +68,23 @@ struct InitCommand: AsyncParsableCommand {
         }
     }
 
-    func run() async throws { try StandardStream.output.write(await bootstrap()) }
-
-    /// Writes the cluster's settings and policy to the registry. Returns the text to print: the outcome, followed by
-    /// the policy.
-    func bootstrap() async throws(CommandFailure) -> String {
-        let cluster = try OperatedCluster(registry)
-        // Store the settings first, because waiting servers start as soon as the policy exists.
-        try await prepareSettings(of: cluster)
-        var headline = ""
-        let policy = try await cluster.changePolicy { record throws(RPCError) in
-            if let policy = record.policy, record.map != nil {
-                headline = "the cluster exists, and nothing was changed; shardkv policy changes it"
-                return policy
-            }
-            let count = record.identity?.shardCount ?? shards ?? ClusterPolicy.defaultShardCount
-            if let shards, shards != count {
-                throw RPCError(
-                    .invalidArgument,
-                    "the cluster has \(count) shards, which never changes: leave out --shards"
-                )
-            }
-            let replicas = min(nodes, ClusterPolicy.defaultReplicas)
-            let policy =
-                record.policyKeepingMap ?? ClusterPolicy(nodeCount: nodes, shardCount: count, replicas: replicas)
-            headline =
-                record.map == nil
-                ? "the cluster begins when \(nodes) node\(nodes == 1 ? " runs" : "s run")"
-                : "the cluster is planned now"
-            return try record.applying(values.change, to: policy)
-        }
-        return "\(headline)\n\(PolicyReport(policy).text)"
-    }
-
-    private func prepareSettings(of cluster: OperatedCluster) async throws(CommandFailure) {
-        let existing: ClusterSettings?
-        do throws(RegistryError) {
-            existing = try await StoredSettings(cluster.registry).prepare(settings.change)
-        } catch { throw CommandFailure(error.message) }
-        guard let ignored = existing.map(settings.change.differing(from:)), !ignored.isEmpty else { return }
-        StandardStream.note(
-            "note: the cluster has its settings already; to change them, run: shardkv settings \(ignored.options)"
+    func run() async throws {
+        let bootstrap = Bootstrap(
+            nodeCount: nodes,
+            shardCount: shards,
+            policy: values.change,
+            settings: settings.change
         )
+        let outcome: Bootstrap.Outcome
+        let service = try registry.service()
+        do throws(RPCError) { outcome = try await bootstrap.run(on: service) } catch {
+            throw CommandFailure(error.message)
+        }
+        if !outcome.ignored.isEmpty {
+            let command = "shardkv settings \(outcome.ignored.options)"
+            StandardStream.note("note: the cluster has its settings already; to change them, run: \(command)")
+        }
+        try StandardStream.output.write("\(outcome.headline)\n\(outcome.policy.text)")
     }
 }
 
@@ -147,7 +121,7 @@ struct PolicyCommand: AsyncParsableCommand {
     var resume = false
 
     @OptionGroup var json: JSONOption
-    @OptionGroup var options: PolicyOptions
+    @OptionGroup var options: AdminOptions
 
     private var change: ChangePolicyRequest {
         var change = values.change
@@ -163,12 +137,12 @@ struct PolicyCommand: AsyncParsableCommand {
     }
 
     func run() async throws {
-        let policy = try await options.change(change)
+        let policy = try await options.call(change)
         try json.print(PolicyDocument(policy), or: policy.text)
-        guard !policy.shardMap.isEmpty else { return }
+        guard mode == .file, !policy.shardMap.isEmpty else { return }
         let path = options.client.shardMapPath
         if path.isEmpty { return StandardStream.note("shardkv shardmap get prints the map in force") }
-        try FollowedFile.replace(path, with: policy.shardMap, mode: 0o644)
+        try options.updateMapFile(with: policy.shardMap)
         StandardStream.note("\(path) has the map in force")
     }
 }

@@ -1,3 +1,4 @@
+import KVAdmin
 import KVCluster
 import KVDiskLog
 import KVRegistries
@@ -28,7 +29,7 @@ extension ServerCommand {
             if case .at(let address)? = security.listen { port = "\(address.port)" }
             command.registry.location = "\(try RegistryLocation().root)/single-\(port)"
         }
-        try await OperatedCluster(command.registry).changePolicy {
+        try await StoredPolicy(command.registry.opened()).replace {
             $0.policy ?? ClusterPolicy(nodeCount: 1, shardCount: Self.singleNodeShardCount, replicas: 1)
         }
         let kept = dataDir == nil ? "; without --data-dir its data is lost when it exits" : ""

@@ -1,8 +1,10 @@
 import ArgumentParser
+import KVAdmin
 import KVCluster
 import KVRegistries
 import KVRegistry
 import KVSharding
+import KVStatus
 import KVWire
 
 /// `shardkv setup install`: makes the running cluster match its folder. Each step can be retried after a failure.
@@ -66,13 +68,19 @@ struct Rollout {
         try await replaceNodes()
         try await restartMembers(on: installed.filter { $0.outcome == .etcdIsOutdated }.map(\.host))
         for (host, outcome) in installed where outcome != .done {
-            try await NodeCommand.MayStop.parse([host.node, "--wait", timeoutArgument] + clientArguments).run()
+            let verdict = try await withAdmin { try await $0.verdict(onStopping: host.node, wait: timeout) }
+            try StandardStream.output.write(verdict.text)
+            guard verdict.mayStop else { throw CommandFailure("", exitCode: 1) }
             try run(.restart, on: host)
         }
         try await StatusCommand.parse(["--wait-ready", timeoutArgument] + clientArguments).run()
         guard let rotation = inventory.rotation else { return }
         try folder.completeRotationStage()
         StandardStream.note(rotation.advice)
+    }
+
+    private func withAdmin<Result>(_ body: (Admin) async throws -> Result) async throws -> Result {
+        try await ClientOptions.parse(clientArguments).withAdmin(nil, body)
     }
 
     /// Runs a step on hosts. In a running cluster it continues after a failed host, so that changes such as a revoked
@@ -116,8 +124,8 @@ struct Rollout {
     /// cluster.
     private func bootstrap() async throws {
         try await waitForMembers(inventory.members, of: openEtcd())
-        let sizes = ["--nodes", "\(inventory.hosts.count)", "--shards", "\(inventory.shards)"]
-        _ = try await InitCommand.parse(sizes + registryArguments).bootstrap()
+        let service = try RegistryOptions.parse(registryArguments).service()
+        _ = try await Bootstrap(nodeCount: inventory.hosts.count, shardCount: inventory.shards).run(on: service)
         try folder.update { $0.startedMembers = $0.members.count }
     }
 
@@ -201,12 +209,12 @@ struct Rollout {
 
     /// Waits until the shard map has the new nodes, and then moves all shards off the retired ones.
     private func replaceNodes() async throws {
-        let (cluster, wanted) = (try PolicyOptions.parse(clientArguments), inventory.hosts.map(\.node))
+        let wanted = inventory.hosts.map(\.node)
         var mapped: [String] = []
         let advice = "read journalctl -u 'shardkv@*' on the hosts, and check the port \(Inventory.Port.native)"
         try await wait(for: "the nodes", advice) {
-            mapped = try await cluster.plan(without: []).nodes
-            let removed = try await cluster.change(ChangePolicyRequest()).removed
+            mapped = try await withAdmin { try await $0.plan(without: []).nodes }
+            let removed = try await withAdmin { try await $0.call(GetPolicyRequest()).removed }
             let missing = wanted.filter { !mapped.contains($0) && !removed.contains($0) }
             guard missing.isEmpty else { throw CommandFailure("the shard map lacks \(missing.listed)") }
             return true
@@ -214,14 +222,14 @@ struct Rollout {
         let leaving = inventory.retired.filter { !wanted.contains($0.node) }
         let names = mapped.filter { name in leaving.contains { $0.node == name } }
         if !names.isEmpty {
-            try await NodeCommand.Remove.parse(names + ["--wait", timeoutArgument] + clientArguments).run()
+            try await withAdmin { try await NodeRemoval(ChangePolicyRequest(remove: names), wait: timeout, $0).run() }
         }
         for host in leaving {
             // Mark the node as removed even if the planner has already replaced it, so that it gets no shards if it
             // returns. Ignore a refusal: the cluster rejects the name of a node that never started.
-            do throws(CommandFailure) { try await cluster.change(ChangePolicyRequest(remove: [host.node])) } catch {
-                if error.isTransient { throw error }
-            }
+            do {
+                _ = try await withAdmin { try await $0.call(ChangePolicyRequest(remove: [host.node])) }
+            } catch let failure as CommandFailure where !failure.isTransient {}
             StandardStream.note(
                 "\(host.label) has left the cluster: shut it down. Keep its disks until shardkv status is ready and "
                     + "reports no loss, because they may have the last copy. Its keys stay valid until a new "

@@ -1,4 +1,4 @@
-package import KVCluster
+import KVCluster
 import KVMembership
 import KVRegistry
 import KVSharding
@@ -76,12 +76,5 @@ struct PlannerDriver: Sendable {
             }
         }
         take(reporter.status(now: node.environment.now))
-    }
-}
-
-extension Planner.Memory {
-    package init(_ status: GetStatusResponse) {
-        self.init(usedBytes: status.memoryBytes, limitBytes: status.memoryLimitBytes)
-        for shard in status.shards { add(shard: shard.shard, keys: shard.keys + shard.tombstones, bytes: shard.bytes) }
     }
 }

@@ -1,3 +1,4 @@
+import KVAdmin
 import KVCluster
 import KVCore
 import KVMembership
@@ -17,7 +18,7 @@ struct ColdMethod: Sendable {
         case small
         /// A request that may also hold a key, or some data for each shard.
         case medium
-        /// A request that may hold a key and a watch cursor.
+        /// A request that may hold a key and a watch cursor, or a shard map.
         case large
     }
 
@@ -101,26 +102,14 @@ struct ColdMethod: Sendable {
             handler.loop.frames.response(frame.requestID, handler.node.membership.recover(request), to: output)
             return nil
         },
-        "kv.AdminService.ChangeSettings": ColdMethod { (handler, frame, now, output) throws(RPCError) in
-            let request = try ChangeSettingsRequest(decoding: frame.payload)
-            handler.node.environment.changeSettings(request.change, reply(to: frame, handler))
-            return nil
-        },
-        "kv.AdminService.GetPolicy": ColdMethod { (handler, frame, now, output) throws(RPCError) in
-            _ = try GetPolicyRequest(decoding: frame.payload)
-            handler.node.environment.changePolicy(ChangePolicyRequest(), reply(to: frame, handler))
-            return nil
-        },
-        "kv.AdminService.ChangePolicy": ColdMethod { (handler, frame, now, output) throws(RPCError) in
-            let request = try ChangePolicyRequest(decoding: frame.payload)
-            handler.node.environment.changePolicy(request, reply(to: frame, handler))
-            return nil
-        },
+        "kv.AdminService.ChangeSettings": administered(ChangeSettingsRequest.self),
+        "kv.AdminService.GetPolicy": administered(GetPolicyRequest.self),
+        "kv.AdminService.ChangePolicy": administered(ChangePolicyRequest.self, .large),
         "kv.AdminService.GetPlan": ColdMethod { (handler, frame, now, output) throws(RPCError) in
             var request = try GetPlanRequest(decoding: frame.payload)
             if request.node.isEmpty { request.node = handler.node.membership.read { $0.firstPlanner } }
             if try handler.router.relay(request, frame, to: request.node, now: now) { return nil }
-            handler.node.environment.forecast(request, at: handler.node, reply(to: frame, handler))
+            handler.node.environment.administer(request, at: handler.node, reply(to: frame, handler))
             return nil
         },
         "kv.AdminService.RebuildRegistry": ColdMethod(.medium) { (handler, frame, now, output) throws(RPCError) in
@@ -188,6 +177,14 @@ struct ColdMethod: Sendable {
             case .success(let response): address.send(response)
             case .failure(let error): address.send(error)
             }
+        }
+    }
+
+    private static func administered<Request: AdminRequest>(_: Request.Type, _ size: Size = .small) -> ColdMethod {
+        ColdMethod(size) { (handler, frame, now, output) throws(RPCError) in
+            let request = try Request(decoding: frame.payload)
+            handler.node.environment.administer(request, at: handler.node, reply(to: frame, handler))
+            return nil
         }
     }
 

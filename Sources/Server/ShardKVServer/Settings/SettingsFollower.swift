@@ -1,3 +1,4 @@
+import KVAdmin
 import KVCluster
 import KVCore
 import KVDiskLog

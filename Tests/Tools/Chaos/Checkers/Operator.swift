@@ -13,8 +13,7 @@ struct StatusText {
 
     /// The commands that it advises and that change the cluster, without the program's name.
     var commands: [[String]] {
-        let command =
-            /shardkv ((?:recover|shardmap (?:replace|remove)|node remove)(?: (?:--[a-z-]+|n?\d+|NEW|HOST:PORT))+)/
+        let command = /shardkv ((?:recover|node (?:replace|remove))(?: (?:--[a-z-]+|n?\d+|NEW|HOST:PORT))+)/
         return lines.flatMap { $0.matches(of: command) }.map { $0.1.split(separator: " ").map(String.init) }
     }
 

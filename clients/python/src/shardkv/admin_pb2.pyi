@@ -27,22 +27,30 @@ SHARD_STATE_UNSPECIFIED: ShardState
 SHARD_STATE_WAITING: ShardState
 
 class ChangePolicyRequest(_message.Message):
-    __slots__ = ["add", "min_members", "mode", "pause_ms", "remove", "replace_after_ms", "replicas"]
+    __slots__ = ["add", "address", "dry_run", "min_members", "mode", "pause_ms", "remove", "replace_after_ms", "replicas", "shard_map", "zone"]
+    ADDRESS_FIELD_NUMBER: _ClassVar[int]
     ADD_FIELD_NUMBER: _ClassVar[int]
+    DRY_RUN_FIELD_NUMBER: _ClassVar[int]
     MIN_MEMBERS_FIELD_NUMBER: _ClassVar[int]
     MODE_FIELD_NUMBER: _ClassVar[int]
     PAUSE_MS_FIELD_NUMBER: _ClassVar[int]
     REMOVE_FIELD_NUMBER: _ClassVar[int]
     REPLACE_AFTER_MS_FIELD_NUMBER: _ClassVar[int]
     REPLICAS_FIELD_NUMBER: _ClassVar[int]
+    SHARD_MAP_FIELD_NUMBER: _ClassVar[int]
+    ZONE_FIELD_NUMBER: _ClassVar[int]
     add: _containers.RepeatedScalarFieldContainer[str]
+    address: str
+    dry_run: bool
     min_members: int
     mode: PlacementMode
     pause_ms: int
     remove: _containers.RepeatedScalarFieldContainer[str]
     replace_after_ms: int
     replicas: int
-    def __init__(self, mode: _Optional[_Union[PlacementMode, str]] = ..., replicas: _Optional[int] = ..., min_members: _Optional[int] = ..., replace_after_ms: _Optional[int] = ..., pause_ms: _Optional[int] = ..., remove: _Optional[_Iterable[str]] = ..., add: _Optional[_Iterable[str]] = ...) -> None: ...
+    shard_map: str
+    zone: str
+    def __init__(self, mode: _Optional[_Union[PlacementMode, str]] = ..., replicas: _Optional[int] = ..., min_members: _Optional[int] = ..., replace_after_ms: _Optional[int] = ..., pause_ms: _Optional[int] = ..., remove: _Optional[_Iterable[str]] = ..., add: _Optional[_Iterable[str]] = ..., address: _Optional[str] = ..., zone: _Optional[str] = ..., shard_map: _Optional[str] = ..., dry_run: bool = ...) -> None: ...
 
 class ChangeSettingsRequest(_message.Message):
     __slots__ = ["durability", "format", "last_backup_ms", "max_key_bytes", "max_value_bytes"]

@@ -1,0 +1,79 @@
+import KVCluster
+import KVRegistry
+import KVSharding
+import KVWire
+
+/// What ChangePolicy does in a cluster that follows a map file: it derives the next shard map, and publishes it.
+///
+/// A node leaves in two steps, because clients need its address until others have copied its shards. The first request
+/// empties it. A later one drops it from the map, once no view has it.
+struct MapEdit {
+    private let change: ChangePolicyRequest
+    private let current: ShardMap
+    private let record: ClusterRecord
+
+    init(_ change: ChangePolicyRequest, of current: ShardMap, in record: ClusterRecord) {
+        self.change = change
+        self.current = current
+        self.record = record
+    }
+
+    /// Publishes the next map, unless the request is a dry run or changes nothing.
+    /// - Returns: a report with that map.
+    func write(to registry: any Registry) async throws(RPCError) -> PolicyReport {
+        try record.requireKnown(change.remove)
+        let next: ShardMap
+        do throws(ShardMapError) {
+            next = change.shardMap.isEmpty ? try edited() : try ShardMap(json: Array(change.shardMap.utf8))
+            let faults = ShardMap.checkSuccession(of: current, by: next)
+            if !faults.isEmpty { throw ShardMapError(faults: faults) }
+        } catch { throw RPCError(.failedPrecondition, "the shard map in force can't be changed so: \(error.summary)") }
+        if !change.isDryRun, !next.hasSameContent(as: current) { try await publish(next, to: registry) }
+        return PolicyReport(shardMap: next.json())
+    }
+
+    private func publish(_ next: ShardMap, to registry: any Registry) async throws(RPCError) {
+        let outcome: MapPublisher.Outcome
+        do throws(RegistryError) {
+            let publisher = MapPublisher(registry)
+            outcome = try await publisher.publish(next, isChange: true, routing: current.routing, after: current)
+        } catch { throw RPCError(.unavailable, "the shard map may or may not have changed: \(error.message)") }
+        switch outcome {
+        case .inForce: break
+        case .isOld(let why), .refused(let why):
+            throw RPCError(.failedPrecondition, "the new shard map is refused: \(why)")
+        }
+    }
+
+    private func edited() throws(ShardMapError) -> ShardMap {
+        let leaving = change.remove.filter { current.nodes[$0] != nil }
+        var map = current
+        for name in change.add { map = try adding(name, to: map, replacing: leaving.first) }
+        if leaving.contains(where: { !map.shards(of: $0).isEmpty }) { map = try map.emptying(leaving) }
+        for name in Set(leaving) where change.isDryRun || !hasReplicas(name) { map = try map.dropping(name) }
+        return map
+    }
+
+    /// Gives a node the shards of `old`, or else its share. A retry finds that done, and changes nothing.
+    private func adding(_ name: String, to map: ShardMap, replacing old: String?) throws(ShardMapError) -> ShardMap {
+        guard let address = NodeAddress(parsing: change.address) ?? map.nodes[name] else {
+            throw ShardMapError(place: "nodes", message: "\(name) is new: add --address HOST:PORT")
+        }
+        let (isListed, hasShards) = (map.nodes[name] == address, !map.shards(of: name).isEmpty)
+        let isOldEmpty = old.map { map.shards(of: $0).isEmpty } ?? true
+        if isListed, hasShards, isOldEmpty { return map }
+        let zone = change.zone.isEmpty ? map.zones[name] : change.zone
+        let others = isListed && !hasShards ? try map.dropping(name) : map
+        guard let old else { return try others.adding(name, at: address, zone: zone) }
+        return try others.replacing(old, by: name, at: address, zone: zone)
+    }
+
+    /// Whether the map in force gives the node a shard, or the node still has a replica of one that is in use.
+    private func hasReplicas(_ name: String) -> Bool {
+        current.shards.contains { shard in
+            let owners = current.members(of: shard)
+            let holders = owners.isEmpty ? [] : record.views[shard]?.replicas.map(\.node) ?? []
+            return owners.contains(name) || holders.contains(name)
+        }
+    }
+}
