@@ -31,7 +31,12 @@ def test_only_recover_accepts_a_loss_and_it_shows_the_choices_first() -> None:
         cluster.kill()
         shutil.rmtree(cluster.nodes["n2"].data)
         cluster.start("n2", "n3")
-        eventually("the shards wait", lambda: cluster.problems("shards_await_absent"), 60)
+        # n3 reads its log first. Until it has, the shards wait for n3 too, and the choices are others.
+        eventually(
+            "the shards wait only for n1",
+            lambda: [problem["nodes"] for problem in cluster.problems("shards_await_absent")] == [["n1"]],
+            60,
+        )
         choices = cluster.run("recover")
         assert "shardkv recover --without n1\n" in choices
         assert "shardkv recover --without-disks\n" in choices
