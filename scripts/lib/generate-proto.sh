@@ -12,7 +12,7 @@ sed 's/reflection\.v1;/reflection.v1alpha;/' proto/grpc/reflection/v1/reflection
 protoc -I proto -I proto/grpc -I "$output" --include_imports --descriptor_set_out="$output/services.protoset" \
     {kv,admin}.proto grpc/health/v1/health.proto grpc/reflection/v1{,alpha}/reflection.proto \
     google/rpc/error_details.proto
-python3 scripts/lib/generate-swift.py "$output" proto/{kv,admin,peer}.proto
+python3 -B scripts/lib/generate-swift "$output" proto/{kv,admin,peer}.proto
 
 for file in Sources/C/CKeyValueProto/{include/kv.pb-c.h,kv.pb-c.c} \
     Sources/C/CClusterProto/{include/{admin,peer}.pb-c.h,{admin,peer}.pb-c.c} \

@@ -64,7 +64,7 @@ extension Message {
     }
 }
 
-/// A message type that scripts/lib/generate-swift.py has generated. It converts to and from its protobuf-c struct.
+/// A message type that scripts/lib/generate-swift has generated. It converts to and from its protobuf-c struct.
 @usableFromInline
 package protocol GeneratedMessage: Message {
     associatedtype CMessage

@@ -1,6 +1,4 @@
-"""Writes the Swift values of the .proto files, which protobuf-c packs and unpacks. scripts/generate.sh runs it.
-
-Usage: generate-swift.py OUTPUT_FOLDER CLIENT_PROTO CLUSTER_PROTO…
+"""Parses the .proto files, and gives each type and field its form in Swift.
 
 The rules, so that a new field or message needs no entry in the tables below:
 - A name becomes camel case, with `ms` written out. int32 and uint32 become Int. A field of a message type is optional.
@@ -12,7 +10,8 @@ The rules, so that a new field or message needs no entry in the tables below:
 import re
 import sys
 from dataclasses import dataclass, field
-from pathlib import Path
+
+from swift_text import block
 
 TYPE_NAMES = {
     "Condition": "WriteCondition",
@@ -81,7 +80,6 @@ FIELD_TYPES = {
     "ShardCopy.since": "Version",
     "WatchRequest.after": "Version",
 }
-
 # For each type of number: its type in C, as Swift names it, and the most bytes that it takes.
 NUMBERS = {
     "int32": ("Int32", 10),
@@ -101,18 +99,6 @@ WORDS = {"ms": "Milliseconds", "ttl": "TTL", "id": "ID"}
 # protoc-c appends an underscore to these names, and Swift needs backticks around those.
 C_KEYWORDS = {"auto", "class", "default", "delete", "long", "new", "operator", "private", "public", "register", "short"}
 SWIFT_KEYWORDS = {"class", "default", "in", "internal", "operator", "private", "protocol", "public", "repeat", "where"}
-# By the prefix of the generated files' names.
-IMPORTS = {
-    "": {
-        "messages": [f"package import {name}" for name in ("CKeyValueProto", "CProtobufC", "KVCore")],
-        "enums": ["package import CKeyValueProto"],
-    },
-    "Cluster": {
-        "messages": [f"package import {name}" for name in ("CClusterProto", "CProtobufC", "KVCore", "KVWire")],
-        "enums": ["public import CClusterProto"],
-    },
-}
-HEADER = "// Generated from proto/ by scripts/generate.sh. Do not edit.\n// swift-format-ignore-file\n"
 
 
 @dataclass
@@ -195,21 +181,6 @@ def c_type(path):
 
 def c_init(path):
     return "__".join(["kv", *map(snake, path.split(".")), "init"])
-
-
-def indented(lines):
-    return ["    " + line if line else "" for line in lines]
-
-
-def block(head, lines):
-    return [head + " {", *indented(lines), "}"]
-
-
-def declaration(statement, head, lines):
-    """`head` has `{}` for the type's name. A nested type stands in an extension of its parent."""
-    parent, _, name = type_name(statement.path).rpartition(".")
-    lines = statement.documentation() + block(head.format(name), lines)
-    return block(f"extension {parent}", lines) if parent else lines
 
 
 class Field:
@@ -332,113 +303,3 @@ class OneOf:
             if f.kind.more_bytes
         ]
         return TAG_BYTES + max(f.kind.fixed_bytes for f in self.fields), lines
-
-
-def message(statement, types):
-    members = [
-        OneOf(child, types) if child.words[0] == "oneof" else Field(child, types)
-        for child in statement.body
-        if child.words[0] not in ("message", "enum", "reserved", "option")
-    ]
-    c, path = c_type(statement.path), statement.path
-    parameters = ",\n".join(f"{member.parameter}: {member.swift} = {member.default}" for member in members)
-    fixed = max(1, sum(member.size()[0] for member in members))
-    additions = [line for member in members for line in member.size()[1]]
-    size = [f"var count = {fixed}", *additions, "return count"] if additions else [str(fixed)]
-    fill = [line for member in members for line in member.write()]
-    fill = ["var message = Self.blank", *fill, "return message"] if fill else ["Self.blank"]
-    lines = [
-        *(line for member in members for line in member.declarations()),
-        *(line for m in members for line in [*m.documentation, f"package var {m.name}: {m.swift}"]),
-        "",
-        "package init(",
-        *indented(parameters.splitlines()),
-        *block(")", [f"self.{member.name} = {member.name}" for member in members]),
-        "",
-        *block(f"package init(_ message: {c})", [line for member in members for line in member.read()]),
-        "",
-        *block("package var maxEncodedBytes: Int", size),
-        "",
-        "@inline(__always)",
-        *block(f"static var blank: {c}", [f"var message = {c}()", f"{c_init(path)}(&message)", "return message"]),
-        "",
-        "package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }",
-        "",
-        "@inline(__always)",
-        *block(f"package func cMessage(in arena: inout Arena) -> {c}", fill),
-    ]
-    return declaration(statement, "package struct {}: GeneratedMessage, Hashable", lines)
-
-
-def enum(statement):
-    """An enum outside of a message is public, so that other modules can inline its conversion."""
-    access, inlinable = ("package", "") if "." in statement.path else ("public", "@inlinable ")
-    values = [
-        (value, case_name(statement, value), value.words[1])
-        for value in statement.body
-        if value.words[0].isupper()
-    ]
-    cases = [f"case {number}: self = .{name}" for _, name, number in values[1:]]
-    lines = [
-        *(line for value, name, number in values for line in [*value.documentation(), f"case {name} = {number}"]),
-        "",
-        "/// A value that this version does not know counts as the first one.",
-        *block(
-            f"{inlinable}{access} init(_ value: {c_type(statement.path)})",
-            ["switch value.rawValue {", *cases, f"default: self = .{values[0][1]}", "}"],
-        ),
-    ]
-    return declaration(statement, access + " enum {}: UInt8, Sendable, CaseIterable", lines)
-
-
-def methods(file):
-    constants, requests, entries = [], {}, {}
-    for service in file.children("service"):
-        for rpc in service.children("rpc"):
-            if "stream" in rpc.words:
-                continue
-            if len(rpc.words) != 6 or int(rpc.words[5], 16) in entries:
-                sys.exit(f"error: the method {rpc.words[1]} needs an unused number behind it, such as // 0x0012")
-            _, name, request, _, response, number = rpc.words
-            constant, number = camel(snake(name)), int(number, 16)
-            entries[number] = f'(.{constant}, "kv.{service.words[1]}.{name}"),'
-            constants += [
-                f"/// `kv.{service.words[1]}.{name}`.",
-                f"@inlinable public static var {constant}: Method {{ Method(rawValue: 0x{number:04X}) }}",
-            ]
-            body = [
-                f"package typealias Response = {type_name(response)}",
-                f"package static var method: Method {{ .{constant} }}",
-            ]
-            requests.setdefault(request, block(f"extension {type_name(request)}: RequestMessage", body))
-    table = [
-        "",
-        "/// Every method with its full name, in the order of their numbers.",
-        "package static let all: [(method: Method, name: String)] = [",
-        *indented(entry for _, entry in sorted(entries.items())),
-        "]",
-    ]
-    return block("extension Method", constants + table), requests
-
-
-def main(folder, *protos):
-    file, types = parse("".join(Path(proto).read_text() for proto in protos))
-    _, client_types = parse(Path(protos[0]).read_text())
-    method_table, requests = methods(file)
-    files = {"Methods": [method_table]}
-    # KVWire has the types of the first file, and KVCluster the others, so that clients do not compile those.
-    for prefix, imports in IMPORTS.items():
-        paths = [path for path in types if path not in NOT_GENERATED and (path in client_types) == (not prefix)]
-        own = [types[path] for path in paths]
-        files[prefix + "Messages"] = [
-            imports["messages"],
-            *(message(statement, types) for statement in own if statement.words[0] == "message"),
-            *(requests[path] for path in paths if path in requests),
-        ]
-        files[prefix + "Enums"] = [imports["enums"], *(enum(s) for s in own if s.words[0] == "enum")]
-    for name, parts in files.items():
-        Path(folder, f"{name}.swift").write_text("\n".join([HEADER, *("\n".join(part) + "\n" for part in parts)]))
-
-
-if __name__ == "__main__":
-    main(*sys.argv[1:])

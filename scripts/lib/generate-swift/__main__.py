@@ -1,0 +1,47 @@
+"""Writes the Swift values of the .proto files, which protobuf-c packs and unpacks. scripts/generate.sh runs it.
+
+Usage: python3 generate-swift OUTPUT_FOLDER CLIENT_PROTO CLUSTER_PROTO…
+"""
+
+import sys
+from pathlib import Path
+
+from messages import enum, message
+from methods import methods
+from schema import NOT_GENERATED, parse
+
+# By the prefix of the generated files' names.
+IMPORTS = {
+    "": {
+        "messages": [f"package import {name}" for name in ("CKeyValueProto", "CProtobufC", "KVCore")],
+        "enums": ["package import CKeyValueProto"],
+    },
+    "Cluster": {
+        "messages": [f"package import {name}" for name in ("CClusterProto", "CProtobufC", "KVCore", "KVWire")],
+        "enums": ["public import CClusterProto"],
+    },
+}
+HEADER = "// Generated from proto/ by scripts/generate.sh. Do not edit.\n// swift-format-ignore-file\n"
+
+
+def main(folder, *protos):
+    file, types = parse("".join(Path(proto).read_text() for proto in protos))
+    _, client_types = parse(Path(protos[0]).read_text())
+    method_table, requests = methods(file)
+    files = {"Methods": [method_table]}
+    # KVWire has the types of the first file, and KVCluster the others, so that clients do not compile those.
+    for prefix, imports in IMPORTS.items():
+        paths = [path for path in types if path not in NOT_GENERATED and (path in client_types) == (not prefix)]
+        own = [types[path] for path in paths]
+        files[prefix + "Messages"] = [
+            imports["messages"],
+            *(message(statement, types) for statement in own if statement.words[0] == "message"),
+            *(requests[path] for path in paths if path in requests),
+        ]
+        files[prefix + "Enums"] = [imports["enums"], *(enum(s) for s in own if s.words[0] == "enum")]
+    for name, parts in files.items():
+        Path(folder, f"{name}.swift").write_text("\n".join([HEADER, *("\n".join(part) + "\n" for part in parts)]))
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
