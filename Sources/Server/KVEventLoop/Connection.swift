@@ -194,8 +194,3 @@ struct Connection: ~Copyable {
         connection.deallocate()
     }
 }
-
-extension Method {
-    /// Whether a request may wait for seconds at a healthy node. It must then not hold up its connection.
-    var mayWait: Bool { self == .watch || self == .lock }
-}

@@ -85,7 +85,7 @@ extension HTTP2Connection {
             let message = "the server speaks TLS at this port: make a secure channel to it"
             return fail(call, RPCError(.invalidArgument, message))
         }
-        if !call.hasOwnDeadline, method == .watch || method == .lock { call.deadline += GRPCTimeout.waitMilliseconds }
+        if !call.hasOwnDeadline, method.mayWait { call.deadline += GRPCTimeout.waitMilliseconds }
         if !call.hasOwnDeadline, endpoint == .watchStream { call.deadline = .max }
         guard let authenticator else { return }
         // Refuse an unauthenticated request now. The handler would do so too, but only after its body was buffered.

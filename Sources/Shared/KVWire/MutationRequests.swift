@@ -23,21 +23,16 @@ extension MutationRequest {
     package var isUsuallyRead: Bool { false }
 }
 
-extension SetRequest: MutationRequest {}
-extension DeleteRequest: MutationRequest {}
-extension IncrementRequest: MutationRequest {}
-extension LockRequest: MutationRequest {}
-
-extension TouchRequest: MutationRequest {
+extension TouchRequest {
     package var isUsuallyRead: Bool { slackMilliseconds > 0 }
 }
 
-extension RunRequest: MutationRequest {
+extension RunRequest {
     /// The routing key: the hash tag that starts the keys of all records in the request's Redis partition.
     package var key: [UInt8] { RedisPartition(database: database, number: partition)?.tag ?? [] }
 }
 
-extension TransactRequest: MutationRequest {
+extension TransactRequest {
     /// The transaction's first key, which routes it. It is empty if the transaction has no keys.
     package var key: [UInt8] { checks.first?.key ?? (then.first ?? otherwise.first)?.key ?? [] }
 

@@ -90,6 +90,18 @@ struct AccessTests {
         #expect(Method(rawValue: 0x0777).need == .nothing)
     }
 
+    /// The lists are written by hand, so that a changed annotation in proto/ cannot weaken a rule unnoticed.
+    @Test func theAnnotationsGiveEachMethodItsRules() {
+        func methods(where test: (Method) -> Bool) -> Set<Method> { Set(Method.all.map(\.method).filter(test)) }
+        for (permission, allowed) in Self.allowed { #expect(methods { $0.need == .permission(permission) } == allowed) }
+        #expect(methods { $0.need == .nothing } == Self.forEverybody)
+        #expect(methods { $0.need == .anyPermission } == Self.forKnownCallers)
+        #expect(methods { $0.need == .membership } == Self.forServers)
+        #expect(methods(where: \.isForMembers) == Self.forServers.union([.recover]))
+        #expect(methods(where: \.isAudited) == methods { $0.need == .permission(.administer) || $0 == .raiseVersions })
+        #expect(methods(where: \.namesItsKeys) == Set(Self.requests(for: [1], beside: [2]).keys).union([.run]))
+    }
+
     /// `write` includes `read`.
     @Test(arguments: [0, 1, 3, 4, 5, 7])
     func aTokenAllowsWhatItSaysAndNoMore(bits: UInt8) throws {

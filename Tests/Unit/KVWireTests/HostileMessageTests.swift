@@ -1,3 +1,4 @@
+import CClusterProto
 import CKeyValueProto
 import KVCluster
 import KVCore
@@ -68,7 +69,9 @@ struct HostileMessageTests {
         let decoder = RequestDecoder()
         StoreRequest(runs: [1], now: 1, views: .init(repeating: view, count: 10_000)).encoded().withUnsafeBytes {
             decoder.reset(firstPayloadBytes: $0.count)
-            let views = decoder.store($0).map { StoreRequest($0.pointee).views }
+            let views = kv__store_request__unpack(decoder.allocator, $0.count, $0.start).map {
+                StoreRequest($0.pointee).views
+            }
             #expect(views?.count == 10_000 && views?.last == view)
         }
     }

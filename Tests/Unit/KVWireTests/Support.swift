@@ -196,3 +196,13 @@ final class ConnectionDriver {
     func feed(_ frames: [Frame]) { feed(frames.flatMap(\.bytes)) }
     func frames() throws -> [Frame] { try Frame.all(in: sent) }
 }
+
+extension RequestDecoder {
+    func get(_ payload: UnsafeRawBufferPointer) -> UnsafeMutablePointer<Kv__GetRequest>? {
+        kv__get_request__unpack(allocator, payload.count, payload.start)
+    }
+
+    func set(_ payload: UnsafeRawBufferPointer) -> UnsafeMutablePointer<Kv__SetRequest>? {
+        kv__set_request__unpack(allocator, payload.count, payload.start)
+    }
+}

@@ -6,8 +6,18 @@ Usage: python3 generate-swift OUTPUT_FOLDER CLIENT_PROTO CLUSTER_PROTO…
 import sys
 from pathlib import Path
 
+from borrowed import borrowed, response_builder
+from calls import calls_of
 from messages import enum, message
-from methods import methods
+from methods import (
+    cold_requests,
+    method_costs,
+    method_dispatch,
+    method_permissions,
+    methods,
+    mutation,
+    request_conformance,
+)
 from schema import NOT_GENERATED, parse
 
 # By the prefix of the generated files' names.
@@ -24,11 +34,33 @@ IMPORTS = {
 HEADER = "// Generated from proto/ by scripts/generate.sh. Do not edit.\n// swift-format-ignore-file\n"
 
 
+def server_files(calls, types):
+    """The files that only servers compile, by their names. Each is a list of parts, and a part a list of lines."""
+
+    def imports(*names):
+        return [f"import {name}" for name in names]
+
+    hot = [call for call in calls if call.is_hot]
+    parts = [statement for statement in types.values() if any(statement in call.parts for call in hot)]
+    return {
+        "Method+cost": [["public import KVWire"], method_costs(calls)],
+        "Method+rules": [imports("KVCluster", "KVWire"), method_permissions(calls), method_dispatch(calls)],
+        "ColdRequest": [imports("KVCluster", "KVWire"), *cold_requests(calls, types)],
+        "Mutation": [imports("KVCluster", "KVWire"), mutation(calls, types)],
+        "BorrowedMessages": [
+            imports("CClusterProto", "CKeyValueProto", "CProtobufC", "KVCluster", "KVCore", "KVWire"),
+            *(borrowed(statement, hot, types) for statement in parts),
+            response_builder(types),
+        ],
+    }
+
+
 def main(folder, *protos):
     file, types = parse("".join(Path(proto).read_text() for proto in protos))
     _, client_types = parse(Path(protos[0]).read_text())
-    method_table, requests = methods(file)
-    files = {"Methods": [method_table]}
+    calls = calls_of(file, types)
+    requests = {call.request.path: request_conformance(call) for call in reversed(calls)}
+    files = {"Methods": [methods(calls)], **server_files(calls, types)}
     # KVWire has the types of the first file, and KVCluster the others, so that clients do not compile those.
     for prefix, imports in IMPORTS.items():
         paths = [path for path in types if path not in NOT_GENERATED and (path in client_types) == (not prefix)]

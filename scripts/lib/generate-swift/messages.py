@@ -1,6 +1,6 @@
 """The Swift values of messages and enums, which own their contents."""
 
-from schema import Field, OneOf, c_init, c_type, case_name, type_name
+from schema import MESSAGE_ANNOTATIONS, c_function, c_type, case_name, members_of, type_name
 from swift_text import block, indented
 
 
@@ -12,12 +12,9 @@ def declaration(statement, head, lines):
 
 
 def message(statement, types):
-    members = [
-        OneOf(child, types) if child.words[0] == "oneof" else Field(child, types)
-        for child in statement.body
-        if child.words[0] not in ("message", "enum", "reserved", "option")
-    ]
-    c, path = c_type(statement.path), statement.path
+    statement.check_annotations(statement.path, MESSAGE_ANNOTATIONS)
+    members = members_of(statement, types)
+    c, initialize = c_type(statement.path), c_function(statement.path, "init")
     parameters = ",\n".join(f"{member.parameter}: {member.swift} = {member.default}" for member in members)
     fixed = max(1, sum(member.size()[0] for member in members))
     additions = [line for member in members for line in member.size()[1]]
@@ -37,7 +34,7 @@ def message(statement, types):
         *block("package var maxEncodedBytes: Int", size),
         "",
         "@inline(__always)",
-        *block(f"static var blank: {c}", [f"var message = {c}()", f"{c_init(path)}(&message)", "return message"]),
+        *block(f"static var blank: {c}", [f"var message = {c}()", f"{initialize}(&message)", "return message"]),
         "",
         "package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }",
         "",

@@ -99,15 +99,18 @@ WORDS = {"ms": "Milliseconds", "ttl": "TTL", "id": "ID"}
 # protoc-c appends an underscore to these names, and Swift needs backticks around those.
 C_KEYWORDS = {"auto", "class", "default", "delete", "long", "new", "operator", "private", "public", "register", "short"}
 SWIFT_KEYWORDS = {"class", "default", "in", "internal", "operator", "private", "protocol", "public", "repeat", "where"}
+MESSAGE_ANNOTATIONS = {"size=small", "size=medium", "size=large"}
+FIELD_ANNOTATIONS = {"per_attempt", "key", "value"}
 
 
 @dataclass
 class Statement:
-    """A statement of the file: its words, the comment above it, and the statements between its braces."""
+    """A statement of the file: its words, the comments above and behind it, and the statements between its braces."""
 
     words: list[str]
     comment: list[str]
     path: str = ""
+    annotations: list[str] = field(default_factory=list)
     body: list["Statement"] = field(default_factory=list)
 
     def children(self, keyword):
@@ -115,6 +118,15 @@ class Statement:
 
     def documentation(self):
         return ["/" + line for line in self.comment]
+
+    def setting(self, name):
+        """The value of the annotation `name=value`, or None unless there is exactly one."""
+        values = [word.partition("=")[2] for word in self.annotations if word.startswith(name + "=")]
+        return values[0] if len(values) == 1 else None
+
+    def check_annotations(self, name, known):
+        for word in self.annotations:
+            require(word in known, f"{name} has the unknown annotation '{word}'; there are {', '.join(sorted(known))}")
 
 
 @dataclass
@@ -127,24 +139,28 @@ class Kind:
     to_c: str
     fixed_bytes: int
     more_bytes: str = ""
+    message: Statement | None = None
+
+
+def require(condition, message):
+    if not condition:
+        sys.exit(f"error: {message}")
 
 
 def parse(text):
     """Returns the file as one statement, and its messages and enums by their full names."""
     stack, words, comment, types = [Statement([], [])], [], [], {}
-    # A method's number becomes the last word of its statement.
-    text = re.sub(r"; // (0x[0-9a-f]{4})$", r" \1;", text, flags=re.MULTILINE)
-    for token in re.findall(r'//.*|"[^"]*"|[\w.]+|[{};<]', text):
+    for token in re.findall(r'//.*|"[^"]*"|[\w.]+|[{;](?: *//.*)?|[}<]', text):
         if token.startswith("//"):
             comment.append(token)
         elif token == "<":
             sys.exit("error: a message has a map, which has no Swift form; use a repeated message")
         elif token == "}":
             stack.pop()
-        elif token in "{;":
-            statement = Statement(words, comment, stack[-1].path)
+        elif token[0] in "{;":
+            statement = Statement(words, comment, stack[-1].path, token.partition("//")[2].split())
             stack[-1].body.append(statement)
-            if token == "{":
+            if token[0] == "{":
                 stack.append(statement)
                 if words[0] in ("message", "enum"):
                     statement.path = f"{statement.path}.{words[1]}".lstrip(".")
@@ -179,8 +195,8 @@ def c_type(path):
     return "Kv__" + path.replace(".", "__")
 
 
-def c_init(path):
-    return "__".join(["kv", *map(snake, path.split(".")), "init"])
+def c_function(path, name):
+    return "__".join(["kv", *map(snake, path.split(".")), name])
 
 
 class Field:
@@ -191,6 +207,11 @@ class Field:
         self.is_repeated = statement.words[0] == "repeated"
         proto_type, name, self.number = statement.words[self.is_repeated :][:3]
         path = f"{statement.path}.{name}"
+        statement.check_annotations(path, FIELD_ANNOTATIONS)
+        self.path, self.proto_type = path, proto_type
+        self.is_per_attempt = "per_attempt" in statement.annotations
+        roles = [word for word in [*statement.annotations, name] if word in ("key", "value")]
+        self.role = roles[0] if roles and proto_type == "bytes" else None
         self.parameter = FIELD_NAMES.get(path, camel(name))
         self.name = self.parameter.split()[-1]
         self.c_name = name + "_" * (name in C_KEYWORDS)
@@ -226,8 +247,10 @@ class Field:
         if found.words[0] == "enum":
             first = "." + case_name(found, found.body[0])
             return Kind(swift, first, swift + "({})", c_type(found.path) + "(UInt32({}.rawValue))", 2)
-        default, from_c = (".none", "({})") if swift == "CallID" else ("nil", "({}!.pointee)")
-        return Kind(swift, default, swift + from_c, "{}.stored(in: &arena)", LENGTH_BYTES, "{}.maxEncodedBytes")
+        stored = ("{}.stored(in: &arena)", LENGTH_BYTES, "{}.maxEncodedBytes")
+        if swift == "CallID":
+            return Kind(swift, ".none", "CallID({})", *stored)
+        return Kind(swift, "nil", swift + "({}!.pointee)", *stored, message=found)
 
     def declarations(self):
         return []
@@ -303,3 +326,15 @@ class OneOf:
             if f.kind.more_bytes
         ]
         return TAG_BYTES + max(f.kind.fixed_bytes for f in self.fields), lines
+
+
+def members_of(statement, types):
+    return [
+        OneOf(child, types) if child.words[0] == "oneof" else Field(child, types)
+        for child in statement.body
+        if child.words[0] not in ("message", "enum", "reserved", "option")
+    ]
+
+
+def fields_of(statement, types):
+    return [f for member in members_of(statement, types) for f in getattr(member, "fields", [member])]

@@ -93,6 +93,9 @@ struct  Kv__GetRequest
    * The number of the shard's view (its replica list) that the client knows. If it is 0, a replica that cannot answer
    * forwards the read to the primary. Otherwise that replica returns an error with the current view.
    */
+  /*
+   * per_attempt
+   */
   uint64_t view;
 };
 #define KV__GET_REQUEST__INIT \
@@ -212,9 +215,15 @@ struct  Kv__SetRequest
    * The number of the shard's view (its replica list) that the client knows, or 1 if it knows none. A node that is not
    * the primary then returns an error with the current view. With 0, any replica forwards the request to the primary.
    */
+  /*
+   * per_attempt
+   */
   uint64_t view;
   /*
    * For client libraries that route by shard. Applications set request_id instead.
+   */
+  /*
+   * per_attempt
    */
   Kv__CallId *call;
   /*
@@ -239,6 +248,9 @@ struct  Kv__SetRequest
    * random. A retry gets the first result, for about a minute. After that, or after a restart of all replicas, it is
    * UNKNOWN and does not run. A different request with a remembered id is INVALID_ARGUMENT. Without an id, each request
    * is a new write, so never retry it.
+   */
+  /*
+   * per_attempt
    */
   char *request_id;
 };
@@ -368,10 +380,19 @@ struct  Kv__DeleteRequest
 {
   ProtobufCMessage base;
   ProtobufCBinaryData key;
+  /*
+   * per_attempt
+   */
   uint64_t view;
+  /*
+   * per_attempt
+   */
   Kv__CallId *call;
   Kv__Condition *condition;
   protobuf_c_boolean with_old_value;
+  /*
+   * per_attempt
+   */
   char *request_id;
 };
 #define KV__DELETE_REQUEST__INIT \
@@ -420,10 +441,19 @@ struct  Kv__IncrementRequest
   /*
    * The next two fields are those of SetRequest.
    */
+  /*
+   * per_attempt
+   */
   uint64_t view;
+  /*
+   * per_attempt
+   */
   Kv__CallId *call;
   /*
    * As in SetRequest.
+   */
+  /*
+   * per_attempt
    */
   char *request_id;
   /*
@@ -462,9 +492,18 @@ struct  Kv__TouchRequest
   /*
    * The next four fields are those of SetRequest.
    */
+  /*
+   * per_attempt
+   */
   uint64_t view;
+  /*
+   * per_attempt
+   */
   Kv__CallId *call;
   Kv__Condition *condition;
+  /*
+   * per_attempt
+   */
   char *request_id;
   /*
    * The key never expires. ttl_ms must be 0.
@@ -547,8 +586,17 @@ struct  Kv__TransactRequest
   /*
    * The fields below are those of SetRequest.
    */
+  /*
+   * per_attempt
+   */
   uint64_t view;
+  /*
+   * per_attempt
+   */
   Kv__CallId *call;
+  /*
+   * per_attempt
+   */
   char *request_id;
 };
 #define KV__TRANSACT_REQUEST__INIT \
@@ -568,6 +616,9 @@ struct  Kv__LockRequest
   /*
    * Identifies the caller. It must not be empty, and must differ between callers that compete for the lock.
    */
+  /*
+   * value
+   */
   ProtobufCBinaryData owner;
   /*
    * The lock's time to live, above 0. It starts when the caller gets the lock, which may be long after it asked.
@@ -576,20 +627,35 @@ struct  Kv__LockRequest
   /*
    * The next two fields are those of SetRequest.
    */
+  /*
+   * per_attempt
+   */
   uint64_t view;
+  /*
+   * per_attempt
+   */
   Kv__CallId *call;
   /*
    * How long to wait before the answer is condition_failed; more than 10,000 counts as 10,000. To wait longer, send a
    * new call with the answer's ticket.
+   */
+  /*
+   * per_attempt
    */
   uint32_t wait_ms;
   /*
    * The caller's place in the queue, from an earlier answer. With 0, or a ticket that was issued to another caller or
    * for another lock, the request joins the end of the queue.
    */
+  /*
+   * per_attempt
+   */
   uint64_t ticket;
   /*
    * As in SetRequest.
+   */
+  /*
+   * per_attempt
    */
   char *request_id;
 };
@@ -630,6 +696,9 @@ struct  Kv__RunRequest
   /*
    * RESP arrays of bulk strings, one after the other.
    */
+  /*
+   * value
+   */
   ProtobufCBinaryData commands;
   /*
    * For a sharded database: 1 + the hash slot of all keys, or 16,385 if the commands have none. Otherwise 0; a sharded
@@ -639,8 +708,17 @@ struct  Kv__RunRequest
   /*
    * The next three fields are those of SetRequest.
    */
+  /*
+   * per_attempt
+   */
   uint64_t view;
+  /*
+   * per_attempt
+   */
   Kv__CallId *call;
+  /*
+   * per_attempt
+   */
   char *request_id;
   /*
    * Reply in RESP3 instead of RESP2.
@@ -672,6 +750,9 @@ struct  Kv__ScanRequest
   ProtobufCMessage base;
   /*
    * An empty prefix matches all keys.
+   */
+  /*
+   * key
    */
   ProtobufCBinaryData prefix;
   /*

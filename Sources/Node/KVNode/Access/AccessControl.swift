@@ -164,29 +164,29 @@ final class AccessControl: Authenticator {
         return prefixes.contains { redisKey.starts(with: $0.bytes) }
     }
 
-    /// Checks all permissions of a request that is not on the hot path. An administrative call goes to the audit log.
-    func admit(_ request: NodeRequest) throws(RPCError) {
-        let (method, connection) = (request.method, request.connection)
+    /// Decodes a request that is not on the hot path, if its caller has all permissions for it. An administrative call
+    /// goes to the audit log.
+    func admit(_ frame: NodeRequest, decode: () throws(RPCError) -> ColdRequest) throws(RPCError) -> ColdRequest {
+        let (method, connection) = (frame.method, frame.connection)
         switch verdict(on: method, of: connection) {
         case .denied: throw denial(of: method, on: connection)
         case .limited:
-            guard try allowsKeys(of: request) else { throw denial(of: method, on: connection) }
+            let request = try decode()
+            guard allowsKeys(of: request, frame) else { throw denial(of: method, on: connection) }
+            return request
         case .allowed:
-            guard method.need == .permission(.administer) || method == .raiseVersions else { return }
-            audit(.administrative, request, method.name)
+            if method.isAudited { audit(.administrative, frame, method.name) }
+            return try decode()
         }
     }
 
-    /// Whether a caller with the verdict `limited` may read what a Scan or a Watch asks for.
-    private func allowsKeys(of request: NodeRequest) throws(RPCError) -> Bool {
-        var prefix: [UInt8] = []
-        if request.method == .scan { prefix = try ScanRequest(decoding: request.payload).prefix }
-        if request.method == .watch {
-            let watch = try WatchRequest(decoding: request.payload)
-            if let feed = Feed(key: watch.key, isPrefix: watch.isPrefix) { return request.caller.mayFollow(feed) }
-            prefix = watch.key
+    /// Whether a caller with the verdict `limited` may use all keys that a request names.
+    private func allowsKeys(of request: ColdRequest, _ frame: NodeRequest) -> Bool {
+        if case .watch(let watch) = request, let feed = Feed(key: watch.key, isPrefix: watch.isPrefix) {
+            return frame.caller.mayFollow(feed)
         }
-        return prefix.withUnsafeBytes { allows($0, to: .read, on: request.connection) }
+        guard let keys = request.keys, case .permission(let permission) = frame.method.need else { return false }
+        return keys.allSatisfy { $0.withUnsafeBytes { allows($0, to: permission, on: frame.connection) } }
     }
 
     @inline(__always)

@@ -15,9 +15,9 @@ struct ContentsService {
     init(_ loop: LoopContext, router: RequestRouter) { (self.loop, self.router) = (loop, router) }
 
     /// Returns the object that writes the page in steps, or nil if the response is in `output` or will be sent later.
-    func contents(_ frame: NodeRequest, now: MonotonicTime, _ output: OutputBuffer) throws(RPCError) -> ContentsAnswer?
+    func contents(_ request: GetShardContentsRequest, _ frame: NodeRequest, now: MonotonicTime, _ output: OutputBuffer)
+        throws(RPCError) -> ContentsAnswer?
     {
-        let request = try GetShardContentsRequest(decoding: frame.payload)
         let (shard, maxBytes) = (request.shard, ContentsAnswer.maxBytes(for: request, loop))
         func refusal(_ refusal: Refusal) -> RPCError { refusal.error(method: .getShardContents, node: node) }
         guard node.isShard(shard) else {

@@ -1,4 +1,3 @@
-import CKeyValueProto
 import KVCore
 import KVRedis
 import KVStorage
@@ -11,7 +10,7 @@ final class DraftKeyspace: Keyspace {
     /// The state of the Run in progress.
     private struct State {
         var draft: Draft
-        let request: UnsafePointer<Kv__RunRequest>
+        let request: RunRequest.Borrowed
         let caller: Caller
         let partition: RedisPartition
         let tag: Bytes
@@ -50,7 +49,7 @@ final class DraftKeyspace: Keyspace {
 
     /// Starts a Run on `draft`, which must be empty.
     func begin(
-        _ request: UnsafePointer<Kv__RunRequest>,
+        _ request: RunRequest.Borrowed,
         from caller: Caller,
         in partition: RedisPartition,
         tag: Bytes,
@@ -119,30 +118,28 @@ final class DraftKeyspace: Keyspace {
 
     func find(_ name: Bytes, in space: RecordSpace) -> KeyspaceRecord? {
         if space == .script, !mayUseDatabase(writing: false) { return nil }
-        guard let item = item(name, in: space), item.pointee.hasValue else { return nil }
-        spend(min(item.pointee.value.count, Self.maxFoundBytes) / Self.bytesPerStep)
+        guard let item = item(name, in: space), item.hasValue else { return nil }
+        spend(min(item.value.count, Self.maxFoundBytes) / Self.bytesPerStep)
         let ttl = state.pointee.draft.ttlMillisecondsRemaining(of: item)
         return KeyspaceRecord(
-            value: item.pointee.value,
+            value: item.value,
             expiresAt: ttl == 0 ? 0 : now + ttl,
-            version: item.pointee.version.rawValue
+            version: item.version.rawValue
         )
     }
 
     func set(_ name: Bytes, in space: RecordSpace, to value: Bytes, expiresAt: Int64) {
         guard let item = writableItem(name, in: space) else { return }
         if value.count > maxValueBytes { return fail(.longValue(bytes: value.count)) }
-        if item.pointee.key.count > state.pointee.limits.maxKeyBytes {
-            return fail(.longKey(bytes: item.pointee.key.count))
-        }
-        state.pointee.writtenBytes += item.pointee.key.count + value.count
+        if item.key.count > state.pointee.limits.maxKeyBytes { return fail(.longKey(bytes: item.key.count)) }
+        state.pointee.writtenBytes += item.key.count + value.count
         spend(value.count / Self.bytesPerStep)
         // Limit the arena's size too: it never frees overwritten values, so it can grow far beyond the final writes.
         if memory.extraBytes > 0, memory.extraBytes > max(settings.maxEntryBytes, settings.budget.workingBytes / 4) {
             return fail(.redisLimit(ExceededLimit(.work)))
         }
         // The request outlives the draft, so a value that lies within it needs no copy.
-        let isInRequest = state.pointee.request.pointee.commands.view.encloses(value)
+        let isInRequest = state.pointee.request.commands.encloses(value)
         state.pointee.draft.set(
             item,
             to: isInRequest ? value : memory.copy(value),
@@ -151,16 +148,16 @@ final class DraftKeyspace: Keyspace {
     }
 
     func expire(_ name: Bytes, in space: RecordSpace, at expiresAt: Int64) {
-        guard let item = writableItem(name, in: space), item.pointee.hasValue else { return }
+        guard let item = writableItem(name, in: space), item.hasValue else { return }
         // Count the value's size too: while a new replica is copying the shard, a change of expiry is replicated
         // together with the value.
-        state.pointee.writtenBytes += item.pointee.key.count + item.pointee.value.count
+        state.pointee.writtenBytes += item.key.count + item.value.count
         state.pointee.draft.renew(item, ttlMilliseconds: ttl(until: expiresAt))
     }
 
     func delete(_ name: Bytes, in space: RecordSpace) {
         guard let item = writableItem(name, in: space) else { return }
-        state.pointee.writtenBytes += item.pointee.key.count
+        state.pointee.writtenBytes += item.key.count
         state.pointee.draft.delete(item)
     }
 
@@ -168,7 +165,7 @@ final class DraftKeyspace: Keyspace {
 
     private var caller: Caller { state.pointee.caller }
     private var aclPrefix: [UInt8] { aclPrefixes[state.pointee.partition.database] }
-    private var isReadOnly: Bool { state.pointee.request.pointee.read_only != 0 }
+    private var isReadOnly: Bool { state.pointee.request.readOnly }
 
     private func mayUseDatabase(writing: Bool) -> Bool { allows(caller, in: state.pointee.partition, writing: writing) }
 
@@ -178,7 +175,7 @@ final class DraftKeyspace: Keyspace {
 
     private func fail(_ refusal: Refusal) { state.pointee.failure = state.pointee.failure ?? refusal }
 
-    private func writableItem(_ name: Bytes, in space: RecordSpace) -> UnsafeMutablePointer<Draft.Item>? {
+    private func writableItem(_ name: Bytes, in space: RecordSpace) -> Draft.Item? {
         if isReadOnly { return nil }
         guard mayUseDatabase(writing: true) else {
             if space == .script { fail(.scriptDenied) }
@@ -187,15 +184,15 @@ final class DraftKeyspace: Keyspace {
         return item(name, in: space)
     }
 
-    /// The draft's item for a record, or nil if the Run has failed. The pointer is valid until the next call.
-    private func item(_ name: Bytes, in space: RecordSpace) -> UnsafeMutablePointer<Draft.Item>? {
+    /// The draft's item for a record, or nil if the Run has failed. It is valid until the next call.
+    private func item(_ name: Bytes, in space: RecordSpace) -> Draft.Item? {
         spend(Self.lookupSteps + name.count / Self.bytesPerStep)
         guard case nil = state.pointee.failure else { return nil }
         let separator = Bytes(start: space.separator.utf8Start, count: space.separator.utf8CodeUnitCount)
         let key = memory.join(state.pointee.tag, separator, name)
         let count = state.pointee.draft.count
         // Most commands write the key that they have just read.
-        if count > 0, case let last = state.pointee.draft.items + (count - 1), last.pointee.key.hasSameBytes(as: key) {
+        if count > 0, case let last = state.pointee.draft.item(at: count - 1), last.key.hasSameBytes(as: key) {
             return last
         }
         if count == index.capacity { index.resize(to: 8 * count, &state.pointee.draft, in: &memory) }
@@ -211,7 +208,7 @@ final class DraftKeyspace: Keyspace {
 
 /// A hash table with linear probing over a draft's items. It is never more than half full.
 private struct ItemIndex {
-    typealias Slot = UnsafeMutablePointer<Draft.Item>?
+    typealias Slot = Draft.Item?
 
     /// The number of items that the draft has room for: a power of two.
     private(set) var capacity = 0
@@ -219,11 +216,12 @@ private struct ItemIndex {
 
     mutating func resize(to capacity: Int, _ draft: inout Draft, in memory: inout RunMemory) {
         self.capacity = capacity
-        draft.moveItems(to: memory.allocate(Draft.Item.self, count: capacity))
+        draft.moveItems(to: memory.allocate(Draft.ItemState.self, count: capacity))
         slots = memory.allocate(Slot.self, count: 2 * capacity)
         slots.initialize(repeating: nil, count: 2 * capacity)
-        for item in draft.items..<draft.items + draft.count {
-            slot(of: item.pointee.key, hash: item.pointee.place.hash).pointee = item
+        for index in 0..<draft.count {
+            let item = draft.item(at: index)
+            slot(of: item.key, hash: item.place.hash).pointee = item
         }
     }
 
@@ -231,7 +229,7 @@ private struct ItemIndex {
     func slot(of key: Bytes, hash: UInt64) -> UnsafeMutablePointer<Slot> {
         let mask = 2 * capacity - 1
         var position = Int(truncatingIfNeeded: hash) & mask
-        while let item = slots[position], item.pointee.place.hash != hash || !item.pointee.key.hasSameBytes(as: key) {
+        while let item = slots[position], item.place.hash != hash || !item.key.hasSameBytes(as: key) {
             position = (position + 1) & mask
         }
         return slots + position

@@ -1,4 +1,3 @@
-import CKeyValueProto
 import KVCluster
 import KVCore
 import KVRedis
@@ -46,7 +45,7 @@ final class RunExecutor {
     /// The locations of the databases that are not sharded, by number.
     private let wholeDatabases: [Location]
 
-    @exclusivity(unchecked) private var current: UnsafePointer<Kv__RunRequest>?
+    @exclusivity(unchecked) private var current: RunRequest.Borrowed?
     @exclusivity(unchecked) private var caller: Caller?
     @exclusivity(unchecked) private var location: Location
 
@@ -65,30 +64,27 @@ final class RunExecutor {
     func decode(_ payload: Bytes, from caller: Caller) throws(Refusal) {
         current = nil
         decoder.reset(firstPayloadBytes: payload.count)
-        guard let request = decoder.run(payload) else { throw .malformed }
-        guard table.settings.routing.hashTags || table.shardCount == 1 else { throw .invalid(.withoutHashTags) }
-        guard
-            let partition = RedisPartition(
-                database: Int(request.pointee.database),
-                number: Int(request.pointee.partition)
-            )
-        else { throw .invalid(.unknownPartition) }
+        guard let request = RunRequest.Borrowed(payload, decoder) else { throw .malformed }
+        guard table.settings.routing.hashTags || table.shardCount == 1 else {
+            throw .invalid("Redis commands need a cluster with hashTags, or with one shard")
+        }
+        guard let partition = RedisPartition(database: request.database, number: request.partition) else {
+            throw .invalid("the database must be 0 to 15, and the partition at most 16,385")
+        }
         if partition != location.partition {
             location = partition.isSharded ? Location(partition, table.settings) : wholeDatabases[partition.database]
         }
-        (current, self.caller) = (UnsafePointer(request), caller)
+        (current, self.caller) = (request, caller)
     }
 
     // MARK: The current Run
 
-    var request: UnsafePointer<Kv__RunRequest> { current! }
+    var request: RunRequest.Borrowed { current! }
     var shard: Int { location.shard }
     /// The hash tag that all keys of the Run begin with.
     var tag: Bytes { location.tag }
     /// Whether the Run can write. Otherwise it is a read, which leaves no result in the call table.
-    var mayWrite: Bool {
-        request.pointee.read_only == 0 && keyspace.allows(caller!, in: location.partition, writing: true)
-    }
+    var mayWrite: Bool { !request.readOnly && keyspace.allows(caller!, in: location.partition, writing: true) }
 
     /// Runs the commands under the shard's lock, and fills in the response. If it throws, the draft must be dropped.
     /// - Returns: the version of the newest record that the commands have read.
@@ -99,17 +95,17 @@ final class RunExecutor {
         keyspace.begin(request, from: caller!, in: location.partition, tag: tag, on: draft)
         do throws(RunFailure) {
             if hasChangedWatchedKey {
-                response.pointee.condition_failed = 1
-            } else if request.pointee.commands.len == 0 {
+                response.isConditionFailed = true
+            } else if request.commands.isEmpty {
                 replyWithKeyCount(in: draft.store)
             } else {
-                response.pointee.counter = Int64(
+                response.counter = Int64(
                     try interpreter.run(
-                        request.pointee.commands.view,
-                        atomic: request.pointee.atomic != 0,
+                        request.commands,
+                        atomic: request.atomic,
                         maxReplyBytes: table.settings.maxEntryBytes,
                         in: keyspace,
-                        reply: ReplyWriter(replies, resp3: request.pointee.resp3 != 0)
+                        reply: ReplyWriter(replies, resp3: request.resp3)
                     )
                 )
             }
@@ -117,14 +113,14 @@ final class RunExecutor {
             // A keyspace that has failed finds nothing, which commands may have taken for damage.
             if case .limit(let limit) = error, limit.kind == .damagedCollection { _ = try keyspace.result() }
             switch error {
-            case .malformed: throw .invalid(.malformedCommands)
+            case .malformed: throw .invalid("the commands must be RESP arrays of at most 131,072 bulk strings")
             case .limit(let limit): throw .redisLimit(limit)
             case .scriptsBusy: throw .notReady(shard: shard)
             }
         }
         draft = try keyspace.result()
         draft.returnBytes(replies.bytes, in: response)
-        if request.pointee.with_version != 0 { response.pointee.version = draft.version.rawValue }
+        if request.withVersion { response.version = draft.version }
         return keyspace.newestVersionRead
     }
 
@@ -139,9 +135,9 @@ final class RunExecutor {
         case .longEntry: kind = .work
         default: return
         }
-        let commands = request.pointee.commands.view
+        let commands = request.commands
         guard case .complete(_, let firstLength) = sampleParser.parse(commands) else { return }
-        if request.pointee.atomic != 0 || firstLength == commands.count { support.noteExceeded(kind) }
+        if request.atomic || firstLength == commands.count { support.noteExceeded(kind) }
     }
 
     /// Releases the memory of a Run whose entry and response have been written.
@@ -164,10 +160,9 @@ final class RunExecutor {
     }
 
     private var hasChangedWatchedKey: Bool {
-        UnsafeBufferPointer(start: request.pointee.watched, count: request.pointee.n_watched).contains { watched in
-            guard let watched = watched?.pointee, keyspace.obstacle(to: watched.key.view, writing: false) == nil
-            else { return true }
-            return keyspace.find(watched.key.view, in: .key)?.version ?? 0 != watched.version
+        request.watched.contains { watched in
+            guard keyspace.obstacle(to: watched.key, writing: false) == nil else { return true }
+            return keyspace.find(watched.key, in: .key)?.version ?? 0 != watched.version.rawValue
         }
     }
 
@@ -181,21 +176,9 @@ final class RunExecutor {
             ? .shardedDatabase : .notReady(shard: shard)
     }
 
-    /// Hashes the Run's contents, so that the shard can distinguish a retry from a different request with the same id.
-    func add(to digest: inout RequestDigest) {
-        let run = request.pointee
-        digest.add(run.commands)
-        digest.add(run.partition << 4 | run.database)
-        digest.add(run.resp3 << 2 | run.atomic << 1 | run.with_version)
-        for case let watched? in UnsafeBufferPointer(start: run.watched, count: run.n_watched) {
-            digest.add(watched.pointee.key)
-            digest.add(watched.pointee.version)
-        }
-    }
-
     /// Calls `body` with the first key of each of the first 128 commands, for `shardkv top`.
     func forEachCommand(_ body: (_ key: Bytes, _ isWrite: Bool) -> Void) {
-        guard var rest = current?.pointee.commands.view else { return }
+        guard var rest = current?.commands else { return }
         let prefix = RecordSpace.key.prefix(in: location.partition)
         for _ in 0..<128 {
             guard case .complete(let arguments, let length) = sampleParser.parse(rest) else { return }

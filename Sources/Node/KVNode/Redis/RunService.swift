@@ -1,4 +1,3 @@
-import CKeyValueProto
 import KVCluster
 import KVCore
 import KVWire
@@ -23,7 +22,7 @@ final class RunService {
 
     @inline(never)
     func run(_ exchange: Exchange) -> Refusal? {
-        let mutation = Mutation.run(.passUnretained(runs))
+        let mutation = Mutation.run(RunWrite(executor: .passUnretained(runs)))
         do throws(Refusal) {
             try runs.decode(exchange.request.pointee.payload, from: exchange.request.pointee.caller)
             try mutation.options.checkID()
@@ -41,7 +40,7 @@ final class RunService {
         return refusal
     }
 
-    private func readRun(of shard: Int, _ options: Mutation.Options, _ exchange: Exchange) -> Refusal? {
+    private func readRun(of shard: Int, _ options: WriteOptions, _ exchange: Exchange) -> Refusal? {
         let (request, now, start) = (exchange.request.pointee, exchange.now, exchange.output.count)
         var hold: Hold?
         let refusal = loop.withStream(shard) { stream -> Refusal? in

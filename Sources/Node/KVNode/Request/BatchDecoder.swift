@@ -1,5 +1,3 @@
-import CClusterProto
-import CKeyValueProto
 import KVCluster
 import KVCore
 import KVSharding
@@ -59,18 +57,18 @@ final class BatchDecoder {
     @inline(__always)
     private func command(_ request: NodeRequest, _ verdict: AccessControl.Verdict) -> Command {
         if verdict == .denied { return .denied }
-        switch request.method {
+        switch request.method.path {
         case .get:
-            guard let get = decoder.get(request.payload) else { return .refused(.malformed) }
-            let key = get.pointee.key.view
-            if verdict == .limited, !access.allows(key, to: .read, on: request.connection) { return .denied }
-            return locate(key) { .get(get, $0) }
-        case .set, .delete, .increment, .touch, .lock, .transact:
-            return write(request.method, request.payload, verdict, on: request.connection)
+            guard let get = GetRequest.Borrowed(request.payload, decoder) else { return .refused(.malformed) }
+            if verdict == .limited, !get.allKeys(satisfy: { access.allows($0, to: .read, on: request.connection) }) {
+                return .denied
+            }
+            return locate(get.key) { .get(get, $0) }
+        case .write: return write(request.method, request.payload, verdict, on: request.connection)
         case .replicate: return replicate(request.payload, verdict, on: request.connection)
-        case .store: return decoder.store(request.payload).map { .store($0) } ?? .refused(.malformed)
+        case .store: return StoreRequest.Borrowed(request.payload, decoder).map { .store($0) } ?? .refused(.malformed)
         case .run: return .run
-        default: return .cold
+        case .cold: return .cold
         }
     }
 
@@ -79,13 +77,18 @@ final class BatchDecoder {
     private func replicate(_ payload: UnsafeRawBufferPointer, _ verdict: AccessControl.Verdict, on connection: UInt64)
         -> Command
     {
-        guard let request = decoder.replicate(payload)?.pointee else { return .refused(.malformed) }
-        let method = Method(rawValue: UInt16(clamping: request.write_method))
-        let command = write(method, request.write.view, verdict, on: connection)
+        guard let request = ReplicateRequest.Borrowed(payload, decoder) else { return .refused(.malformed) }
+        let method = Method(rawValue: UInt16(clamping: request.writeMethod))
+        guard method.path == .write else { return .refused(.notReplicable) }
+        let command = write(method, request.write, verdict, on: connection)
         guard case .write(let mutation, let target) = command else { return command }
-        guard mutation.options.hasID else { return .refused(.invalid(.notReplicable)) }
+        guard mutation.options.hasID else { return .refused(.notReplicable) }
         // The view of another shard may have the same number, and other members.
-        guard target.shard == request.shard else { return .refused(.invalid(.otherShard)) }
+        guard target.shard == request.shard else {
+            return .refused(
+                .invalid("the key is of another shard: fetch the shard map, and route by its numShards and hashTags")
+            )
+        }
         return .replicate(mutation, shard: target.shard)
     }
 
@@ -96,19 +99,9 @@ final class BatchDecoder {
         _ verdict: AccessControl.Verdict,
         on connection: UInt64
     ) -> Command {
-        let mutation: Mutation?
-        switch method {
-        case .set: mutation = decoder.set(payload).map { .set($0) }
-        case .delete: mutation = decoder.delete(payload).map { .delete($0) }
-        case .increment: mutation = decoder.increment(payload).map { .increment($0) }
-        case .touch: mutation = decoder.touch(payload).map { .touch($0) }
-        case .lock: mutation = decoder.lock(payload).map { .lock($0, .unqueued) }
-        case .transact:
-            mutation = decoder.transact(payload).map { .transact($0) }
-            if mutation == nil, decoder.isFull { return .refused(.invalid(.longTransaction)) }
-        default: return .refused(.invalid(.notReplicable))
+        guard let mutation = Mutation.decode(method, payload, decoder) else {
+            return .refused(method == .transact && decoder.isFull ? .invalid(.longTransaction) : .malformed)
         }
-        guard let mutation else { return .refused(.malformed) }
         if verdict == .limited, !mutation.allKeys(satisfy: { access.allows($0, to: .write, on: connection) }) {
             return .denied
         }

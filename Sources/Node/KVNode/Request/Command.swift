@@ -1,5 +1,4 @@
-import CClusterProto
-import CKeyValueProto
+import KVCluster
 import KVStorage
 import KVWire
 
@@ -15,13 +14,13 @@ struct Target {
 
 /// A request of a batch, decoded and checked. The messages are protobuf-c's, in the decoder's arena.
 enum Command {
-    case get(UnsafeMutablePointer<Kv__GetRequest>, Target)
+    case get(GetRequest.Borrowed, Target)
     case write(Mutation, Target)
     /// A replicating client's copy of a write that the primary executes.
     case replicate(Mutation, shard: Int)
     /// A batch of Redis commands, which is decoded only when it is executed.
     case run
-    case store(UnsafeMutablePointer<Kv__StoreRequest>)
+    case store(StoreRequest.Borrowed)
     /// A method off the hot path, whose request is decoded when it is executed.
     case cold
     case refused(Refusal)
@@ -33,7 +32,7 @@ enum Command {
     /// The key by which the request is routed. It is empty if the request has none.
     var key: UnsafeRawBufferPointer {
         switch self {
-        case .get(let get, _): get.pointee.key.view
+        case .get(let get, _): get.key
         case .write(let mutation, _): mutation.key
         case .elsewhere(let key, _): key
         case .replicate, .run, .store, .cold, .refused, .denied: UnsafeRawBufferPointer(start: nil, count: 0)

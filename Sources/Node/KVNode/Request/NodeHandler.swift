@@ -1,4 +1,3 @@
-import CKeyValueProto
 package import KVCluster
 package import KVCore
 import KVDiskLog
@@ -9,7 +8,7 @@ package import KVWire
 /// Answers the requests of one event loop, by dispatching each to the service for its method.
 ///
 /// Gets, writes and Stores (replication requests) are the hot path: `BatchDecoder` decodes them in batches, and they
-/// allocate nothing. All other methods are listed in `ColdMethod`. At the end of each pass (iteration) of the loop, the
+/// allocate nothing. `ColdService` answers all other methods. At the end of each pass (iteration) of the loop, the
 /// handler sends new entries (writes) to the other replicas. It also sends the held answers whose writes are now
 /// committed.
 package final class NodeHandler: RequestHandler {
@@ -28,7 +27,6 @@ package final class NodeHandler: RequestHandler {
     /// Nil on a node without a disk.
     private let flushes: FlushWatch?
     private let receiver: StreamReceiver
-    private let coldMethods = ColdMethod.table()
     /// Replicates the node's writes. It is nil on all event loops but the first.
     private let sender: StreamSender?
     private let commitQuestions: CommitQuestions
@@ -131,8 +129,8 @@ package final class NodeHandler: RequestHandler {
         let refusal: Refusal?
         switch commands[index] {
         case .get(let get, let target): refusal = reads.read(get, at: target, exchange)
-        case .write(.lock(let lock, _), let target): refusal = locks.lock(lock, at: target, exchange)
-        case .write(.touch(let touch), let target) where touch.pointee.slack_ms > 0:
+        case .write(.lock(let lock), let target): refusal = locks.lock(lock.request, at: target, exchange)
+        case .write(.touch(let touch), let target) where touch.hasSlack:
             refusal = writes.touch(touch, at: target.place, of: target.shard, exchange)
         case .write(let mutation, let target):
             refusal = writes.write(mutation, at: target.place, of: target.shard, exchange)
@@ -169,13 +167,16 @@ package final class NodeHandler: RequestHandler {
         loop.frames.error(exchange.id, error, to: exchange.output)
     }
 
+    @inline(never)
     private func beginCold(_ request: NodeRequest, now: MonotonicTime, output: OutputBuffer) -> (any LongAnswer)? {
         do throws(RPCError) {
-            guard let method = coldMethods[request.method] else {
+            guard let method = ColdMethod(request.method) else {
                 throw Refusal.unknownMethod.error(method: request.method, node: node)
             }
-            try access.admit(request)
-            return try method.answer(self, request, now: now, output)
+            let decoded = try access.admit(request) { () throws(RPCError) in
+                try method.request(from: request.payload, loop.settings.storedLimits)
+            }
+            return try ColdService(handler: self, frame: request, now: now, output: output).answer(decoded)
         } catch {
             meter.fail(request.method, error.code)
             loop.frames.error(request.requestID, error, to: output)

@@ -1,4 +1,3 @@
-import CKeyValueProto
 import KVCluster
 import KVCore
 import KVMembership
@@ -24,17 +23,17 @@ final class ReadService {
     /// Answers a Get. The fast path locks only the key's stripe, a part of the shard's hash table. It applies if the
     /// caller allows a stale read. It also applies if the replica has a lease, and the record is committed and not
     /// expired.
-    func read(_ get: UnsafePointer<Kv__GetRequest>, at target: Target, _ exchange: Exchange) -> Refusal? {
+    func read(_ get: GetRequest.Borrowed, at target: Target, _ exchange: Exchange) -> Refusal? {
         let gate = loop.table.gate(target.shard)
         target.stripe.lock()
         let isClear =
             gate.pointee.store.load(ordering: .sequentiallyConsistent) == target.store
             && loop.table.hasLease(target.shard, now: exchange.now)
-        let record = target.stripe.find(get.pointee.key.view, hash: target.place.hash)
+        let record = target.stripe.find(get.key, hash: target.place.hash)
         let readable = gate.pointee.readable.load(ordering: .acquiring)
         let isSettled =
             record.map { $0.version.rawValue <= readable && !$0.isExpired(at: exchange.now) } ?? (readable > 0)
-        guard isClear && isSettled || get.pointee.stale_allowed != 0 else {
+        guard isClear && isSettled || get.staleAllowed else {
             target.stripe.unlock()
             return readUnsettled(get, at: target, exchange)
         }
@@ -53,9 +52,7 @@ final class ReadService {
 
     /// The slow path takes the shard's lock, and may hold the answer or forward the request.
     @inline(never)
-    private func readUnsettled(_ get: UnsafePointer<Kv__GetRequest>, at target: Target, _ exchange: Exchange)
-        -> Refusal?
-    {
+    private func readUnsettled(_ get: GetRequest.Borrowed, at target: Target, _ exchange: Exchange) -> Refusal? {
         let start = exchange.output.count
         switch loop.withStream(target.shard, { read(get, target.place, in: &$0, exchange) }) {
         case .refused(let refusal): return refusal
@@ -64,7 +61,7 @@ final class ReadService {
             loop.look(at: target.shard)
             responder.hold(
                 exchange.request.pointee,
-                key: get.pointee.key.view,
+                key: get.key,
                 from: start,
                 in: exchange.output,
                 until: hold,
@@ -72,8 +69,8 @@ final class ReadService {
             )
             return nil
         case .forPrimary(let valueBytes):
-            guard get.pointee.view == View.Number.none else { return .wrongView(shard: target.shard) }
-            let answerBytes = get.pointee.metadata_only != 0 ? 0 : valueBytes
+            guard get.view == View.Number.none else { return .wrongView(shard: target.shard) }
+            let answerBytes = get.metadataOnly ? 0 : valueBytes
             return router.forward(
                 exchange.request.pointee,
                 of: target.shard,
@@ -84,13 +81,13 @@ final class ReadService {
     }
 
     private func read(
-        _ get: UnsafePointer<Kv__GetRequest>,
+        _ get: GetRequest.Borrowed,
         _ place: KeyPlace,
         in stream: inout ShardStream,
         _ exchange: Exchange
     ) -> Reading {
         guard let stripe = stream.store?.stripe(place.hash) else { return .refused(.notHosted(shard: stream.shard)) }
-        let (key, now) = (get.pointee.key.view, exchange.now)
+        let (key, now) = (get.key, exchange.now)
         let hasLease = loop.table.hasLease(stream.shard, now: now)
         let isExpired = stream.value(of: key, place, now: now).isExpired && stream.keeps(.primaryExpires)
         var needed = Version.none
@@ -120,14 +117,14 @@ final class ReadService {
     }
 
     @inline(__always)
-    private func respond(to get: UnsafePointer<Kv__GetRequest>, with record: RecordView?, _ exchange: Exchange) {
+    private func respond(to get: GetRequest.Borrowed, with record: RecordView?, _ exchange: Exchange) {
         guard let record, record.kind == .live, !record.isExpired(at: exchange.now) else {
             return frames.get(exchange.id, value: nil, wasFound: false, to: exchange.output)
         }
-        let withMetadata = get.pointee.with_metadata != 0 || get.pointee.metadata_only != 0
+        let withMetadata = get.withMetadata || get.metadataOnly
         frames.get(
             exchange.id,
-            value: get.pointee.metadata_only != 0 ? nil : record.value,
+            value: get.metadataOnly ? nil : record.value,
             wasFound: true,
             ttlMillisecondsRemaining: withMetadata
                 ? TimeToLive.remainingMilliseconds(deadline: record.expiresAt, now: exchange.now.milliseconds) : 0,

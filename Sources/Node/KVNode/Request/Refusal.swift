@@ -10,26 +10,21 @@ import KVWire
 /// Why a request is refused. The value is small, because it is created on the hot path. The error message is built only
 /// when the response is written.
 enum Refusal: Error {
-    /// An error in the request itself, regardless of the cluster's state.
-    enum Mistake: String {
-        case notReplicable = "Replicate takes a Set, Delete, Increment, Touch, Transact or Lock that has an id"
-        case otherShard = "the key is of another shard: fetch the shard map, and route by its numShards and hashTags"
-        case malformedRequestID =
-            "request_id must be a UUIDv7, or 32 hexadecimal digits that begin with the time in milliseconds as 12 digits"
-        case callWithoutClient = "the field call has no client: leave it out, and set request_id to a new UUIDv7"
-        case twoIDs = "the write has both request_id and call: leave out call"
-        case emptyCondition = "the condition is empty: set absent, present, a version above 0, or a value"
-        case lockWithoutOwnerOrEnd = "a lock needs an owner that is not empty, and a time to live above 0"
-        case touchWithoutTimeToLive = "a Touch needs either ttl_ms above 0, or persist for a key that never expires"
-        case slackWithoutTimeToLive = "slack_ms must not be negative, and needs ttl_ms instead of persist"
-        case incrementWithoutAmount = "the amount is 0 or missing: set it, or set zero_allowed"
-        case emptyTransaction = "the transaction has no check and no operation"
-        case longTransaction = "too many checks or operations (limit 128 for each list): split the transaction"
-        case unknownPartition = "the database must be 0 to 15, and the partition at most 16,385"
-        case malformedCommands = "the commands must be RESP arrays of at most 131,072 bulk strings"
-        case withoutHashTags = "Redis commands need a cluster with hashTags, or with one shard"
-        case emptyOperation = "an operation of the transaction has no request"
-        case operationWithCall = "an operation has an id: give it to the transaction"
+    /// An error in the request itself, regardless of the cluster's state. It is written as a string literal, and
+    /// takes one word.
+    struct Mistake: ExpressibleByStringLiteral, @unchecked Sendable {
+        private let start: UnsafePointer<UInt8>
+
+        init(stringLiteral text: StaticString) { start = text.utf8Start }
+
+        var message: String { String(cString: start) }
+
+        static var emptyCondition: Mistake {
+            "the condition is empty: set absent, present, a version above 0, or a value"
+        }
+        static var longTransaction: Mistake {
+            "too many checks or operations (limit 128 for each list): split the transaction"
+        }
     }
 
     case malformed
@@ -39,6 +34,7 @@ enum Refusal: Error {
     case longValue(bytes: Int)
     case negativeTimeToLive(milliseconds: Int64)
     case invalid(Mistake)
+    case notReplicable
     case severalShards
     case longResult(bytes: Int)
     case longEntry(bytes: Int)
@@ -92,7 +88,8 @@ enum Refusal: Error {
             RPCError(.invalidArgument, "value too large: \(bytes) bytes (limit \(node.settings.limits.maxValueBytes))")
         case .negativeTimeToLive(let milliseconds):
             RPCError(.invalidArgument, "a negative time to live: \(milliseconds) ms")
-        case .invalid(let mistake): RPCError(.invalidArgument, mistake.rawValue)
+        case .invalid(let mistake): RPCError(.invalidArgument, mistake.message)
+        case .notReplicable: RPCError(.invalidArgument, "Replicate takes a \(Mutation.decodedNames) that has an id")
         case .severalShards: RPCError(.invalidArgument, "a transaction's keys must be in one shard")
         case .longResult(let bytes):
             RPCError(

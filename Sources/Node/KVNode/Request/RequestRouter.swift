@@ -25,7 +25,8 @@ final class RequestRouter {
             refusal = other
         }
         var error = refusal.error(method: exchange.request.pointee.method, node: node)
-        if case .severalShards = refusal, let request = try? TransactRequest(decoding: exchange.request.pointee.payload)
+        if case .severalShards = refusal, exchange.request.pointee.method == .transact,
+            let request = try? TransactRequest(decoding: exchange.request.pointee.payload)
         {
             error.message = request.explainShards(loop.routing)
         }

@@ -161,7 +161,7 @@ final class Responder {
         var address = ReplyAddress(answers: answers, connection: answer.connection, requestID: answer.requestID)
         address.observer = (meter, method, answer.start)
         let cause = node.directory.notReady(shard)
-        if method == .get || method == .getShardContents || method == .scan { return address.send(cause) }
+        guard let writeType = method.writeRequest else { return address.send(cause) }
         if answer.namedCall.isNone { return address.send(.inDoubt(cause.message, mayRepeat: true, view: cause.view)) }
         // S5: the caller cannot safely retry a write that had no id, so this node does.
         let origin = Forwarder.Origin(
@@ -172,7 +172,7 @@ final class Responder {
             connection: nil,
             bytes: request.count
         )
-        if let write = try? method.writeRequest?.init(decoding: request) {
+        if let write = try? writeType.init(decoding: request) {
             node.forwarder.write(write, repeating: answer.namedCall, for: origin)
         } else {
             address.send(.inDoubt(cause.message, mayRepeat: false, view: cause.view))

@@ -13,8 +13,8 @@ struct ScanService {
     init(_ loop: LoopContext, router: RequestRouter) { (self.loop, self.router) = (loop, router) }
 
     /// Returns the object that writes the page in steps, or nil if the request was forwarded.
-    func scan(_ frame: NodeRequest, now: MonotonicTime) throws(RPCError) -> ScanAnswer? {
-        var request = try ScanRequest(decoding: frame.payload)
+    func scan(_ request: ScanRequest, _ frame: NodeRequest, now: MonotonicTime) throws(RPCError) -> ScanAnswer? {
+        var request = request
         let shards = try loop.shards(of: request.prefix, isPrefix: true, for: .scan)
         let numeric = NumericCursor(likeToken: request.pageToken, shards: shards)
         let given = numeric?.decode(request.pageToken) ?? ScanToken(request.pageToken)

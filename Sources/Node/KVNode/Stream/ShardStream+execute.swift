@@ -1,4 +1,3 @@
-import CKeyValueProto
 import KVCluster
 import KVCore
 import KVMembership
@@ -84,7 +83,7 @@ extension ShardStream {
                 scratch: scratch.baseAddress.unsafelyUnwrapped,
                 now: context.now
             )
-            let response = draft.allocate(Kv__WriteResponse.self, count: 1)
+            let response = draft.makeResponse()
             do throws(Refusal) {
                 try mutation.run(in: &draft, response)
                 try append(draft, header, response, as: write, context, reply)
@@ -118,7 +117,7 @@ extension ShardStream {
             tail.byteCount + totals.entryBytes + write.heldBytes
             + (draft.hasReferences ? draft.maxBytes(of: response) : 0)
         guard settings.budget.admits(shardBytes: bytes) else { throw .overloaded }
-        let hasEntry = response.pointee.condition_failed == 0 || keeps(.entryForEveryWrite)
+        let hasEntry = !response.isConditionFailed || keeps(.entryForEveryWrite)
         // Encode the response now, because applying the entry may overwrite the stored values that it points to.
         if draft.hasReferences || !hasEntry { reply?.send(response, maxBytes: draft.maxBytes(of: response)) }
         guard hasEntry else { return }
@@ -233,7 +232,7 @@ extension ShardStream {
     /// Answers a Touch with slack without an entry, if the key lives long enough (S6). The caller must have a lease.
     /// - Returns: the version whose commit the reply must wait for, or nil if the Touch must be executed as a write.
     func read(
-        _ touch: UnsafePointer<Kv__TouchRequest>,
+        _ touch: TouchWrite,
         at place: KeyPlace,
         as write: Write,
         _ context: StreamContext,
@@ -253,9 +252,9 @@ extension ShardStream {
                 scratch: scratch.baseAddress.unsafelyUnwrapped,
                 now: context.now
             )
-            let response = draft.allocate(Kv__WriteResponse.self, count: 1)
+            let response = draft.makeResponse()
             let view = keeps(.ownDeadline) ? view : nil
-            guard let version = draft.read(touch.pointee, at: place, view: view, response) else { return nil }
+            guard let version = touch.read(in: &draft, at: place, view: view, response) else { return nil }
             let bytes = draft.maxBytes(of: response)
             guard isReadable(version) || settings.budget.admits(shardBytes: write.heldBytes + bytes) else { return nil }
             reply.send(response, maxBytes: bytes)
@@ -297,8 +296,7 @@ extension ShardStream {
                 scratch: scratch.baseAddress.unsafelyUnwrapped,
                 now: context.now
             )
-            let response = draft.allocate(Kv__WriteResponse.self, count: 1)
-            kv__write_response__init(response)
+            let response = draft.makeResponse()
             return Result { () throws(Refusal) -> Reading in
                 let newest = try body(&draft, response)
                 guard let version = try settle(draft, newest: newest, hasLease: hasLease, context) else {

@@ -1,4 +1,3 @@
-import CClusterProto
 import KVCluster
 import KVCore
 import KVMembership
@@ -29,15 +28,11 @@ final class StreamReceiver {
     }
 
     /// Applies a Store, and answers with each shard's newest applied and flushed versions.
-    func receive(_ store: UnsafePointer<Kv__StoreRequest>, _ exchange: Exchange) -> Refusal? {
-        let runs = store.pointee.runs.view
+    func receive(_ store: StoreRequest.Borrowed, _ exchange: Exchange) -> Refusal? {
+        let runs = store.runs
         guard checkAndPrefetch(runs) else { return .malformed }
-        if store.pointee.n_views > 0, let request = try? StoreRequest(decoding: exchange.request.pointee.payload) {
-            node.membership.take(views: request.views)
-        }
-        let (shift, context) = (
-            ClockShift(theirs: store.pointee.now_ms, ours: exchange.now), StreamContext(now: exchange.now)
-        )
+        if !store.views.isEmpty { node.membership.take(views: store.views.map { $0.copied() }) }
+        let (shift, context) = (ClockShift(theirs: store.now, ours: exchange.now), StreamContext(now: exchange.now))
         var response = StoreResponse(positions: Swift.exchange(&spareBytes, with: []))
         var flush: UInt64 = 0
         EntryRun.forEach(in: runs) { run, entries in

@@ -10,7 +10,7 @@ import KVWire
 /// shard's lock.
 struct Draft {
     /// The state of one key, as the call sees it.
-    struct Item {
+    struct ItemState {
         let key: UnsafeRawBufferPointer
         let place: KeyPlace
         fileprivate(set) var value = UnsafeRawBufferPointer(start: nil, count: 0)
@@ -28,7 +28,20 @@ struct Draft {
         var hasValue: Bool { !version.isNone }
     }
 
-    typealias Response = UnsafeMutablePointer<Kv__WriteResponse>
+    /// A key of the call. It shows the key's current state, and is valid until the draft's items move.
+    struct Item {
+        fileprivate let state: UnsafeMutablePointer<ItemState>
+
+        @inline(__always) var key: UnsafeRawBufferPointer { state.pointee.key }
+        @inline(__always) var place: KeyPlace { state.pointee.place }
+        @inline(__always) var value: UnsafeRawBufferPointer { state.pointee.value }
+        @inline(__always) var version: Version { state.pointee.version }
+        @inline(__always) var deadline: UInt64 { state.pointee.deadline }
+        @inline(__always) var isWritten: Bool { state.pointee.isWritten }
+        @inline(__always) var hasValue: Bool { state.pointee.hasValue }
+    }
+
+    typealias Response = MutationResponse.Builder
 
     /// A stored value that the call returns. The entry has only its key and version, because the replicas have the
     /// value.
@@ -45,13 +58,11 @@ struct Draft {
     static let maxDigits = 20
     /// The memory overhead of a stored record, in addition to its key and value.
     private static let recordOverhead = 32
-    /// An upper bound on an encoded response, excluding its value and nested results.
-    private static let responseBytes = 72
 
     /// Returns the size of the scratch memory that `init` needs for a call with `steps` checks and operations.
     static func scratchBytes(steps: Int) -> Int {
-        steps
-            * (MemoryLayout<Item>.stride + MemoryLayout<Returned>.stride + MemoryLayout<Kv__WriteResponse>.stride + 32)
+        let responseBytes = MemoryLayout<Kv__WriteResponse>.stride
+        return steps * (MemoryLayout<ItemState>.stride + MemoryLayout<Returned>.stride + responseBytes + 32)
     }
 
     /// The version that the call's writes will have.
@@ -60,7 +71,7 @@ struct Draft {
     let now: MonotonicTime
     /// The hashes of the first key that the call names.
     private let firstPlace: KeyPlace
-    private(set) var items: UnsafeMutablePointer<Item>
+    private(set) var items: UnsafeMutablePointer<ItemState>
     private(set) var count = 0
     private let returned: UnsafeMutablePointer<Returned>
     private var returnedCount = 0
@@ -68,7 +79,7 @@ struct Draft {
     /// The rest of the scratch memory.
     private var spare: UnsafeMutableRawPointer
     /// Which result is being filled in: 0 for the response itself, or n for that of a transaction's nth operation.
-    var resultPlace = 0
+    private var resultPlace = 0
 
     @inline(__always)
     init(
@@ -83,7 +94,7 @@ struct Draft {
         self.store = store
         self.firstPlace = firstPlace
         self.now = now
-        items = scratch.bindMemory(to: Item.self, capacity: steps)
+        items = scratch.bindMemory(to: ItemState.self, capacity: steps)
         returned = UnsafeMutableRawPointer(items + steps).bindMemory(to: Returned.self, capacity: steps)
         spare = UnsafeMutableRawPointer(returned + steps)
     }
@@ -95,14 +106,39 @@ struct Draft {
         return spare.bindMemory(to: Element.self, capacity: count)
     }
 
+    /// Allocates an empty response.
+    @inline(__always)
+    mutating func makeResponse() -> Response {
+        let pointer = allocate(Kv__WriteResponse.self, count: 1)
+        kv__write_response__init(pointer)
+        return Response(pointer: pointer)
+    }
+
+    /// Makes room in a transaction's response for the results of `count` operations.
+    mutating func reserveResults(_ count: Int, in response: Response) {
+        response.pointer.pointee.results = allocate(UnsafeMutablePointer<Kv__WriteResponse>?.self, count: count)
+    }
+
+    /// Appends an empty result to a transaction's response, for its next operation to fill in.
+    mutating func addResult(to response: Response) -> Response {
+        let result = makeResponse()
+        response.pointer.pointee.results[resultPlace] = result.pointer
+        resultPlace += 1
+        response.pointer.pointee.n_results = resultPlace
+        return result
+    }
+
     // MARK: Reading
+
+    @inline(__always)
+    func item(at index: Int) -> Item { Item(state: items + index) }
 
     /// Returns a key's item, looking it up on first use. An expired value is marked for deletion, because the call's
     /// result relies on the key being absent.
-    mutating func find(_ key: UnsafeRawBufferPointer) -> UnsafeMutablePointer<Item> {
+    mutating func find(_ key: UnsafeRawBufferPointer) -> Item {
         let place = count == 0 ? firstPlace : KeyPlace(key, store.pool)
         for index in 0..<count where items[index].place.hash == place.hash && items[index].key.hasSameBytes(as: key) {
-            return items + index
+            return item(at: index)
         }
         return add(key, at: place).item
     }
@@ -110,10 +146,8 @@ struct Draft {
     /// Looks up a key that has no item yet. `items` must have room for it.
     /// - Returns: the new item, and the version of the key's record, even if that is a tombstone or has expired.
     @inline(__always)
-    mutating func add(_ key: UnsafeRawBufferPointer, at place: KeyPlace) -> (
-        item: UnsafeMutablePointer<Item>, recordVersion: Version
-    ) {
-        var (item, recordVersion) = (Item(key: key, place: place), Version.none)
+    mutating func add(_ key: UnsafeRawBufferPointer, at place: KeyPlace) -> (item: Item, recordVersion: Version) {
+        var (item, recordVersion) = (ItemState(key: key, place: place), Version.none)
         if let record = store.stripe(place.hash).find(key, hash: place.hash) {
             recordVersion = record.version
             item.storedBytes = Self.recordOverhead + key.count + record.value.count
@@ -126,11 +160,11 @@ struct Draft {
         }
         (items + count).initialize(to: item)
         count += 1
-        return (items + count - 1, recordVersion)
+        return (self.item(at: count - 1), recordVersion)
     }
 
     /// Moves the items to larger memory, for a call that learns its keys only as it runs.
-    mutating func moveItems(to memory: UnsafeMutablePointer<Item>) {
+    mutating func moveItems(to memory: UnsafeMutablePointer<ItemState>) {
         memory.moveInitialize(from: items, count: count)
         items = memory
     }
@@ -139,23 +173,23 @@ struct Draft {
     /// against the size limit of an entry.
     mutating func returnBytes(_ bytes: UnsafeRawBufferPointer, in response: Response) {
         returnedBytes += bytes.count
-        response.pointee.value = .init(viewing: bytes)
+        response.value = bytes
     }
 
     /// Puts the key's value into a result.
-    mutating func returnValue(of item: UnsafePointer<Item>, in response: Response) throws(Refusal) {
-        let (value, stored) = (item.pointee.value, item.pointee.storedVersion)
+    mutating func returnValue(of item: Item, in response: Response) throws(Refusal) {
+        let (value, stored) = (item.value, item.state.pointee.storedVersion)
         returnedBytes += value.count
         guard returnedBytes <= Self.maxReturnedBytes else { throw .longResult(bytes: returnedBytes) }
-        response.pointee.value = .init(viewing: value)
+        response.value = value
         guard !stored.isNone, value.count >= Self.minReferencedBytes else { return }
-        let reference = StreamEntry.Reference(key: item.pointee.key, version: stored, place: resultPlace)
+        let reference = StreamEntry.Reference(key: item.key, version: stored, place: resultPlace)
         (returned + returnedCount).initialize(to: Returned(response: response, reference: reference))
         returnedCount += 1
     }
 
-    func ttlMillisecondsRemaining(of item: UnsafePointer<Item>) -> Int64 {
-        TimeToLive.remainingMilliseconds(deadline: item.pointee.deadline, now: now.milliseconds)
+    func ttlMillisecondsRemaining(of item: Item) -> Int64 {
+        TimeToLive.remainingMilliseconds(deadline: item.deadline, now: now.milliseconds)
     }
 
     // MARK: Writing
@@ -163,35 +197,30 @@ struct Draft {
     /// Gives a key a new value.
     ///
     /// - Parameter keepsDeadline: whether an existing value's expiry time is kept instead of `ttlMilliseconds`.
-    func set(
-        _ item: UnsafeMutablePointer<Item>,
-        to value: UnsafeRawBufferPointer,
-        ttlMilliseconds: Int64,
-        keepsDeadline: Bool = false
-    ) {
-        if !keepsDeadline || !item.pointee.hasValue { renew(item, ttlMilliseconds: ttlMilliseconds) }
-        (item.pointee.value, item.pointee.storedVersion) = (value, .none)
-        (item.pointee.version, item.pointee.isWritten) = (version, true)
+    func set(_ item: Item, to value: UnsafeRawBufferPointer, ttlMilliseconds: Int64, keepsDeadline: Bool = false) {
+        if !keepsDeadline || !item.hasValue { renew(item, ttlMilliseconds: ttlMilliseconds) }
+        (item.state.pointee.value, item.state.pointee.storedVersion) = (value, .none)
+        (item.state.pointee.version, item.state.pointee.isWritten) = (version, true)
     }
 
     /// Sets a new time to live on the key's value.
-    func renew(_ item: UnsafeMutablePointer<Item>, ttlMilliseconds: Int64) {
-        item.pointee.deadline = StreamEntry.Record.deadline(ttlMilliseconds: ttlMilliseconds, now: now)
-        (item.pointee.version, item.pointee.isWritten) = (version, true)
+    func renew(_ item: Item, ttlMilliseconds: Int64) {
+        item.state.pointee.deadline = StreamEntry.Record.deadline(ttlMilliseconds: ttlMilliseconds, now: now)
+        (item.state.pointee.version, item.state.pointee.isWritten) = (version, true)
     }
 
     /// Like `renew`, but keeps a later deadline. So an attempt that arrives after its retry was answered as a read,
     /// which leaves no result in the call table, cannot end a value early.
-    func extend(_ item: UnsafeMutablePointer<Item>, toAtLeast ttlMilliseconds: Int64) {
-        let old = item.pointee.deadline
+    func extend(_ item: Item, toAtLeast ttlMilliseconds: Int64) {
+        let old = item.deadline
         renew(item, ttlMilliseconds: ttlMilliseconds)
-        if old == 0 || old > item.pointee.deadline { item.pointee.deadline = old }
+        if old == 0 || old > item.deadline { item.state.pointee.deadline = old }
     }
 
-    func delete(_ item: UnsafeMutablePointer<Item>) {
-        let old = item.pointee
-        item.pointee = Item(key: old.key, place: old.place, storedBytes: old.storedBytes)
-        item.pointee.isWritten = old.hasValue || old.isWritten
+    func delete(_ item: Item) {
+        let old = item.state.pointee
+        item.state.pointee = ItemState(key: old.key, place: old.place, storedBytes: old.storedBytes)
+        item.state.pointee.isWritten = old.hasValue || old.isWritten
     }
 
     // MARK: The entry
@@ -223,14 +252,14 @@ struct Draft {
             if item.hasValue, growth != 0 { totals.resizesValue = true }
         }
         for index in 0..<returnedCount {
-            totals.entryBytes += returned[index].reference.bytes - returned[index].response.pointee.value.len
+            totals.entryBytes += returned[index].reference.bytes - returned[index].response.value.count
         }
         return totals
     }
 
     /// Returns an upper bound on the size of the encoded response.
     func maxBytes(of response: Response) -> Int {
-        Self.responseBytes * (1 + response.pointee.n_results) + returnedBytes
+        Response.fixedBytes * (1 + response.pointer.pointee.n_results) + returnedBytes
     }
 
     /// Whether the response has stored values that the entry refers to instead of carrying them.
@@ -250,57 +279,19 @@ struct Draft {
         for index in 0..<returnedCount {
             returned[index].reference.write(to: start + end)
             end += returned[index].reference.bytes
-            returned[index].response.pointee.value = .init()
+            returned[index].response.value = UnsafeRawBufferPointer(start: nil, count: 0)
         }
-        let resultBytes = response.pointee.isEmpty ? 0 : response.pack(to: start + end)
+        let resultBytes = response.isEmpty ? 0 : response.pack(to: start + end)
         (header.referenceBytes, header.resultBytes) = (UInt32(end - recordsEnd), UInt32(resultBytes))
         header.bytes = UInt32(end + resultBytes)
         start.storeBytes(of: header, as: StreamEntry.Header.self)
     }
 
     @inline(__always)
-    private func record(of item: Item, renews: Bool) -> StreamEntry.Record {
+    private func record(of item: ItemState, renews: Bool) -> StreamEntry.Record {
         guard item.hasValue else { return StreamEntry.Record(key: item.key) }
         var record = StreamEntry.Record(key: item.key, deadline: item.deadline, kind: .live)
         if renews, !item.storedVersion.isNone { record.renewed = item.storedVersion } else { record.value = item.value }
         return record
-    }
-}
-
-extension Draft.Item {
-    /// Whether the key satisfies a condition. A nil condition always holds.
-    func meets(_ condition: UnsafePointer<Kv__Condition>?) -> Bool {
-        guard let condition = condition?.pointee else { return true }
-        return switch condition.test_case {
-        case KV__CONDITION__TEST_ABSENT: !hasValue
-        case KV__CONDITION__TEST_PRESENT: hasValue
-        case KV__CONDITION__TEST_VERSION: version.rawValue == condition.version
-        default: hasValue && value.hasSameBytes(as: condition.value.view)
-        }
-    }
-}
-
-extension Kv__WriteResponse {
-    /// Whether no field is set, so that the encoding is empty. That is the case for a plain Set.
-    fileprivate var isEmpty: Bool {
-        condition_failed | was_found == 0 && version == 0 && value.len == 0 && fitsSetResponse
-    }
-
-    /// Whether all fields that are set also exist in the smaller SetResponse.
-    fileprivate var fitsSetResponse: Bool { ticket == 0 && counter | ttl_ms_remaining == 0 && n_results == 0 }
-}
-
-extension Draft.Response {
-    /// Encodes the response into `bytes`, and returns the encoded size.
-    func pack(to bytes: UnsafeMutableRawPointer) -> Int {
-        let bytes = bytes.assumingMemoryBound(to: UInt8.self)
-        guard pointee.fitsSetResponse else { return kv__write_response__pack(self, bytes) }
-        // Pack the smaller message type. The bytes are the same, and it is faster, as protobuf-c visits even unset
-        // fields.
-        var short = Kv__SetResponse()
-        kv__set_response__init(&short)
-        (short.condition_failed, short.version) = (pointee.condition_failed, pointee.version)
-        (short.was_found, short.value) = (pointee.was_found, pointee.value)
-        return kv__set_response__pack(&short, bytes)
     }
 }

@@ -43,7 +43,9 @@ final class ReceiptService {
         let call = exchange.request.pointee.owned(mutation.options.call)
         let copy = Copy(call: call, digest: RequestDigest(mutation, call: call), view: mutation.options.view)
         let hasRoom = count < Self.maxWaiters && waiters[shard]?.count ?? 0 < Self.maxWaitersOfShard
-        let mayWait = hasRoom && !mutation.hasSlack
+        var mayWait = hasRoom
+        // A Touch with slack usually makes no entry that a copy could wait for.
+        if case .touch(let touch) = mutation, touch.hasSlack { mayWait = false }
         if let receipt = loop.withStream(shard, { answer(to: copy, in: &$0, mayWait: mayWait) }) {
             return loop.frames.response(exchange.id, receipt, to: exchange.output)
         }

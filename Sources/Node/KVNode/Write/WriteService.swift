@@ -1,4 +1,3 @@
-import CKeyValueProto
 import KVCluster
 import KVCore
 import KVDiskLog
@@ -87,9 +86,7 @@ final class WriteService {
 
     /// Answers a Touch with slack like a read if it can (S6), and otherwise like any write.
     @inline(never)
-    func touch(_ touch: UnsafePointer<Kv__TouchRequest>, at place: KeyPlace, of shard: Int, _ exchange: Exchange)
-        -> Refusal?
-    {
+    func touch(_ touch: TouchWrite, at place: KeyPlace, of shard: Int, _ exchange: Exchange) -> Refusal? {
         let (mutation, request, start) = (Mutation.touch(touch), exchange.request.pointee, exchange.output.count)
         let options = mutation.options
         var attempt = Write(call: request.owned(options.call), isNamedHere: !options.hasID)

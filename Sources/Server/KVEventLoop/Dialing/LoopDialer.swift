@@ -21,8 +21,7 @@ final class LoopDialer {
                 case .store, .reportFlushes: .stores
                 case .heartbeat, .getCommits: .heartbeats
                 case .gather, .getShardContents, .scan, .getTop: .pages
-                case .watch, .lock: .waits
-                default: .others
+                default: request.method.mayWait ? .waits : .others
                 }
         }
 

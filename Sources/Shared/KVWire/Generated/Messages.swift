@@ -2233,7 +2233,7 @@ extension GetRequest: RequestMessage {
     package static var method: Method { .get }
 }
 
-extension SetRequest: RequestMessage {
+extension SetRequest: MutationRequest {
     package typealias Response = MutationResponse
     package static var method: Method { .set }
 }
@@ -2243,32 +2243,32 @@ extension ReplicateRequest: RequestMessage {
     package static var method: Method { .replicate }
 }
 
-extension DeleteRequest: RequestMessage {
+extension DeleteRequest: MutationRequest {
     package typealias Response = MutationResponse
     package static var method: Method { .delete }
 }
 
-extension IncrementRequest: RequestMessage {
+extension IncrementRequest: MutationRequest {
     package typealias Response = MutationResponse
     package static var method: Method { .increment }
 }
 
-extension TouchRequest: RequestMessage {
+extension TouchRequest: MutationRequest {
     package typealias Response = MutationResponse
     package static var method: Method { .touch }
 }
 
-extension TransactRequest: RequestMessage {
+extension TransactRequest: MutationRequest {
     package typealias Response = MutationResponse
     package static var method: Method { .transact }
 }
 
-extension LockRequest: RequestMessage {
+extension LockRequest: MutationRequest {
     package typealias Response = MutationResponse
     package static var method: Method { .lock }
 }
 
-extension RunRequest: RequestMessage {
+extension RunRequest: MutationRequest {
     package typealias Response = MutationResponse
     package static var method: Method { .run }
 }

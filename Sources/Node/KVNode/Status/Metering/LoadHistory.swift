@@ -7,12 +7,12 @@ import Synchronization
 /// A node's load in the last few minutes, so that the dashboard can show a history as soon as it opens.
 struct LoadHistory {
     private static let samplesMax = 60
+    /// The methods that applications call for keys. A Replicate is only a copy of such a call.
+    private static let counted = Method.all.map(\.method).filter { $0.namesItsKeys && $0 != .replicate }
     /// The methods that count towards both the request rate and the latencies.
-    private static let methods: Set = [
-        "Get", "Set", "Delete", "Increment", "Touch", "Transact", "Scan", "Run",
-    ]
+    private static let methods = Set(counted.filter { !$0.mayWait }.map(\.shortName))
     /// These methods count as requests, but are left out of the latencies because they block by design.
-    private static let waitingMethods: Set = ["Lock", "Watch"]
+    private static let waitingMethods = Set(counted.filter(\.mayWait).map(\.shortName))
 
     private var last: (at: MonotonicTime, total: RequestMeter.Total)
     private var samples: [(at: MonotonicTime, sample: LoadSample)] = []

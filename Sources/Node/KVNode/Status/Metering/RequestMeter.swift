@@ -17,9 +17,6 @@ package final class RequestMeter: Sendable {
             100_000_000, 250_000_000, 500_000_000, 1_000_000_000, 2_500_000_000,
         ]
 
-    /// The number of per-method counters: 32 for methods of clients and operators, 32 for those of servers, and one for
-    /// the rest.
-    private static let methodCount = 65
     private static let codeCount = StatusCode.allCases.count
     /// The number of latency counters per method: one for the sum, followed by the histogram's buckets.
     private static let timeCount = bounds.count + 2
@@ -27,9 +24,9 @@ package final class RequestMeter: Sendable {
     /// a client that repeats the same few calls has each of them timed.
     private static let sample = 61
 
-    private let requests = Counters(methodCount)
-    private let errors = Counters(methodCount * codeCount)
-    private let times = Counters(methodCount * timeCount)
+    private let requests = Counters(Method.indexCount)
+    private let errors = Counters(Method.indexCount * codeCount)
+    private let times = Counters(Method.indexCount * timeCount)
     private let batches = Counters(1)
     private let tokens = Mutex<[String: TokenCounter]>([:])
     private let clock: @Sendable () -> StopwatchTime
@@ -45,7 +42,7 @@ package final class RequestMeter: Sendable {
     }
 
     @inline(__always)
-    func count(_ method: Method) { _ = requests.addAlone(Self.index(method)) }
+    func count(_ method: Method) { _ = requests.addAlone(method.index) }
 
     /// Counts the requests of all callers that have the same name in the access list.
     final class TokenCounter: Sendable {
@@ -63,20 +60,15 @@ package final class RequestMeter: Sendable {
     var requestsByToken: [String: Int] { tokens.withLock { $0.mapValues { $0.requests.load(ordering: .relaxed) } } }
 
     func fail(_ method: Method, _ code: StatusCode) {
-        errors.add(Self.index(method) * Self.codeCount + Int(code.rawValue))
+        errors.add(method.index * Self.codeCount + Int(code.rawValue))
     }
 
     /// Records the latency of a response. `start` must be a nonzero result of `beginBatch`.
     func time(_ method: Method, since start: StopwatchTime) {
         let elapsed = clock().nanoseconds(since: start)
-        let first = Self.index(method) * Self.timeCount
+        let first = method.index * Self.timeCount
         times.add(first, Int(clamping: elapsed))
         times.add(first + 1 + (Self.bounds.firstIndex { elapsed <= $0 } ?? Self.bounds.count))
-    }
-
-    @inline(__always)
-    private static func index(_ method: Method) -> Int {
-        method.rawValue & 0xfee0 == 0 ? Int((method.rawValue & 0x100) >> 3 | method.rawValue & 0x1f) : methodCount - 1
     }
 }
 
@@ -104,8 +96,8 @@ extension RequestMeter {
 
     /// Returns the totals of all methods, followed by one total for unknown methods.
     static func totals(_ meters: [RequestMeter]) -> [Total] {
-        let known = Method.all.map { (index($0.method), String($0.name.split(separator: ".").last ?? "")) }
-        return (known + [(methodCount - 1, "other")]).map { index, name in
+        let known = Method.all.map { ($0.method.index, $0.method.shortName) }
+        return (known + [(Method.indexCount - 1, "other")]).map { index, name in
             var total = Total(method: name)
             for meter in meters {
                 total.requests += meter.requests[index]

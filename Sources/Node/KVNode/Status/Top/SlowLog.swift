@@ -40,7 +40,7 @@ final class SlowLog: Sendable {
         now: MonotonicTime
     ) {
         let request = GetTopResponse.SlowRequest(
-            method: String(method.name.split(separator: ".").last ?? ""),
+            method: method.shortName,
             key: Array(key.prefix(RequestSamples.keyBytes)),
             token: client.token,
             address: client.host,

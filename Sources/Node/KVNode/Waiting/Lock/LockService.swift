@@ -1,4 +1,3 @@
-import CKeyValueProto
 import KVCluster
 import KVCore
 import KVMembership
@@ -16,14 +15,15 @@ final class LockService {
     }
 
     /// Executes a Lock at once if nobody holds the lock or waits for it. Otherwise it queues a `LockWaiter`.
-    func lock(_ request: UnsafePointer<Kv__LockRequest>, at target: Target, _ exchange: Exchange) -> Refusal? {
-        if !loop.node.lockQueues.hasWaiters(for: request.pointee.key.view) || loop.node.ablations.contains(.lockQueue)
+    func lock(_ request: LockRequest.Borrowed, at target: Target, _ exchange: Exchange) -> Refusal? {
+        if !loop.node.lockQueues.hasWaiters(for: request.key) || loop.node.ablations.contains(.lockQueue)
             || !loop.withStream(target.shard, { $0.role.isPrimary })
         {
-            let refusal = writes.write(.lock(request, .unqueued), at: target.place, of: target.shard, exchange)
+            let mutation = Mutation.lock(LockWrite(request: request))
+            let refusal = writes.write(mutation, at: target.place, of: target.shard, exchange)
             guard case .lockIsHeld? = refusal else { return refusal }
         }
-        let (lock, frame, now) = (LockRequest(request.pointee), exchange.request.pointee, exchange.now)
+        let (lock, frame, now) = (request.copied(), exchange.request.pointee, exchange.now)
         guard lock.waitMilliseconds == 0 || waiting.room.hasRoom(for: frame.connection, of: frame.caller, now: now)
         else { return .tooManyWaiters }
         _ = LockWaiter(lock, frame, of: target.shard, in: waiting.room, service: self, now: now)
@@ -43,8 +43,9 @@ final class LockService {
                 let refusal = lock.withUnpacked { lock in
                     loop.withStores { () -> Refusal? in
                         guard loop.table.store(shard) != nil else { return .notHosted(shard: shard) }
-                        let place = KeyPlace(lock.pointee.key.view, loop.pool)
-                        return writes.write(.lock(lock, hasTurn ? .first : .behind), at: place, of: shard, exchange)
+                        let write = LockWrite(request: .init(lock), turn: hasTurn ? .first : .behind)
+                        let place = KeyPlace(write.request.key, loop.pool)
+                        return writes.write(.lock(write), at: place, of: shard, exchange)
                     }
                 }
                 if let refusal { router.refuse(refusal, exchange) }

@@ -12,8 +12,7 @@ struct WatchService {
     init(_ loop: LoopContext, waiting: LazyWaitingRoom) { (self.loop, self.waiting) = (loop, waiting) }
 
     /// Resumes the watcher that answered the caller's previous request, or creates one.
-    func watch(_ frame: NodeRequest, now: MonotonicTime) throws(RPCError) {
-        let request = try WatchRequest(decoding: frame.payload)
+    func watch(_ request: WatchRequest, _ frame: NodeRequest, now: MonotonicTime) throws(RPCError) {
         let feed = Feed(key: request.key, isPrefix: request.isPrefix)
         let key = feed.flatMap { $0.kind == .pushes ? $0.listKey : nil } ?? request.key
         var shards = try loop.shards(of: key, isPrefix: request.isPrefix, for: .watch)

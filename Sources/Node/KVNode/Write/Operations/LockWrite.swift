@@ -1,0 +1,40 @@
+import KVCore
+import KVWire
+
+/// Takes a lock, or reports its owner. `LockService` does the waiting.
+struct LockWrite: WriteOperation {
+    /// The request's position in the lock's queue, which decides when it fails.
+    enum Turn {
+        /// Nobody waits for the lock. If another owner has it, the call is refused, and then joins the queue.
+        case unqueued
+        /// The call is first in the queue, and fails only if another owner has the lock.
+        case first
+        /// The call is behind another waiter, and also fails if the lock is free.
+        case behind
+    }
+
+    let request: LockRequest.Borrowed
+    var turn = Turn.unqueued
+
+    func check(_ rules: RequestRules) throws(Refusal) {
+        try rules.check(request.key, value: request.owner.count, ttlMilliseconds: request.ttlMilliseconds)
+        if request.owner.isEmpty || request.ttlMilliseconds == 0 {
+            throw .invalid("a lock needs an owner that is not empty, and a time to live above 0")
+        }
+    }
+
+    func run(in draft: inout Draft, _ response: Draft.Response) throws(Refusal) {
+        let item = draft.find(request.key)
+        response.wasFound = item.hasValue
+        if item.hasValue ? item.value.hasSameBytes(as: request.owner) : turn != .behind {
+            draft.set(item, to: request.owner, ttlMilliseconds: request.ttlMilliseconds)
+            response.version = draft.version
+            return
+        }
+        if turn == .unqueued { throw .lockIsHeld }
+        try draft.returnValue(of: item, in: response)
+        (response.isConditionFailed, response.ticket) = (true, request.ticket)
+        response.version = item.version
+        response.ttlMillisecondsRemaining = draft.ttlMillisecondsRemaining(of: item)
+    }
+}

@@ -1,0 +1,17 @@
+import KVWire
+
+/// A batch of Redis commands: the Run request that an executor decoded last.
+struct RunWrite: WriteOperation {
+    let executor: Unmanaged<RunExecutor>
+
+    var request: RunRequest.Borrowed { executor.takeUnretainedValue().request }
+    var key: UnsafeRawBufferPointer { executor.takeUnretainedValue().tag }
+    /// A Run learns its keys as it executes, and moves the draft's items to memory of its own.
+    var steps: Int { 1 }
+
+    func check(_ rules: RequestRules) throws(Refusal) { try rules.check(key) }
+
+    func run(in draft: inout Draft, _ response: Draft.Response) throws(Refusal) {
+        try executor.takeUnretainedValue().run(in: &draft, response)
+    }
+}

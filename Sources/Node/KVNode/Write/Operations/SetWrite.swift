@@ -1,0 +1,23 @@
+import KVCore
+import KVWire
+
+/// Stores a value.
+struct SetWrite: WriteOperation {
+    let request: SetRequest.Borrowed
+
+    @inline(__always)
+    func check(_ rules: RequestRules) throws(Refusal) {
+        let valueBytes = request.value.count
+        try rules.check(request.key, value: valueBytes, ttlMilliseconds: request.ttlMilliseconds, request.condition)
+    }
+
+    @inline(__always)
+    func run(in draft: inout Draft, _ response: Draft.Response) throws(Refusal) {
+        let item = draft.find(request.key)
+        let holds = try draft.begin(item, if: request.condition, withValue: request.withOldValue, response)
+        if !request.withOldValue { response.wasFound = false }
+        guard holds else { return }
+        draft.set(item, to: request.value, ttlMilliseconds: request.ttlMilliseconds, keepsDeadline: request.keepTTL)
+        if request.withVersion { response.version = draft.version }
+    }
+}

@@ -1,0 +1,73 @@
+import CProtobufC
+import KVCluster
+import KVCore
+import KVWire
+import Testing
+
+@testable import KVNode
+
+/// Takes the fields of all writes from protobuf-c's descriptors, so a new field or write is tested too.
+struct RequestDigestTests {
+    /// Two payloads that differ in one field.
+    private struct Change {
+        var path: [String]
+        var before: [UInt8] = []
+        var after: [UInt8]
+    }
+
+    /// Clients and forwarding nodes change these fields between attempts, or they are the id itself.
+    private static let perAttempt: Set = ["view", "call", "request_id", "wait_ms", "ticket"]
+
+    private static func changes(of message: UnsafePointer<ProtobufCMessageDescriptor>) -> [Change] {
+        UnsafeBufferPointer(start: message.pointee.fields, count: Int(message.pointee.n_fields)).flatMap { field in
+            let (name, tag) = (String(cString: field.name), UInt8(field.id << 3))
+            func delimited(_ bytes: [UInt8]) -> [UInt8] { [tag | 2, UInt8(bytes.count)] + bytes }
+            switch field.type {
+            case PROTOBUF_C_TYPE_MESSAGE:
+                let inner = changes(of: field.descriptor.assumingMemoryBound(to: ProtobufCMessageDescriptor.self))
+                return [Change(path: [name], after: delimited([]))]
+                    + inner.map {
+                        Change(path: [name] + $0.path, before: delimited($0.before), after: delimited($0.after))
+                    }
+            case PROTOBUF_C_TYPE_BYTES, PROTOBUF_C_TYPE_STRING:
+                return [Change(path: [name], before: delimited([0x61]), after: delimited([0x62]))]
+            case PROTOBUF_C_TYPE_FIXED64:
+                let zeros = [UInt8](repeating: 0, count: 7)
+                return [Change(path: [name], before: [tag | 1, 0] + zeros, after: [tag | 1, 1] + zeros)]
+            default: return [Change(path: [name], before: [tag, 0], after: [tag, 1])]
+            }
+        }
+    }
+
+    private func digest(_ method: Method, _ payload: [UInt8]) throws -> RequestDigest {
+        let decoder = RequestDecoder()
+        defer { withExtendedLifetime(decoder) {} }
+        var digest = RequestDigest.unknown
+        try payload.withUnsafeBytes { payload in
+            if method == .run {
+                try #require(RunRequest.Borrowed(payload, decoder)).add(to: &digest, tag: Int(method.rawValue))
+            } else {
+                digest = RequestDigest(try #require(Mutation.decode(method, payload, decoder)), call: .none)
+            }
+        }
+        return digest
+    }
+
+    @Test(arguments: Method.all.map(\.method).filter { $0.writeRequest != nil })
+    func eachFieldCountsUnlessAttemptsMayDifferInIt(method: Method) throws {
+        let type = try #require(method.writeRequest as? any GeneratedMessage.Type)
+        let changes = Self.changes(of: type.descriptor)
+        #expect(changes.count > 5)
+        for change in changes {
+            let isSame = try digest(method, change.before).matches(digest(method, change.after))
+            #expect(isSame == !Self.perAttempt.isDisjoint(with: change.path), "\(method.name): \(change.path)")
+        }
+    }
+
+    @Test func equalBytesOfTwoMethodsDiffer() throws {
+        let methods = Method.all.map(\.method).filter { $0.writeRequest != nil }
+        for first in methods {
+            for second in methods { #expect(try digest(first, []).matches(digest(second, [])) == (first == second)) }
+        }
+    }
+}
