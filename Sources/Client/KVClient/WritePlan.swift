@@ -157,8 +157,16 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
         _ path: WriteAttempt.Path,
         _ context: CallContext
     ) -> CallStep<Request, MutationResponse> {
-        attempts.append(WriteAttempt(node: node, path: path, view: context.route.view, sentAt: context.now))
         let isForwarded = path == .detour || isUnreachable && !context.route.hasView
+        attempts.append(
+            WriteAttempt(
+                node: node,
+                path: path,
+                view: context.route.view,
+                isForwarded: isForwarded,
+                sentAt: context.now
+            )
+        )
         request.view = isForwarded ? View.Number.none : context.route.view
         if replicates, hold == nil, attempts.count == 1 { receipts = Receipts(for: request, along: context.route) }
         return .ask(node: node, hold?.shorten(request, now: context.now) ?? request)
@@ -176,7 +184,7 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
         guard takesDetour, context.route.hasView else { return .wait(until: until, looksForView: true) }
         let detours = attempts.filter { $0.path == .detour }
         let idle = context.route.members.dropFirst().filter { node in
-            !detours.contains { $0.node == node && $0.isInFlight }
+            !attempts.contains { $0.node == node && $0.isInFlight && $0.isForwarded }
         }
         if idle.isEmpty { return .wait(until: until, looksForView: true) }
         if context.now < detourAt { return .wait(until: min(until, detourAt), looksForView: true) }
@@ -247,6 +255,8 @@ private struct WriteAttempt {
     let node: String
     var path: Path
     let view: UInt64
+    /// Whether the node is asked to forward the request: on a detour, or as the next node while no view is known.
+    let isForwarded: Bool
     let sentAt: UInt64
     var isInFlight = true
     var error: RPCError?

@@ -170,6 +170,17 @@ import Testing
         #expect(cluster.client.view(of: 1) == eight)
     }
 
+    /// n2 is slow to forward the write, so the client asks for the view, which only confirms that n1 is the primary.
+    @Test func theFirstViewIsNoReasonToAskAForwardingNodeAgain() throws {
+        let cluster = try TestCluster(["n1", "n2"])
+        cluster.network.tell(View(7, "n1", "n2"), to: "n1", "n2")
+        cluster.network.script("n1", .fail(refused))
+        cluster.network.script("n2", .serveLate(200))
+        try cluster.set("v")
+        #expect(cluster.client.view(of: 1)?.number == 7)
+        #expect(cluster.network.arrivals(at: "n2").compactMap(\.set).count == 1)
+    }
+
     /// Only this client cannot reach n1, so no newer view will come.
     @Test(arguments: [(TestNetwork.Behaviour.hang, 250), (.fail(refused), 0)])
     func aWriteGoesThroughAnotherMember(behaviour: TestNetwork.Behaviour, wait: Int) throws {
