@@ -82,6 +82,7 @@ struct FakeClusterCommand: ParsableCommand {
         let scenario = try Scenario(path: path)
         let limit = reportHoldUp == nil ? Scenario.holdUpLimitMilliseconds : .max
         let play = try scenario.play(to: command, times: plays, holdUpLimitMilliseconds: limit)
+        if play.repetitions > 0 { print("\(path): held up, and played again") }
         let verdicts = play.verdicts
         let faults = verdicts.filter { $0.fault != nil }
         let outcome = faults.isEmpty ? "ok" : "\(faults.count) of \(verdicts.count) FAILED"
@@ -122,7 +123,8 @@ extension Scenario {
         var (passed, repetitions) = (0, 0)
         while true {
             var run = try ScenarioRun(self, directory: directory)
-            let play = try run.play(to: command)
+            var play = try run.play(to: command)
+            play.repetitions = repetitions
             if !play.hasFailed {
                 passed += 1
                 if passed == plays { return play }

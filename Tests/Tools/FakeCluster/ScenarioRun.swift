@@ -23,6 +23,8 @@ struct ScenarioRun {
         let verdicts: [Verdict]
         /// The longest delay of the player or the client, as `HoldUpWatch` measures it.
         let holdUpMilliseconds: UInt64
+        /// How many earlier plays failed while they were held up, and did not count.
+        var repetitions = 0
 
         var hasFailed: Bool { verdicts.contains { $0.fault != nil } }
     }

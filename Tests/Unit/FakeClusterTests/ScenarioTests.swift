@@ -34,6 +34,9 @@ struct ScenarioTests {
         return try await withCheckedThrowingContinuation { continuation in
             DispatchQueue.global().async {
                 let play = Result { try scenario.play(to: client, times: plays, holdUpLimitMilliseconds: holdUpLimit) }
+                if holdUpLimit > 0, case .success(let play) = play, play.repetitions > 0 {
+                    print("\(file): held up, and played again")
+                }
                 continuation.resume(with: play.map(\.verdicts))
             }
         }

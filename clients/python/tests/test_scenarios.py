@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
+import warnings
 from pathlib import Path
 
 import pytest
@@ -20,9 +21,13 @@ def test_there_are_scenarios() -> None:
 
 
 @pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda scenario: scenario.stem)
+@pytest.mark.filterwarnings("always:.*played again")
 def test_the_shell_passes(scenario: Path) -> None:
     command = [str(PLAYER), "--quiet", str(scenario), "--", sys.executable, "-m", "shardkv", "shell"]
     if scenario.parent.name == "replicating":
         command.append("--replicate")
     result = subprocess.run(command, capture_output=True, text=True, timeout=240)
-    assert (result.returncode, result.stdout, result.stderr) == (0, "", "")
+    assert (result.returncode, result.stderr) == (0, ""), result.stdout
+    if result.stdout:
+        assert result.stdout == f"{scenario}: held up, and played again\n"
+        warnings.warn(result.stdout, stacklevel=1)
