@@ -68,9 +68,9 @@ extension ProcessTests {
             // A shell, because Foundation passes text only.
             let script = #"""
                 set -e
-                "$0" set "$1$(printf '\377')" "$(printf 'a\376')"
-                "$0" get "$1$(printf '\377')"
-                "$0" get "$1$(printf '\376')" || printf '%s' "$?"
+                "$0" set --timeout 60s "$1$(printf '\377')" "$(printf 'a\376')"
+                "$0" get --timeout 60s "$1$(printf '\377')"
+                "$0" get --timeout 60s "$1$(printf '\376')" || printf '%s' "$?"
                 """#
             let result = try await RunningProcess(
                 ["-c", script, Binary.path, uniqueKey()],
@@ -192,7 +192,7 @@ extension ProcessTests {
 
         @Test func contentsAndStatus() async throws {
             let cluster = try await Cluster.own(.mapFile([[1, 2], [2]]))
-            _ = try await cluster.shell((0..<50).map { "set key\($0) value\($0)" })
+            try await cluster.fill((0..<50).map { "set key\($0) value\($0)" })
             var found = 0
             for shard in ["1", "2"] {
                 let result = try await cluster.run("contents", shard)
@@ -216,6 +216,8 @@ extension ProcessTests {
                 latencyLog,
                 "--duration",
                 "2s",
+                "--timeout",
+                "60s",
                 "--get-qps",
                 "300",
                 "--set-qps",
@@ -245,7 +247,7 @@ extension ProcessTests {
         /// What a cluster holds, copied through the shell, TTLs included.
         @Test func contentsAreTheShellsInput() async throws {
             let cluster = try await Cluster.own(.shards(1))
-            _ = try await cluster.shell(["set a 1", "set b 2 3600000"])
+            try await cluster.fill(["set a 1", "set b 2 3600000"])
             let contents = try await cluster.run("contents", "1")
             let records = contents.text.split(separator: "\n").map(String.init)
             #expect(records.contains(#""a" "1" none"#), "\(records)")

@@ -126,7 +126,7 @@ extension ProcessTests {
             #expect(try await cluster.shell(["set a 1", "get a"]) == ["OK", "1"])
             try await eventually("the status tells of the disk") { try await problems() }
             try await setLevel("durable")
-            #expect(try await cluster.set("durable", "2").exitCode != 0)
+            #expect(try await cluster.set("durable", "2", "--timeout", "3s").exitCode != 0)
             try await setLevel("logged")
             #expect(try await cluster.shell(["set b 2", "get b", "delete durable"]) == ["OK", "2", "OK"])
             #expect(cluster.server("n1").errors.contains("continues in memory"), "\(cluster.logs)")
@@ -146,7 +146,8 @@ extension ProcessTests {
             try await eventually("it is removed") {
                 (try? FileManager.default.removeItem(atPath: cluster.dataPath("n1"))) != nil
             }
-            #expect((try await cluster.set("k", "v").exitCode == 0) == (level == "logged"))
+            let set = try await cluster.set("k", "v", "--timeout", level == "logged" ? "60s" : "3s")
+            #expect((set.exitCode == 0) == (level == "logged"))
         }
 
         @Test func aDirectoryForgetsTheShardsThatHaveMovedAway() async throws {

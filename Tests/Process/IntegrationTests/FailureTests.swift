@@ -9,14 +9,14 @@ extension ProcessTests {
     struct FailureTests {
         @Test func aKilledReplicaFailsNoGet() async throws {
             let cluster = try await Cluster.own()
-            _ = try await cluster.shell((0..<50).map { "set key\($0) value\($0)" })
-            let client = try cluster.client()
+            try await cluster.fill((0..<50).map { "set key\($0) value\($0)" })
+            let client = try cluster.patientClient()
             try await withThrowingTaskGroup(of: Void.self) { group in
                 for reader in 0..<16 {
                     group.addTask {
                         for count in 0..<200 {
                             let key = (reader + count) % 50
-                            let value = try await client.get("key\(key)", timeout: .seconds(5))
+                            let value = try await client.get("key\(key)")
                             #expect(value == Array("value\(key)".utf8))
                         }
                     }
@@ -34,11 +34,11 @@ extension ProcessTests {
             cluster.server("n1").signal(SIGSTOP)
             defer { cluster.server("n1").signal(SIGCONT) }
             for _ in 0..<6 {
-                let get = try await cluster.get("k", "--timeout", "10s")
+                let get = try await cluster.get("k")
                 #expect(get.exitCode == 0 && get.text == "v", "\(get.errors)")
             }
             // One process after the other pays the hung replica once; one process alone knows it from then on.
-            let gets = try await cluster.shell(Array(repeating: "get k", count: 100), "--timeout", "10s")
+            let gets = try await cluster.shell(Array(repeating: "get k", count: 100))
             #expect(gets == Array(repeating: "v", count: 100))
             // A write goes on with the others.
             let set = try await cluster.set("k", "w")
@@ -49,9 +49,9 @@ extension ProcessTests {
         /// More than a server takes in advance of one connection.
         @Test func manyWritesCostNoReplica() async throws {
             let cluster = try await Cluster.own()
-            let client = try cluster.client()
+            let client = try cluster.patientClient()
             let value = [UInt8](repeating: 1, count: 1 << 20)
-            for count in 0..<75 { try await client.set("key\(count % 25)", value, timeout: .seconds(10)) }
+            for count in 0..<75 { try await client.set("key\(count % 25)", value) }
             await client.close()
             #expect(!cluster.logs.contains("went on without"), "\(cluster.logs)")
         }
@@ -73,13 +73,13 @@ extension ProcessTests {
             let cluster = try await Cluster.shared()
             let prefix = uniqueKey()
             let clients = try (0..<4).map { _ in
-                try cluster.client()
+                try cluster.patientClient()
             }
             try await withThrowingTaskGroup(of: Void.self) { group in
                 for (number, client) in clients.enumerated() {
                     group.addTask {
                         for key in 0..<300 {
-                            try await client.set("\(prefix)\(key)", "client \(number)", timeout: .seconds(10))
+                            try await client.set("\(prefix)\(key)", "client \(number)")
                         }
                     }
                 }
@@ -97,27 +97,25 @@ extension ProcessTests {
         @Test func aHungSourceDoesNotStopAMove() async throws {
             // n3 is to copy from n1 or n2; n1 hangs.
             let cluster = try await Cluster.own(.mapFile([[1, 2]]), .nodes(3))
-            _ = try await cluster.shell((0..<100).map { "set key\($0) value\($0)" })
+            try await cluster.fill((0..<100).map { "set key\($0) value\($0)" })
             cluster.server("n1").signal(SIGSTOP)
             defer { cluster.server("n1").signal(SIGCONT) }
             try cluster.writeMap([[2, 3]])
             try await eventually("n3 serves the shard") {
                 try await cluster.get("key0", "--node", "n3").exitCode == 0
             }
-            #expect(
-                try await cluster.shell((0..<100).map { "get key\($0)" }, "--node", "n3", "--timeout", "10s")
-                    == (0..<100).map { "value\($0)" }
-            )
+            let values = try await cluster.shell((0..<100).map { "get key\($0)" }, "--node", "n3")
+            #expect(values == (0..<100).map { "value\($0)" })
         }
 
         @Test func aBatchOfWritesMayBeLargerThanOneRequest() async throws {
             let limits = ["--max-key-bytes", "100", "--max-value-bytes", "1000"]
             let cluster = try await Cluster.own(.initOptions(limits))
-            let client = try cluster.client()
+            let client = try cluster.patientClient()
             let value = String(repeating: "x", count: 1000)
             try await withThrowingTaskGroup(of: Void.self) { group in
                 for number in 0..<200 {
-                    group.addTask { _ = try await client.set("key\(number)", value, timeout: .seconds(20)) }
+                    group.addTask { _ = try await client.set("key\(number)", value) }
                 }
                 try await group.waitForAll()
             }

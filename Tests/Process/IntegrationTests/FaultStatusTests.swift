@@ -128,7 +128,7 @@ extension ProcessTests {
             try await cluster.waitReady()
             let value = [UInt8](repeating: 1, count: 30_000_000)
             for number in 0..<5 {
-                _ = try await cluster.command(["set", "k\(number)", "-"], input: value).finish()
+                _ = try await cluster.command(["set", "k\(number)", "-", "--timeout", "7s"], input: value).finish()
             }
             try await expect(cluster, "the disk of n1")
         }

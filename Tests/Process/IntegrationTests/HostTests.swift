@@ -59,7 +59,7 @@ extension ProcessTests {
             try await eventually("the loss") {
                 (try? FileManager.default.removeItem(atPath: cluster.dataPath("n1"))) != nil
             }
-            try await cluster.set("k", "v")
+            try await cluster.set("k", "v", "--timeout", "3s")
             cluster.server("n1").signal(SIGTERM)
             let ended = try await cluster.server("n1").finish()
             #expect(ended.exitCode == 2 && ended.errors.contains("error: the disk lacks records"), "\(ended)")

@@ -12,16 +12,11 @@ extension ProcessTests {
             let cluster = try await Cluster.own(.mapFile([[1], [1]]), .nodes(2), .noDisks)
             // More than 4 MiB a shard: larger than one page.
             let filler = String(repeating: "f", count: 10_000)
-            let stored = try await cluster.shell(
-                (0..<1500).map { "set key\($0) value\($0)\(filler)" },
-                "--timeout",
-                "10s"
-            )
-            #expect(stored.allSatisfy { $0 == "OK" })
+            try await cluster.fill((0..<1500).map { "set key\($0) value\($0)\(filler)" })
 
             try cluster.writeMap([[2], [2]])
             try await cluster.waitReady()
-            let lines = try await cluster.shell((0..<1500).map { "get key\($0)" }, "--timeout", "10s")
+            let lines = try await cluster.shell((0..<1500).map { "get key\($0)" })
             #expect(lines == (0..<1500).map { "value\($0)\(filler)" })
             try await eventually("the old owner drops its data") {
                 try await cluster.get("key1", "--node", "n1").errors.contains("NOT_FOUND")
@@ -33,7 +28,7 @@ extension ProcessTests {
             let initial = [[1, 2], [1, 2], [2, 3], [2, 3], [3, 4], [3, 4], [4, 1], [4, 1]]
             let migrated = [[2, 3], [2, 3], [3, 4], [3, 4], [4, 1], [4, 1], [1, 2], [1, 2]]
             let cluster = try await Cluster.own(.mapFile(initial))
-            let client = try cluster.client()
+            let client = try cluster.patientClient()
             let following = Task { try await client.run() }
 
             let ledger = Ledger()
@@ -46,7 +41,7 @@ extension ProcessTests {
                             let value = "v\(count)"
                             // A Set that fails may have happened or not: its key is not checked until the next success.
                             do {
-                                try await client.set(key, Array(value.utf8), timeout: .seconds(5))
+                                try await client.set(key, Array(value.utf8))
                                 ledger[key] = value
                             } catch {
                                 ledger[key] = nil
@@ -75,7 +70,7 @@ extension ProcessTests {
                 let replica = try client.replica(node)
                 for (key, value) in expected {
                     do {
-                        let found = try await replica.get(key, timeout: .seconds(5))
+                        let found = try await replica.get(key)
                         if found != Array(value.utf8) {
                             let shown = found.map { String(decoding: $0, as: UTF8.self) } ?? "nothing"
                             wrong.append("\(node) \(key): \(shown) instead of \(value)")
@@ -159,7 +154,7 @@ extension ProcessTests {
         @Test func aNodeLeftOutOfTheMapHandsOverAndServesNothing() async throws {
             let cluster = try await Cluster.own(.mapFile([[1, 2], [2, 3], [3, 1]]))
             let keys = (0..<300).map { "key\($0)" }
-            _ = try await cluster.shell(keys.map { "set \($0) v-\($0)" })
+            try await cluster.fill(keys.map { "set \($0) v-\($0)" })
             let before = cluster.directory.appendingPathComponent("before.json").path
             try cluster.writeMap([[1, 2], [2, 3], [3, 1]], to: before)
             try cluster.writeMap([[2, 3], [2, 3], [3, 2]], nodes: ["n2", "n3"])

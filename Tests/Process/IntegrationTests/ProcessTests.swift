@@ -14,4 +14,16 @@ extension ProcessTests {
         for _ in 0..<100 { #expect(try await RunningProcess([], executable: "false").finish().exitCode == 1) }
         #expect(try openCount() < before + 100)
     }
+
+    @Test static func slowPollsDoNotProlongAWait() async throws {
+        var polls = 0
+        await #expect(throws: HarnessError.self) {
+            try await eventually("nothing", within: 0.1) {
+                polls += 1
+                try await Task.sleep(for: .milliseconds(100))
+                return false
+            }
+        }
+        #expect(polls <= 2)
+    }
 }

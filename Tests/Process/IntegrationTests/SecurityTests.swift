@@ -28,7 +28,7 @@ extension ProcessTests {
             func run(_ arguments: String..., token: String?) async throws -> Finished {
                 let credentials = ["SHARDKV_TLS_CA": certificates.authority, "SHARDKV_TOKEN": token ?? ""]
                 let environment = cluster.clientEnvironment.merging(credentials) { $1 }
-                return try await RunningProcess(arguments, environment: environment).finish()
+                return try await RunningProcess(patient(arguments), environment: environment).finish()
             }
         }
 

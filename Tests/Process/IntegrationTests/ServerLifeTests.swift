@@ -64,7 +64,7 @@ extension ProcessTests {
 
         @Test func restartCopiesBeforeItServes() async throws {
             let cluster = try await Cluster.own(.noDisks)
-            _ = try await cluster.shell((0..<200).map { "set key\($0) value\($0)" })
+            try await cluster.fill((0..<200).map { "set key\($0) value\($0)" })
             cluster.server("n1").signal(SIGKILL)
             _ = try await cluster.server("n1").finish()
             try cluster.start("n1")
@@ -98,7 +98,7 @@ extension ProcessTests {
             await client.close()
             let full = residentBytes(cluster.server("n1").identifier)
             #expect(full - before > 90 << 20)
-            try await eventually("80 % of the memory is back", within: 60) {
+            try await eventually("80 % of the memory is back") {
                 residentBytes(cluster.server("n1").identifier) - before < (full - before) / 5
             }
         }

@@ -23,7 +23,7 @@ final class Terminal {
         modes = Self.modes(self.theirs)
         let device = URL(filePath: String(cString: ttyname(theirs)))
         // With a session of its own, whose terminal this is: so Ctrl-C reaches it.
-        let command = ["setsid", "--ctty", "--wait", Binary.path] + arguments
+        let command = ["setsid", "--ctty", "--wait", Binary.path] + patient(arguments)
         child = try Child(command, environment: environment, input: device, log: device)
         keyboard.readabilityHandler = { [screen] keyboard in
             let bytes = Array(keyboard.availableData)

@@ -65,7 +65,10 @@ extension ProcessTests {
         @Test func closedAndFullStreamsAreErrors() async throws {
             let cluster = try await Cluster.shared()
             let map = Repository.file("shardmaps/test-3-node.json").path
-            #expect(try await run(#""$0" set "$1" v <&- >&- 2>&-"#, cluster).exitCode == 0, "it needs none of them")
+            #expect(
+                try await run(#""$0" set --timeout 60s "$1" v <&- >&- 2>&-"#, cluster).exitCode == 0,
+                "it needs none of them"
+            )
             #expect(try await run(#""$0" get "$1" 2>&-"#, cluster).text == "v")
             for (command, reason) in [
                 (#""$0" get "$1" >&-"#, "cannot write"), (#""$0" get "$1" >/dev/full"#, "No space left on device"),

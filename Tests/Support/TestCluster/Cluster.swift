@@ -286,11 +286,12 @@ package final class Cluster: Sendable {
     // MARK: Commands
 
     /// Starts a command of `shardkv` with the address of this cluster, and with credentials that allow everything.
+    /// Its calls are `patient`.
     /// - Parameter isLogged: its output and its errors go to one file in the cluster's directory.
     package func command(_ words: [String], input: [UInt8]? = nil, isLogged: Bool = false) throws -> RunningProcess {
         let target = if case .planned = options.placement { ["--url", url] } else { ["--shardmap", mapPath] }
         return try RunningProcess(
-            words + target,
+            patient(words) + target,
             executable: options.binary,
             input: input,
             environment: environment.merging(credentials) { $1 },
@@ -332,5 +333,12 @@ package final class Cluster: Sendable {
             throw HarnessError("the shell exited with \(result.exitCode): \(result.errors)")
         }
         return lines
+    }
+
+    /// Runs writes in `shardkv shell`, and throws if one fails. A test must not go on without the data that it needs.
+    package func fill(_ writes: [String]) async throws {
+        if let reply = try await shell(writes).first(where: { $0 != "OK" }) {
+            throw HarnessError("a write failed: \(reply)\n\(logs)")
+        }
     }
 }

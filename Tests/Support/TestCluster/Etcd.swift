@@ -146,7 +146,7 @@ package final class Etcd: Sendable {
     /// Waits until all members name the same leader, and returns its name.
     package func leader() async throws -> String {
         var leader: String?
-        try await eventually("etcd has a leader", within: 120) {
+        try await eventually("etcd has a leader") {
             if let process = processes.withLock({ $0 }).values.first(where: { !$0.isRunning }) {
                 throw HarnessError("etcd exited: \(process.errors)")
             }

@@ -71,24 +71,39 @@ package final class RunningProcess: Sendable {
     }
 }
 
-/// Runs `shardkv` until it exits.
+/// Gives a command that reads or writes keys a timeout of a minute, unless it has one. On a busy machine a debug build
+/// can spend the default of three seconds on its first connection.
+package func patient(_ words: [String]) -> [String] {
+    guard let command = words.first, ["set", "get", "delete", "shell", "contents"].contains(command),
+        !words.contains(where: { $0.hasPrefix("--timeout") })
+    else { return words }
+    return [command, "--timeout", "60s"] + words.dropFirst()
+}
+
+/// Runs `shardkv` until it exits. Its calls are `patient`.
 package func shardkv(
     _ arguments: String...,
     input: [UInt8]? = nil,
     environment: [String: String] = [:],
     currentDirectory: URL? = nil
 ) async throws -> Finished {
-    try await RunningProcess(arguments, input: input, environment: environment, currentDirectory: currentDirectory)
+    let words = patient(arguments)
+    return try await RunningProcess(words, input: input, environment: environment, currentDirectory: currentDirectory)
         .finish()
 }
 
-/// Polls until `condition` holds, and throws after far more polls than any healthy run needs. It counts polls and not
-/// time, because other tests may hold this one up for long.
-package func eventually(_ what: String, within seconds: Double = 60, _ condition: () async throws -> Bool) async throws
-{
-    for _ in 0..<Int(seconds * 50) {
+/// Polls until `condition` holds. It throws if a poll that began after the time limit fails too, so a process that was
+/// held up gets a last look.
+package func eventually(
+    _ what: String,
+    within seconds: Double = 120,
+    _ condition: () async throws -> Bool
+) async throws {
+    let deadline = ContinuousClock.now + .seconds(seconds)
+    while true {
+        let isLast = ContinuousClock.now >= deadline
         if try await condition() { return }
+        if isLast { throw HarnessError("\(what) did not come true within \(seconds) s") }
         try await Task.sleep(for: .milliseconds(20))
     }
-    throw HarnessError("\(what) did not come true")
 }

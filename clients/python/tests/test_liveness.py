@@ -74,7 +74,7 @@ def test_a_process_that_was_held_up_does_not_take_it_for_silence() -> None:
 
 async def test_a_dead_connection_is_replaced(cluster: FakeCluster) -> None:
     """Whether its calls time out or are cancelled."""
-    async with cluster, cluster.client() as client:
+    async with cluster, cluster.client() as client, asyncio.timeout(120):
         await client.set("key", "value")
         for node in cluster.nodes.values():
             node.freeze()
