@@ -247,19 +247,16 @@ package struct StoredCollection {
         var reader = ValueReader(rest: content)
         let count = try reader.length()
         guard count > 0, count <= min(content.count / 4, maxItems) else { throw ValueReader.damaged }
-        let items = try [Item](unsafeUninitializedCapacity: count + 1) { items, decodedCount in
-            for index in 0..<count {
-                var item = Item(name: try reader.take(reader.length()))
-                if type == .hash { item.value = try reader.take(reader.length()) }
-                if type == .zset {
-                    item.score = try reader.score()
-                    guard index > 0 ? items[index - 1].precedes(item) : !item.score.isNaN else {
-                        throw ValueReader.damaged
-                    }
-                }
-                items.initializeElement(at: index, to: item)
+        var items: [Item] = []
+        items.reserveCapacity(count + 1)
+        for _ in 0..<count {
+            var item = Item(name: try reader.take(reader.length()))
+            if type == .hash { item.value = try reader.take(reader.length()) }
+            if type == .zset {
+                item.score = try reader.score()
+                guard items.last?.precedes(item) ?? !item.score.isNaN else { throw ValueReader.damaged }
             }
-            decodedCount = count
+            items.append(item)
         }
         guard reader.rest.isEmpty else { throw ValueReader.damaged }
         return items
