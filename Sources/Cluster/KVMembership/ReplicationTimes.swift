@@ -43,6 +43,10 @@ package struct ReplicationTimes: Sendable {
     /// The timeout for transferring a large value. Such messages use a separate connection, so they do not delay
     /// heartbeats.
     package var bulk: UInt64 { 5 * lease }
+    /// How long a forwarded request may go unanswered before it counts as lost. A failover takes less.
+    package var forwarding: UInt64 { 2 * lease }
+    /// How long a watch's request to another node waits there for a change.
+    package var relayedWait: UInt64 { 5 * lease }
     /// The longest time for which a node forwards or retries a client's request, regardless of the request's timeout.
     package var longestCall: UInt64 { 20 * lease }
     /// The initial and the maximum backoff before a dropped node rejoins a shard.

@@ -56,7 +56,7 @@ import Testing
         #expect(write.response != nil)
     }
 
-    @Test func aBusyPrimaryGetsARequestOnce() throws {
+    @Test func aBusyPrimaryGetsOneAttemptAtATime() throws {
         let write = n2.submit(SetRequest(key: [1], value: [1]))
         let first = try nextAttempt()
         replicas.pass(milliseconds: 2000)

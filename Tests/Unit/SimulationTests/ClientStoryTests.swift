@@ -29,4 +29,13 @@ import Testing
             #expect(cluster.get("a", on: "n1") == (isRuleOff ? "1" : "2") && (end == .unknown) == !isRuleOff)
         }
     #endif
+
+    @Test(arguments: [false, true]) func aForwardedWriteIsResentIfItOrItsAnswerIsLost(isAnswer: Bool) throws {
+        let story = try Story(["n1", "n2", "n3"])
+        story.cluster.network.holds = { $0.method == .increment && $0.link.from == (isAnswer ? "n1" : "n2") }
+        let answer = story.ask(IncrementRequest(key: [1], amount: 1), "n2")
+        story.cluster.network.holds = { _ in false }
+        story.cluster.run(milliseconds: 2500)
+        #expect(answer.response?.counter == 1, story.log)
+    }
 }

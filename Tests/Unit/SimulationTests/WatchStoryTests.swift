@@ -38,4 +38,24 @@ import Testing
         let response = try poll(cursor, cluster)
         #expect(response.changes.isEmpty && response.beginAgain == !isRuleOff)
     }
+
+    @Test func aLostAnswerOfAnotherNodeDelaysAChangeOnlyBriefly() throws {
+        let (cluster, _) = try makeCluster([["n1"], ["n2"]], ["n1", "n2"])
+        let key = try #require((0...).lazy.map { "key\($0)" }.first { cluster.shard(of: Array($0.utf8)) == 2 })
+        var cursor = try poll([], cluster).cursor
+        func follow(for milliseconds: UInt64) throws -> Int {
+            var changes = 0
+            for _ in 0..<milliseconds / 50 {
+                let response = try poll(cursor, cluster)
+                (cursor, changes) = (response.cursor, changes + response.changes.count)
+            }
+            return changes
+        }
+        #expect(try follow(for: 1000) == 0)
+        cluster.network.holds = { $0.method == .watch && $0.link == Link("n2", "n1") }
+        #expect(cluster.set(key, "value", on: "n2") == "done")
+        #expect(try follow(for: 100) == 0)
+        cluster.network.holds = { _ in false }
+        #expect(try follow(for: 11_000) == 1)
+    }
 }

@@ -10,7 +10,7 @@ final class ConnectionLiveness: Sendable {
 }
 
 /// Forwards requests to their shard's primary, and retries them through a failover, as a client would. It never retries
-/// a request because the primary is busy.
+/// a request that a busy primary has refused.
 final class Forwarder: Sendable {
     /// Where a forwarded request came from, and where its response goes.
     struct Origin: Sendable {
@@ -250,7 +250,8 @@ final class Forwarder: Sendable {
     /// Returns whether the attempt was still open.
     private func close(attempt number: Int) -> Bool { attempts.withLock { $0.open.removeValue(forKey: number) } != nil }
 
-    /// Sends one attempt to the current primary, and waits for as long as the caller does, or until `tick` gives it up.
+    /// Sends one attempt to the current primary, and waits until it times out, or `tick` gives it up. The primary drops
+    /// an attempt that has timed out, so the next one adds nothing to its queue.
     private func send<Request: RequestMessage>(
         _ request: Request,
         hasNodeCall: Bool = false,
@@ -262,11 +263,13 @@ final class Forwarder: Sendable {
         guard let view = directory.view(of: origin.shard), view.number > 0, let primary = view.members.first else {
             return completion(.failure(directory.notReady(origin.shard)), next)
         }
-        let allowed = times.silence + UInt64(origin.bytes / Self.bytesPerMillisecond)
+        let transfer = UInt64(origin.bytes / Self.bytesPerMillisecond)
+        let allowed = times.silence + transfer
         let isBulk = Request.method == .getShardContents || !origin.mayBeResent && Request.method.writeRequest != nil
         let overdueAt = environment.now + (isBulk ? max(times.bulk, allowed) : allowed)
         // A Lock waits in short stretches, so that it leaves the primary's queue soon after its caller has left.
-        let end = Request.method == .lock ? min(overdueAt, origin.deadline) : origin.deadline
+        let lostAt = Request.method == .lock ? overdueAt : environment.now + times.forwarding + transfer
+        let end = isBulk ? origin.deadline : min(lostAt, origin.deadline)
         let attempt = Attempt(shard: origin.shard, node: primary.node, overdueAt: overdueAt) { [next] in
             completion(.failure($0), next)
         }

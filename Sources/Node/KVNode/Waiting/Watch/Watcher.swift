@@ -55,11 +55,9 @@ final class Watcher: Waiter {
 
     private enum Source: Equatable { case here, node(String), nowhere }
 
-    // The longest time that one request may wait, in milliseconds.
-    static let longestWait: UInt64 = 20_000
-    /// The longest wait of a request to another node. Added to `longestWait`, it stays below the retention time of
+    /// The longest time that one request may wait, in milliseconds. Twice that is below the retention time of
     /// tombstones.
-    private static let longestRelayedWait: UInt64 = 20_000
+    static let longestWait: UInt64 = 20_000
     private static let longestRest: UInt64 = 5000
     /// The size limit of a response and of the changes read ahead. A single larger value may exceed it.
     private static let maxBytes = 4 << 20
@@ -411,10 +409,11 @@ final class Watcher: Waiter {
             for index in indices { parts[index].state = .asked(request: lastRequest, node: name) }
             // The first request, and a retry after a failure, return at once, to check that the node responds. Other
             // requests wait for only one heartbeat interval until this watcher is that old. Otherwise a caller that
-            // keeps switching nodes would leave many abandoned requests waiting.
+            // keeps switching nodes would leave many abandoned requests waiting. No wait is long, because nothing but
+            // its timeout reveals a lost answer.
             let isProbe = indices.contains { !parts[$0].isHeard || parts[$0].failingSince != nil }
-            let wait =
-                isProbe ? 1 : now < beganAt + node.times.heartbeat ? node.times.heartbeat : Self.longestRelayedWait
+            let longest = min(node.times.relayedWait, Self.longestWait)
+            let wait = isProbe ? 1 : now < beganAt + node.times.heartbeat ? node.times.heartbeat : longest
             let request = WatchRequest(
                 key: key,
                 isPrefix: interest.isPrefix,
