@@ -55,7 +55,7 @@ final class SimulatedRebuilder {
         cluster.rebuildRegistry(at: process.name, without: giveUpNodes()) { [self] _ in attempt = nil }
     }
 
-    /// Returns the nodes that are down without a usable disk. Now and then it destroys the disk of one more.
+    /// Returns the nodes that are gone, or down without a usable disk. Now and then it destroys the disk of one more.
     private func giveUpNodes() -> [String] {
         let (ledger, known) = (schedule.ledger, cluster.registry.table.entries(since: 0).map(\.key))
         let down = schedule.scenario.nodes.filter { cluster.processes[$0] == nil && known.contains("node/\($0)") }
@@ -66,7 +66,7 @@ final class SimulatedRebuilder {
             ledger.noteHarm(toDiskOf: name)
             cluster.replaceDisk(name)
         }
-        return down.filter { cluster.disks[$0] == nil }
+        return down.filter { cluster.disks[$0] == nil || $0 == cluster.lostHost }
     }
 
     /// No disk is left, so the operator starts a new cluster with the same registry.
