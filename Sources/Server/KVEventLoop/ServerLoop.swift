@@ -84,7 +84,7 @@ struct ServerLoop: ~Copyable {
         while true {
             let lastPassStart = clock.passStart
             dispatcher.sockets.poll(timeoutMilliseconds: min(pause, waitMilliseconds(nextMaintenance)))
-            handler.beginPass()
+            handler.beginPass(now: clock.now)
             if case let gap = clock.passStart.milliseconds(since: lastPassStart), gap >= Scheduler.longWaitMilliseconds
             {
                 // Report the gap as busy time, unless the loop slept between the two passes.

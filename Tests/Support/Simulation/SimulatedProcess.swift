@@ -134,7 +134,7 @@ package final class SimulatedProcess {
                 connection: connection
             )
             frame.isRouted = isRouted
-            handler.beginPass()
+            handler.beginPass(now: now)
             guard Request.method.isShort else {
                 let answer = handler.begin(frame, now: now, output: output)
                 while answer?.step(now: now, output: output) == false {}

@@ -202,10 +202,10 @@ struct AccessTests {
         let get = (Method.get, GetRequest(key: guarded.server.key()).encoded())
         #expect(guarded.send([proof, get], connection: 5) == [.ok, .ok])
         guarded.rules.replace(with: try AccessList("web read \(old.digest)\nweb read \(new.digest)"))
-        guarded.handler.beginPass()
+        guarded.handler.beginPass(now: guarded.server.now)
         #expect(guarded.send([get], connection: 5) == [.ok])
         guarded.rules.replace(with: try AccessList("web read \(new.digest)"))
-        guarded.handler.beginPass()
+        guarded.handler.beginPass(now: guarded.server.now)
         #expect(guarded.send([get], connection: 5) == [.unauthenticated])
     }
 
@@ -237,7 +237,7 @@ struct AccessTests {
         let (reader, operatorToken) = (AccessToken.random(), AccessToken.random())
         let guarded = try GuardedServer("web read \(reader.digest)\nops administer \(operatorToken.digest)")
         func code(_ method: Method, _ token: AccessToken? = nil, names: [String] = []) -> StatusCode? {
-            guarded.handler.beginPass()
+            guarded.handler.beginPass(now: guarded.server.now)
             guarded.handler.identified(connection: 7, names: names)
             guarded.handler.authenticator?.present(token: token.map { Array($0.text.utf8) }, on: 7)
             let code = guarded.send(method, connection: 7)

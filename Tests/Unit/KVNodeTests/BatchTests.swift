@@ -32,7 +32,7 @@ import Testing
         }
         #expect(loads(100) == Array(0..<100))
         #expect(loads(2) == [100, 101])
-        server.handler.beginPass()
+        server.handler.beginPass(now: server.world.now)
         #expect(loads(2) == [0, 1])
     }
 

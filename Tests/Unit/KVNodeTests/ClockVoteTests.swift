@@ -44,4 +44,13 @@ import Testing
         count(9000, 9000, nil)
         #expect(vote.hasMajority && vote.estimate == 9000)
     }
+
+    @Test mutating func afterALongPauseEitherClockMayBeRight() {
+        count(0, 0, 0)
+        now = now + 400_000
+        for _ in 1...2 {
+            count(8000, nil, nil)
+            #expect(vote.agreed == 0...8000)
+        }
+    }
 }

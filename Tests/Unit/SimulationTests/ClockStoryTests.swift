@@ -104,4 +104,18 @@ import Testing
         cluster.hungDisks = ["n1"]
         expectExpiry(of: "lock", at: end)
     }
+
+    @Test func aWriteAfterALongSleepDoesNotGoByTheDriftedClock() throws {
+        let (cluster, _) = try makeCluster([["n1"]], ["n1"]) {
+            ($0.hasDisks, $0.clocks) = (true, ["n1": MachineClock(pace: 980)])
+        }
+        cluster.network.conditions.delayMilliseconds = 0...0
+        let set = SetRequest(key: Array("lock".utf8), value: Array("value".utf8), ttlMilliseconds: 10_000)
+        cluster.sleep(600_000)
+        cluster.processes["n1"]?.answer(set, connection: 1, timeoutMilliseconds: 1000) { _ in }
+        cluster.run(milliseconds: 20)
+        cluster.crash("n1")
+        cluster.start("n1")
+        #expect(cluster.run(atMost: 8000) { cluster.get("lock", on: "n1") == "value" })
+    }
 }

@@ -84,7 +84,7 @@ extension LateAnswers {
 package protocol RequestHandler: AnyObject, SendableMetatype {
     /// Called at the start of each pass (iteration) of the event loop. The requests that follow were all waiting at the
     /// same time.
-    func beginPass()
+    func beginPass(now: MonotonicTime)
 
     /// Called when requests have waited unusually long, for their turn or for the loop's previous pass. Those that
     /// follow in this pass may have waited for up to `milliseconds`.
@@ -172,7 +172,7 @@ package protocol LongAnswer: AnyObject {
 extension RequestHandler {
     package var lateCount: Int { 0 }
     package var lateBytes: Int { 0 }
-    package func beginPass() {}
+    package func beginPass(now: MonotonicTime) {}
     package func endPass(now: MonotonicTime) -> Int { .max }
     package func accepted(connection: UInt64, from host: String) {}
     package func loopWasBusy(milliseconds: UInt64) {}

@@ -13,12 +13,15 @@ struct ClockVote: Sendable {
     /// Clocks that differ by less than this and a round trip count as equal.
     private static let resolution: Int64 = 50
     private static let longestRoundTrip: UInt64 = 500
+    /// How much a monotonic clock may gain or lose.
+    private static let driftPercent: Int64 = 3
 
     private let node: String
     /// For how long an answer counts, in milliseconds.
     private let lifetime: UInt64
     private var answers: [String: (bounds: Bounds, at: MonotonicTime)] = [:]
     private var own: ClockOffset
+    private var countedAt: MonotonicTime?
     /// The clocks at the last count, including this node's.
     private var clocks: [(node: String, bounds: Bounds)] = []
     /// The agreed time, or nil if this process has never seen a majority.
@@ -47,6 +50,8 @@ struct ClockVote: Sendable {
     /// - Parameter voters: the other nodes that count even while they are silent, or nil if they are not known yet.
     mutating func count(own: ClockOffset, voters: [String]?, now: MonotonicTime) {
         self.own = own
+        let drift = Int64(now.milliseconds(since: countedAt ?? now)) * Self.driftPercent / 100
+        countedAt = now
         clocks = [(node, own...own)]
         for (peer, answer) in answers {
             guard now <= answer.at + lifetime else {
@@ -66,9 +71,11 @@ struct ClockVote: Sendable {
         hasMajority = zip(upper, lower.dropFirst(needed - 1)).contains { $1 - $0 <= Self.tolerance }
         if hasMajority {
             agreed = lower[(clocks.count - 1) / 2]...upper[clocks.count / 2]
-        } else if let last = agreed, Self.distance(last, own...own) <= Self.resolution {
-            // This node's clock has not jumped, and it drifts less than the monotonic one.
-            agreed = own...own
+        } else if let last = agreed, Self.distance(last, own...own) <= Self.resolution + drift {
+            // This node's clock has not jumped, and it drifts less than the monotonic one. But after a long pause a
+            // jump looks like drift, so either clock may be the right one.
+            let both = min(last.lowerBound, own)...max(last.upperBound, own)
+            agreed = both.upperBound - both.lowerBound <= Self.longestRoundTrip ? own...own : both
         }
     }
 

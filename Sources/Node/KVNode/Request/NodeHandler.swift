@@ -32,6 +32,7 @@ package final class NodeHandler: RequestHandler {
     private let commitQuestions: CommitQuestions
     private let maintenance: LoopMaintenance
     @exclusivity(unchecked) private var observer: LoadObserver
+    @exclusivity(unchecked) private var lastPassAt: MonotonicTime
 
     // Copied from the parts above, to save each request an indirection.
     private let commands: UnsafePointer<Command>
@@ -41,7 +42,7 @@ package final class NodeHandler: RequestHandler {
     private let needsTokens: Bool
 
     init(node: Node, answers: any LateAnswers, rules: AccessRules?) {
-        self.node = node
+        (self.node, lastPassAt) = (node, node.environment.now)
         loop = LoopContext(node, answers: answers, rules: rules)
         (access, responder, meter, needsTokens) = (loop.access, loop.responder, loop.responder.meter, loop.needsTokens)
         waiting = LazyWaitingRoom(loop)
@@ -186,8 +187,12 @@ package final class NodeHandler: RequestHandler {
 
     // MARK: Passes of the event loop
 
-    package func beginPass() {
+    package func beginPass(now: MonotonicTime) {
         loop.frames.load = 0
+        // After a pause of the process, requests may come before the timers, and must not go by a time that has
+        // drifted.
+        if now > lastPassAt + node.times.lease { node.membership.updateClock() }
+        lastPassAt = now
         // When the ACL changes, end all waits, so that their callers retry and are checked against the new one.
         if needsTokens, access.followRules() { waiting.existing?.endWaits(isDraining: false) }
     }
