@@ -67,7 +67,7 @@ let package = Package(
         .module("Cluster/KVCluster", ["CClusterProto", "COpenSSL", "KVSharding", "KVWire"]),
 
         // Layer 3: the node, the client, and their I/O
-        .module("Cluster/KVRegistries", ["CLinux", "KVCore", "KVRegistry", .nioCore, .nioHTTP1, .nioPosix]),
+        .module("Cluster/KVRegistries", ["CLinux", "KVConnections", "KVRegistry", .nioHTTP1]),
         .module("Node/KVRedis", ["CFloatText", "COpenSSL", "KVSharding", "KVWire"]),
         .module("Cluster/KVMembership", ["KVCluster", "KVRegistry"]),
         .module("Cluster/KVStatus", ["KVMembership"]),

@@ -4,7 +4,7 @@ package import KVCluster
 import KVCore
 import KVDiskLog
 import KVMembership
-import KVRegistries
+package import KVRegistries
 package import KVRegistry
 package import KVNode
 import KVSharding

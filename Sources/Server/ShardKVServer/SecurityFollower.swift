@@ -1,6 +1,7 @@
 import KVCluster
 import KVCore
 import KVNode
+import KVRegistries
 import KVTLS
 import KVEventLoop
 import KVStatus

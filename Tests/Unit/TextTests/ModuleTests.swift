@@ -28,6 +28,15 @@ struct ModuleTests {
         }
     }
 
+    @Test func onlyTheServerCommandImportsTheServer() throws {
+        let server = Set(try Repository.swiftModules().filter { $0.value.hasPrefix("Sources/Server/") }.keys)
+        try #require(server.contains("KVEventLoop"))
+        let allowed = ["Sources/Server/", "Sources/Command/Cluster/Server/Server"]
+        for (path, text) in try Self.sources(in: "Sources") where !allowed.contains(where: path.hasPrefix) {
+            #expect(server.intersection(try Self.imports(of: text)) == [], "\(path)")
+        }
+    }
+
     /// Counts every line of the modules that `ShardKV` needs, generated ones included.
     @Test func aUserOfTheClientCompilesAtMost15000Lines() throws {
         let modules = try Repository.swiftModules()

@@ -33,12 +33,12 @@ package final class EtcdSecurity: Sendable {
     }
 
     /// The next `refresh` reads the files even if they seem unchanged.
-    func forgetFiles() { credentials.forgetFiles() }
+    package func forgetFiles() { credentials.forgetFiles() }
 
     /// Loads the files if they have changed.
     /// - Returns: the reason why the current files are rejected, or nil if they are in use.
     @discardableResult
-    func refresh() -> String? {
+    package func refresh() -> String? {
         state.withLock { state in
             switch credentials.refresh() {
             case .none: break
@@ -50,7 +50,7 @@ package final class EtcdSecurity: Sendable {
     }
 
     /// All certificates that the connections to etcd depend on.
-    var certificates: [Certificate] {
+    package var certificates: [Certificate] {
         let shown = state.withLock { $0.shown }.filter { .now < $0.value.at + Self.keptTime }
         return credentials.context.certificates + shown.sorted { $0.key < $1.key }.flatMap(\.value.certificates)
     }

@@ -3,7 +3,6 @@ import KVRegistries
 import KVRegistry
 import KVTLS
 import NIOCore
-import ShardKVServer
 
 /// The location and TLS options of the registry: the etcd or directory that stores the cluster's metadata.
 struct RegistryOptions: ParsableArguments {

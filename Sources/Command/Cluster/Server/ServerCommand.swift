@@ -2,6 +2,7 @@ public import ArgumentParser
 import Glibc
 import KVCluster
 import KVCore
+import KVRegistries
 import KVRegistry
 import KVEventLoop
 import KVSharding
