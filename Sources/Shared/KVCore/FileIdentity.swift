@@ -21,7 +21,7 @@ package struct FileIdentity: Sendable, Equatable {
     }
 
     package init(_ status: stat) {
-        device = UInt64(status.st_dev)
+        device = UInt64(truncatingIfNeeded: status.st_dev)
         inode = UInt64(status.st_ino)
         size = Int64(status.st_size)
         #if canImport(Glibc)
