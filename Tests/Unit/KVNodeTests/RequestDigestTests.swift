@@ -64,6 +64,23 @@ struct RequestDigestTests {
         }
     }
 
+    /// During an upgrade a retry may reach another release than the first attempt did.
+    @Test func digestsNeverChange() throws {
+        let set = SetRequest(key: [1], value: [2, 3], ttlMilliseconds: 4, condition: .absent, withVersion: true)
+        let increment = IncrementRequest(key: [1], amount: -2, limit: 0)
+        let requests: [any MutationRequest] = [
+            set, increment, DeleteRequest(key: [1], withOldValue: true), TouchRequest(key: [1], ttlMilliseconds: 2),
+            LockRequest(key: [1], owner: [2], ttlMilliseconds: 3),
+            TransactRequest(then: [.init(request: .set(set))], otherwise: [.init(request: .increment(increment))]),
+        ]
+        let digests = try requests.map { unsafeBitCast(try digest(type(of: $0).method, $0.encoded()), to: UInt64.self) }
+        let expected: [UInt64] = [
+            0xE73E_0E7D_D049_0E11, 0xF0F8_6BE3_74AD_6F85, 0x480C_CAF5_7A0E_AAB3, 0xC820_4410_CACD_CE8D,
+            0x8084_6DBB_5ABC_DEC5, 0xE535_6B3C_25CC_28FF,
+        ]
+        #expect(digests == expected)
+    }
+
     @Test func equalBytesOfTwoMethodsDiffer() throws {
         let methods = Method.all.map(\.method).filter { $0.writeRequest != nil }
         for first in methods {

@@ -54,29 +54,31 @@ def visit(members, statement_for):
 
 
 def digest_function(members):
-    """Hashes the fields in their order. One word holds the tag, which tells messages apart, and the Boolean fields."""
+    """Hashes the fields in their order, each with its number. One word holds the tag, which tells messages apart, and
+    the Boolean fields. A field at its default adds nothing, so a new field leaves older requests their digests."""
     members = [m for m in members if isinstance(m, OneOf) or not m.is_per_attempt]
-    plain = [m for m in members if isinstance(m, Field)]
-    flags = [f for f in plain if f.swift == "Bool"][:48]
+    singles = [m for m in members if isinstance(m, Field) and not m.is_repeated]
+    flags = [f for f in singles if f.swift == "Bool" and int(f.number) < 48]
 
     def add(f, value):
         if f.is_per_attempt or f in flags:
             return None
         if f.kind.message:
             return f"{value}.add(to: &digest, tag: {f.number})"
-        choice = f"digest.add({f.number}); " * (f not in plain)
+        # A choice, or an element of a list, counts even at its default.
+        presence = f"digest.add(tag: {f.number}); " * (f not in singles)
         if f.proto_type == "string":
-            return choice + f"Array({value}.utf8).withUnsafeBytes {{ digest.add($0) }}"
+            return presence + f"Array({value}.utf8).withUnsafeBytes {{ digest.add($0, field: {f.number}) }}"
         is_wrapped = f.kind.default.startswith(".")
         suffix = {"bool": " ? 1 : 0", "double": ".bitPattern"}.get(f.proto_type, ".rawValue" * is_wrapped)
-        return choice + f"digest.add({value}{suffix})"
+        return presence + f"digest.add({value}{suffix}, field: {f.number})"
 
     # protobuf-c unpacks a Boolean as 0 or 1.
-    bits = [f"word |= Int(pointer.pointee.{f.c_name}) &<< {16 + index}" for index, f in enumerate(flags)]
-    lines = ["var word = tag", *bits, "digest.add(word)"] if bits else ["digest.add(tag)"]
-    counts = [f"digest.add(self.{f.name}.count)" for f in plain if f.is_repeated]
-    head = f"@inline({'never' if counts else '__always'}) func add(to digest: inout RequestDigest, tag: Int)"
-    return member("Adds all fields but those marked `per_attempt`.", head, lines + counts + visit(members, add))
+    bits = [f"word |= Int(pointer.pointee.{f.c_name}) &<< {16 + int(f.number)}" for f in flags]
+    lines = ["var word = tag", *bits, "digest.add(tag: word)"] if bits else ["digest.add(tag: tag)"]
+    has_lists = any(isinstance(m, Field) and m.is_repeated for m in members)
+    head = f"@inline({'never' if has_lists else '__always'}) func add(to digest: inout RequestDigest, tag: Int)"
+    return member("Adds all fields but those marked `per_attempt`.", head, lines + visit(members, add))
 
 
 def keys_function(members, types):

@@ -37,11 +37,11 @@ extension GetRequest {
         /// Adds all fields but those marked `per_attempt`.
         @inline(__always) func add(to digest: inout RequestDigest, tag: Int) {
             var word = tag
-            word |= Int(pointer.pointee.with_metadata) &<< 16
-            word |= Int(pointer.pointee.metadata_only) &<< 17
-            word |= Int(pointer.pointee.stale_allowed) &<< 18
-            digest.add(word)
-            digest.add(self.key)
+            word |= Int(pointer.pointee.with_metadata) &<< 18
+            word |= Int(pointer.pointee.metadata_only) &<< 19
+            word |= Int(pointer.pointee.stale_allowed) &<< 20
+            digest.add(tag: word)
+            digest.add(self.key, field: 1)
         }
     }
 }
@@ -73,12 +73,12 @@ extension WriteCondition {
 
         /// Adds all fields but those marked `per_attempt`.
         @inline(__always) func add(to digest: inout RequestDigest, tag: Int) {
-            digest.add(tag)
+            digest.add(tag: tag)
             switch self.test {
-            case .absent(let value): digest.add(1); digest.add(value ? 1 : 0)
-            case .present(let value): digest.add(2); digest.add(value ? 1 : 0)
-            case .version(let value): digest.add(3); digest.add(value.rawValue)
-            case .value(let value): digest.add(4); digest.add(value)
+            case .absent(let value): digest.add(tag: 1); digest.add(value ? 1 : 0, field: 1)
+            case .present(let value): digest.add(tag: 2); digest.add(value ? 1 : 0, field: 2)
+            case .version(let value): digest.add(tag: 3); digest.add(value.rawValue, field: 3)
+            case .value(let value): digest.add(tag: 4); digest.add(value, field: 4)
             default: break
             }
         }
@@ -123,13 +123,13 @@ extension SetRequest {
         /// Adds all fields but those marked `per_attempt`.
         @inline(__always) func add(to digest: inout RequestDigest, tag: Int) {
             var word = tag
-            word |= Int(pointer.pointee.with_version) &<< 16
-            word |= Int(pointer.pointee.with_old_value) &<< 17
-            word |= Int(pointer.pointee.keep_ttl) &<< 18
-            digest.add(word)
-            digest.add(self.key)
-            digest.add(self.value)
-            digest.add(self.ttlMilliseconds)
+            word |= Int(pointer.pointee.with_version) &<< 25
+            word |= Int(pointer.pointee.with_old_value) &<< 26
+            word |= Int(pointer.pointee.keep_ttl) &<< 27
+            digest.add(tag: word)
+            digest.add(self.key, field: 1)
+            digest.add(self.value, field: 2)
+            digest.add(self.ttlMilliseconds, field: 3)
             if let value = self.condition { value.add(to: &digest, tag: 7) }
         }
     }
@@ -190,9 +190,9 @@ extension DeleteRequest {
         /// Adds all fields but those marked `per_attempt`.
         @inline(__always) func add(to digest: inout RequestDigest, tag: Int) {
             var word = tag
-            word |= Int(pointer.pointee.with_old_value) &<< 16
-            digest.add(word)
-            digest.add(self.key)
+            word |= Int(pointer.pointee.with_old_value) &<< 22
+            digest.add(tag: word)
+            digest.add(self.key, field: 1)
             if let value = self.condition { value.add(to: &digest, tag: 5) }
         }
     }
@@ -239,13 +239,13 @@ extension IncrementRequest {
         /// Adds all fields but those marked `per_attempt`.
         @inline(__always) func add(to digest: inout RequestDigest, tag: Int) {
             var word = tag
-            word |= Int(pointer.pointee.zero_allowed) &<< 16
-            digest.add(word)
-            digest.add(self.key)
-            digest.add(self.amount)
-            digest.add(self.ttlMilliseconds)
+            word |= Int(pointer.pointee.zero_allowed) &<< 25
+            digest.add(tag: word)
+            digest.add(self.key, field: 1)
+            digest.add(self.amount, field: 2)
+            digest.add(self.ttlMilliseconds, field: 3)
             switch self.limit {
-            case .some(let value): digest.add(7); digest.add(value)
+            case .some(let value): digest.add(tag: 7); digest.add(value, field: 7)
             default: break
             }
         }
@@ -289,13 +289,13 @@ extension TouchRequest {
         /// Adds all fields but those marked `per_attempt`.
         @inline(__always) func add(to digest: inout RequestDigest, tag: Int) {
             var word = tag
-            word |= Int(pointer.pointee.with_value) &<< 16
-            word |= Int(pointer.pointee.persist) &<< 17
-            digest.add(word)
-            digest.add(self.key)
-            digest.add(self.ttlMilliseconds)
+            word |= Int(pointer.pointee.with_value) &<< 18
+            word |= Int(pointer.pointee.persist) &<< 25
+            digest.add(tag: word)
+            digest.add(self.key, field: 1)
+            digest.add(self.ttlMilliseconds, field: 3)
             if let value = self.condition { value.add(to: &digest, tag: 7) }
-            digest.add(self.slackMilliseconds)
+            digest.add(self.slackMilliseconds, field: 10)
         }
     }
 }
@@ -335,10 +335,7 @@ extension TransactRequest {
 
         /// Adds all fields but those marked `per_attempt`.
         @inline(never) func add(to digest: inout RequestDigest, tag: Int) {
-            digest.add(tag)
-            digest.add(self.checks.count)
-            digest.add(self.then.count)
-            digest.add(self.otherwise.count)
+            digest.add(tag: tag)
             for value in self.checks { value.add(to: &digest, tag: 1) }
             for value in self.then { value.add(to: &digest, tag: 2) }
             for value in self.otherwise { value.add(to: &digest, tag: 3) }
@@ -365,8 +362,8 @@ extension TransactRequest.Check {
 
         /// Adds all fields but those marked `per_attempt`.
         @inline(__always) func add(to digest: inout RequestDigest, tag: Int) {
-            digest.add(tag)
-            digest.add(self.key)
+            digest.add(tag: tag)
+            digest.add(self.key, field: 1)
             if let value = self.condition { value.add(to: &digest, tag: 2) }
         }
     }
@@ -413,7 +410,7 @@ extension TransactRequest.Operation {
 
         /// Adds all fields but those marked `per_attempt`.
         @inline(__always) func add(to digest: inout RequestDigest, tag: Int) {
-            digest.add(tag)
+            digest.add(tag: tag)
             switch self.request {
             case .get(let value): value.add(to: &digest, tag: 1)
             case .set(let value): value.add(to: &digest, tag: 2)
@@ -461,10 +458,10 @@ extension LockRequest {
 
         /// Adds all fields but those marked `per_attempt`.
         @inline(__always) func add(to digest: inout RequestDigest, tag: Int) {
-            digest.add(tag)
-            digest.add(self.key)
-            digest.add(self.owner)
-            digest.add(self.ttlMilliseconds)
+            digest.add(tag: tag)
+            digest.add(self.key, field: 1)
+            digest.add(self.owner, field: 2)
+            digest.add(self.ttlMilliseconds, field: 3)
         }
     }
 }
@@ -508,15 +505,14 @@ extension RunRequest {
         /// Adds all fields but those marked `per_attempt`.
         @inline(never) func add(to digest: inout RequestDigest, tag: Int) {
             var word = tag
-            word |= Int(pointer.pointee.resp3) &<< 16
-            word |= Int(pointer.pointee.atomic) &<< 17
-            word |= Int(pointer.pointee.read_only) &<< 18
-            word |= Int(pointer.pointee.with_version) &<< 19
-            digest.add(word)
-            digest.add(self.watched.count)
-            digest.add(self.database)
-            digest.add(self.commands)
-            digest.add(self.partition)
+            word |= Int(pointer.pointee.resp3) &<< 24
+            word |= Int(pointer.pointee.atomic) &<< 25
+            word |= Int(pointer.pointee.read_only) &<< 26
+            word |= Int(pointer.pointee.with_version) &<< 27
+            digest.add(tag: word)
+            digest.add(self.database, field: 1)
+            digest.add(self.commands, field: 2)
+            digest.add(self.partition, field: 3)
             for value in self.watched { value.add(to: &digest, tag: 12) }
         }
     }
@@ -541,9 +537,9 @@ extension RunRequest.WatchedKey {
 
         /// Adds all fields but those marked `per_attempt`.
         @inline(__always) func add(to digest: inout RequestDigest, tag: Int) {
-            digest.add(tag)
-            digest.add(self.key)
-            digest.add(self.version.rawValue)
+            digest.add(tag: tag)
+            digest.add(self.key, field: 1)
+            digest.add(self.version.rawValue, field: 2)
         }
     }
 }
