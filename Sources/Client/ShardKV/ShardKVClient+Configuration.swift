@@ -61,8 +61,6 @@ extension ShardKVClient {
         public var token: Token?
         /// Low-level connection options. A server's internal client uses them to prove that it belongs to the cluster.
         package var connections = ConnectionOptions()
-        /// Whether the retry budget applies. It is disabled only to measure its effect.
-        package var limitsRetries = true
 
         /// The defaults, with the given shard map. It reads no environment variables.
         public init(shardMap: ShardMapSource) {

@@ -84,7 +84,6 @@ public final class ShardKVClient: Sendable {
             nodes: nodes,
             attemptMilliseconds: configuration.attemptTimeout.milliseconds,
             hedgeMilliseconds: configuration.hedgeDelay.milliseconds,
-            limitsRetries: configuration.limitsRetries,
             replicatesWrites: configuration.replicatesWrites,
             observer: metrics
         )

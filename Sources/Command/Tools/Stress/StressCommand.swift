@@ -92,10 +92,6 @@ struct StressCommand: AsyncParsableCommand {
     @Flag(help: "Ask a second replica while the first takes unusually long.")
     var hedge = false
 
-    /// A hidden flag that demonstrates why the retry budget is needed.
-    @Flag(help: .hidden)
-    var unlimitedRetries = false
-
     @OptionGroup var replicate: ReplicateOption
 
     @OptionGroup var options: ClientOptions
@@ -139,7 +135,6 @@ struct StressCommand: AsyncParsableCommand {
             replicate.apply(to: &configuration)
             configuration.balancing = balancing
             configuration.hedging = hedge
-            configuration.limitsRetries = !unlimitedRetries
         }
         try await options.withClient(configure) { client throws(CommandFailure) in
             // Check for debug builds concurrently with the load, so that a hung server cannot delay the start.
