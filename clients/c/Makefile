@@ -59,7 +59,13 @@ $(BUILD)/%_test: $(BUILD)/%_test.o $(SUPPORT) $(OBJECTS) $(STUBS)
 	$(CC) $(CFLAGS) $(LDFLAGS) $(TEST_LDFLAGS) -pthread -o $@ $^ $(LDLIBS)
 
 # It also sends the requests of operators and of other servers.
-$(BUILD)/server_test: $(BUILD)/admin.pb-c.o $(BUILD)/peer.pb-c.o
+CLUSTER := $(ROOT)/Sources/C/CClusterProto
+CLUSTER_STUBS := $(BUILD)/admin.pb-c.o $(BUILD)/peer.pb-c.o
+$(BUILD)/server_test: $(CLUSTER_STUBS)
+$(BUILD)/server_test.o $(CLUSTER_STUBS): override CPPFLAGS += -I$(CLUSTER)/include
+
+$(CLUSTER_STUBS): $(BUILD)/%.o: $(CLUSTER)/%.c | $(BUILD)
+	$(CC) $(CPPFLAGS) $(CFLAGS) -c -o $@ $<
 
 # Every allocation of the library passes through the test, which makes each of them fail in turn.
 $(BUILD)/memory_test: TEST_LDFLAGS = -Wl,--wrap=malloc,--wrap=calloc,--wrap=realloc
