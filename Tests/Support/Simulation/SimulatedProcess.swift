@@ -162,6 +162,7 @@ package final class SimulatedProcess {
             cluster: cluster.name,
             node: "a server",
             process: connection,
+            server: name,
             serverChallenge: loops[loop].handler.hello(connection: connection, now: now).challenge,
             clientChallenge: [1, 2, 3]
         )

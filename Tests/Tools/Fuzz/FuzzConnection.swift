@@ -25,6 +25,7 @@ final class FuzzConnection {
             cluster: cluster.name,
             node: node,
             process: 1,
+            server: reader.hello?.node ?? "",
             serverChallenge: reader.hello?.challenge ?? [],
             clientChallenge: []
         )

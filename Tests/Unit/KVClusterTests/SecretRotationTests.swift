@@ -8,6 +8,7 @@ import Testing
             cluster: "c",
             node: "n1",
             process: 1,
+            server: "n2",
             serverChallenge: [1],
             clientChallenge: [2]
         )

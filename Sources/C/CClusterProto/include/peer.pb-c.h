@@ -47,7 +47,7 @@ typedef struct Kv__GetRegistryCopyResponse Kv__GetRegistryCopyResponse;
 
 /*
  * The proofs are HMAC-SHA-256 with the cluster's secret, over the words "client" or "server", both challenges, the
- * cluster, the node and the process of the caller.
+ * cluster, the node and the process of the caller, and the name of the server.
  */
 struct  Kv__IntroduceRequest
 {

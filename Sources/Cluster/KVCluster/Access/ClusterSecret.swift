@@ -15,6 +15,8 @@ package struct ClusterSecret: Sendable {
         /// The name of the connecting node, and the number that identifies its process.
         package var node: String
         package var process: UInt64
+        /// The name of the node that was dialled. It keeps that node from passing the proof on to another one.
+        package var server: String
         package var serverChallenge: [UInt8]
         package var clientChallenge: [UInt8]
 
@@ -22,12 +24,14 @@ package struct ClusterSecret: Sendable {
             cluster: String,
             node: String,
             process: UInt64,
+            server: String,
             serverChallenge: [UInt8],
             clientChallenge: [UInt8]
         ) {
             self.cluster = cluster
             self.node = node
             self.process = process
+            self.server = server
             self.serverChallenge = serverChallenge
             self.clientChallenge = clientChallenge
         }
@@ -79,7 +83,7 @@ package struct ClusterSecret: Sendable {
         // Prefix each part with its length, so that different claims never produce the same message.
         for part in [
             Array(side.rawValue.utf8), claim.serverChallenge, claim.clientChallenge, Array(claim.cluster.utf8),
-            Array(claim.node.utf8), number,
+            Array(claim.node.utf8), number, Array(claim.server.utf8),
         ] {
             withUnsafeBytes(of: UInt32(part.count).littleEndian) { message += $0 }
             message += part

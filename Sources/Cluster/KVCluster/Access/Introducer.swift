@@ -5,14 +5,13 @@ package struct Introducer: Sendable {
     /// This side's proof for one connection, and the check of the other side's.
     package struct Proof: Introduction {
         package let request: IntroduceRequest
-        fileprivate let server: String
         fileprivate let claim: ClusterSecret.Claim
         fileprivate let secret: ClusterSecret
 
         package func fault(in response: IntroduceResponse) -> RPCError? {
             secret.accepts(response.proof, of: claim, by: .server)
                 ? nil
-                : RPCError(.unavailable, "\(server) does not know the cluster's secret", reason: .wrongPeer)
+                : RPCError(.unavailable, "\(claim.server) does not know the cluster's secret", reason: .wrongPeer)
         }
     }
 
@@ -37,6 +36,7 @@ package struct Introducer: Sendable {
             cluster: cluster,
             node: node,
             process: process,
+            server: name,
             serverChallenge: hello.challenge,
             clientChallenge: ClusterSecret.randomBytes(16)
         )
@@ -47,7 +47,7 @@ package struct Introducer: Sendable {
             challenge: claim.clientChallenge,
             proof: secret.proof(of: claim, by: .client)
         )
-        return Proof(request: request, server: hello.node, claim: claim, secret: secret)
+        return Proof(request: request, claim: claim, secret: secret)
     }
 
     /// Checks that the address led to the intended node of this cluster (R1 in docs/replication.md).

@@ -2005,7 +2005,7 @@ package struct RebuildRegistryResponse: GeneratedMessage, Hashable {
 }
 
 /// The proofs are HMAC-SHA-256 with the cluster's secret, over the words "client" or "server", both challenges, the
-/// cluster, the node and the process of the caller.
+/// cluster, the node and the process of the caller, and the name of the server.
 package struct IntroduceRequest: GeneratedMessage, Hashable {
     package var cluster: String
     package var node: String

@@ -47,6 +47,7 @@ struct ClusterService {
             cluster: request.cluster,
             node: request.node,
             process: request.process,
+            server: node.name,
             serverChallenge: node.proofs.challenge(of: connection),
             clientChallenge: request.challenge
         )

@@ -243,12 +243,17 @@ package final class NodeHandler: RequestHandler {
 
     package func accepted(connection: UInt64, from host: String) { access.update(connection) { $0.host = host } }
 
-    /// A certificate with a node's name proves membership of the cluster, just as the cluster's secret does.
+    /// A certificate with a node's name proves membership of the cluster, just as the cluster's secret does. The node
+    /// must have registered, because an administrator can put any name into the shard map.
     package func identified(connection: UInt64, names: [String]) {
         let nodes = node.addresses
+        let isOfNode = names.contains { name in
+            guard nodes[name] != nil else { return false }
+            return name == node.name || node.membership.read { $0.registeredPeers?.contains(name) == true }
+        }
         access.update(connection) { credentials in
             credentials.certificateNames = names
-            if names.contains(where: { nodes[$0] != nil }) { credentials.isMember = true }
+            if isOfNode { credentials.isMember = true }
         }
     }
 
