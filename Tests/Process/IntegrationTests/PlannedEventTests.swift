@@ -118,6 +118,14 @@ extension ProcessTests {
             let removed = try await cluster.run("node", "remove", "n3")
             #expect(removed.exitCode == 0, "\(removed.errors)")
             #expect(removed.text.contains("to undo: shardkv shardmap publish \(map).before"), "\(removed.text)")
+            // Neither a repetition nor a refusal overwrites the way back.
+            #expect(try await cluster.run("node", "remove", "n3").exitCode == 0)
+            for (words, reason) in [
+                (["add", "n3", "--address", "h:1"], "a new address needs a new name"),
+                (["replace", "n3", "n9", "--address", "h:1"], "there is no node n3"),
+            ] {
+                #expect(try await cluster.command(["node"] + words).finish().errors.contains(reason), "\(words)")
+            }
             let back = try await cluster.run("shardmap", "publish", "\(map).before")
             #expect(back.exitCode == 0, "\(back.errors)")
             #expect(try await shardkv("shardmap", "show", map).text.contains("2      n2 n3"))
@@ -130,7 +138,8 @@ extension ProcessTests {
                 (["remove", "n7"], "there is no node n7"), (["add", "n2", "--address", "h:1"], "n2 already exists"),
                 (["replace", "n1", "n3", "--address", "127.0.0.1:\(cluster.port("n2"))"], "has the same address"),
                 (["add", "n3"], "add --address"), (["remove", "n1", "n2"], "no other node can host it"),
-                (["replace", "n1", "n2"], "n2 already exists"),
+                (["replace", "n1", "n2"], "n2 already exists"), (["add", "n2", "--zone", "z"], "n2 already exists"),
+                (["remove"] + Array(repeating: "n1", count: 1001), "at most 1000 nodes"),
             ] {
                 let result = try await cluster.command(["node"] + words).finish()
                 #expect(result.exitCode == 2 && result.errors.contains(reason), "\(words): \(result.errors)")

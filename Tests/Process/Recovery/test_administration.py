@@ -2,12 +2,21 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
+import socket
+import ssl
 from pathlib import Path
 from typing import Any
 
 import pytest
-from harness import Cluster, HarnessError, Network, call
+from harness import Cluster, HarnessError, Network, Process, call, eventually, in_a_ring, make_certificates
+
+from shardkv import StatusCode
+from shardkv import kv_pb2 as kv
+from shardkv.frames import PREFACE, Frame, FrameParser, FrameType
+
+INTRODUCE, GET_REGISTRY_COPY = 0x0100, 0x0111
 
 
 @pytest.mark.skipif(not Network.is_available(), reason="needs root, for network namespaces")
@@ -51,3 +60,70 @@ def test_tls_works_until_a_command_has_exited() -> None:
         call("cc", "-shared", "-fPIC", "-o", library, Path(__file__).with_name("late_handshake.c"))
         cluster.environment["LD_PRELOAD"] = str(library)
         assert cluster.run("plan", "--json")
+
+
+def next_frame(connection: socket.socket) -> Frame:
+    parser = FrameParser(1 << 20)
+    while data := connection.recv(1):
+        for frame in parser.feed(data):
+            return Frame._make(frame)
+    raise ConnectionResetError("the peer closed the connection")
+
+
+def test_a_place_in_the_shard_map_does_not_make_a_server() -> None:
+    with Cluster(2, shard_map=[["n1", "n2"]], etcd_members=0, disks=False) as cluster:
+        assert cluster.credentials
+        make_certificates(cluster.credentials.folder, "impostor@127.0.0.1", program=cluster.program)
+        as_client, as_server = cluster.credentials.context(), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        for context in (as_client, as_server):
+            context.load_cert_chain(*(cluster.credentials.folder / f"impostor.{kind}" for kind in ("pem", "key")))
+        listener = cluster.enter_context(socket.create_server(("127.0.0.1", 0)))
+        listener.settimeout(60)
+        cluster.run("node", "add", "impostor", "--address", f"127.0.0.1:{listener.getsockname()[1]}", "--wait", 0)
+        eventually("n1 has the new map", lambda: "impostor" in cluster.run("shardmap", "get", "--node", "n1"))
+
+        # Neither its certificate counts,
+        node = cluster.nodes["n1"]
+        plain = socket.create_connection((node.host, node.port), 60)
+        victim = cluster.enter_context(as_client.wrap_socket(plain, server_hostname=node.host))
+        victim.sendall(PREFACE)
+        hello = kv.Hello.FromString(next_frame(victim).payload)
+        victim.sendall(Frame(FrameType.REQUEST, code=GET_REGISTRY_COPY).encode())
+        assert next_frame(victim).code == StatusCode.UNAUTHENTICATED
+
+        # nor the proof with which a real node answers the victim's challenge.
+        def fetch_proof() -> Frame | None:
+            accepted = listener.accept()[0]
+            accepted.settimeout(60)
+            with contextlib.suppress(OSError), as_server.wrap_socket(accepted, server_side=True) as dialled:
+                dialled.recv(len(PREFACE))
+                hello.node = "impostor"
+                dialled.sendall(Frame(FrameType.HELLO, payload=hello.SerializeToString()).encode())
+                frame = next_frame(dialled)
+                return frame if frame.code == INTRODUCE else None
+            return None
+
+        victim.sendall(eventually("a node introduces itself", fetch_proof).encode())
+        assert "proof of membership is wrong" in kv.Error.FromString(next_frame(victim).payload).message
+
+
+def test_a_change_of_the_nodes_notices_another_one() -> None:
+    with Cluster(3, shard_map=in_a_ring(3, 6, 2), etcd_members=0, disks=False, secure=False) as cluster:
+        first_map, new = cluster.map.read_text(), cluster.add_node("n4")
+
+        def begin_adding() -> Process:
+            command = cluster.launch("node", "add", "n4", "--address", new.address)
+            eventually("the file has n4", lambda: "n4" in cluster.map.read_text())
+            return command
+
+        undone = begin_adding()
+        log = cluster.folder / "n1.log"
+        eventually("n1 has read the file", lambda: "the new shard map is in force" in log.read_text())
+        cluster.map.write_text(first_map)
+        assert undone.finish(60) == 2
+        assert "another change has replaced" in undone.errors
+
+        kept = begin_adding()
+        cluster.run("node", "remove", "n3", "--wait", 0)
+        cluster.start("n4")
+        assert kept.finish(60) == 0

@@ -47,6 +47,13 @@ import Testing
         #expect(both.shards.allSatisfy { both.members(of: $0).count == 2 })
     }
 
+    @Test func anEmptiedNodeGetsShardsOnlyToKeepTheReplicas() throws {
+        let next = try map(nodes: 5, shards: 12, replicas: 2).emptying(["n5"]).emptying(["n4"])
+        #expect(next.nodeNames.map { next.shards(of: $0).count } == [8, 8, 8, 0, 0])
+        let tight = try map(nodes: 4, shards: 12, replicas: 3).emptying(["n4"]).emptying(["n3"])
+        #expect(tight.nodeNames.map { tight.shards(of: $0).count } == [12, 12, 0, 12])
+    }
+
     @Test func aNewNodeGetsNoShardThatItsHostHasAlready() throws {
         var random = SeededRandom(seed: 1)
         let old = try ShardMapGenerator(nodes: 4, shards: 48, replicas: 2, address: "a,b,c,d").generate(using: &random)

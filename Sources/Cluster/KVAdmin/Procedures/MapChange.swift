@@ -12,6 +12,9 @@ package struct MapChange {
     private let request: ChangePolicyRequest
     private let admin: Admin
 
+    /// How long a conflicting map must stay in force. A server may briefly republish an earlier version of its file.
+    private static let conflictTime = Duration.seconds(3)
+
     /// Previews a request, and changes nothing. Returns nil if the cluster is planned.
     /// - Throws: the refusal that the request would get.
     package init?(_ request: ChangePolicyRequest, _ admin: Admin) async throws(AdminFailure) {
@@ -25,8 +28,13 @@ package struct MapChange {
         self.admin = admin
     }
 
-    /// The map that undoes the change, with an epoch that lets it follow `next`.
-    package var undoing: ShardMap { current.renumbered(after: next) }
+    /// The map that undoes the change, with an epoch that lets it follow `next`. It is nil if the request only repeats
+    /// or finishes an earlier one, whose way back must be kept.
+    package var undoing: ShardMap? {
+        let movesNothing = current.shards.allSatisfy { current.members(of: $0) == next.members(of: $0) }
+        let isRepeated = request.remove.isEmpty ? next.hasSameContent(as: current) : movesNothing
+        return isRepeated ? nil : current.renumbered(after: next)
+    }
 
     /// Makes the change, and waits until the cluster is ready with it and the removed nodes have left the map.
     /// - Parameters:
@@ -43,8 +51,18 @@ package struct MapChange {
         try published(map)
         guard wait > .zero else { return map }
         var (timeout, faults) = (ProgressTimeout(wait), LastingFaults())
+        var lastInForce = ContinuousClock.now
         while true {
             let status = try await admin.nodes.status(of: nil)
+            if let other = await successor(of: map, status) {
+                if keepsChange(other, madeBy: map) {
+                    map = other
+                } else if .now >= lastInForce + Self.conflictTime {
+                    throw AdminFailure("another change has replaced the new shard map: see shardkv shardmap get")
+                }
+            } else {
+                lastInForce = .now
+            }
             var obstacles = Self.obstacles(to: map, in: status)
             if obstacles.isEmpty {
                 let staying = request.remove.filter { map.nodes[$0] != nil }
@@ -64,6 +82,20 @@ package struct MapChange {
             observed(status)
             try? await Task.sleep(for: .milliseconds(200))
         }
+    }
+
+    /// Returns the registry's map if somebody else has replaced `map` with it.
+    private func successor(of map: ShardMap, _ status: ClusterStatus) async -> ShardMap? {
+        guard !status.map.hasSameContent(as: map), let policy = try? await admin.call(GetPolicyRequest()),
+            let stored = try? Self.map(in: policy)
+        else { return nil }
+        return stored.hasSameContent(as: map) ? nil : stored
+    }
+
+    /// Whether a later map leaves the added nodes with shards, and the removed ones without.
+    private func keepsChange(_ later: ShardMap, madeBy map: ShardMap) -> Bool {
+        request.shardMap.isEmpty
+            && (request.add + request.remove).allSatisfy { later.shards(of: $0).isEmpty == map.shards(of: $0).isEmpty }
     }
 
     private static func map(in policy: PolicyReport) throws(AdminFailure) -> ShardMap {

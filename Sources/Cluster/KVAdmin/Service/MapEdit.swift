@@ -27,6 +27,7 @@ struct MapEdit {
             next = change.shardMap.isEmpty ? try edited() : try ShardMap(json: Array(change.shardMap.utf8))
             let faults = ShardMap.checkSuccession(of: current, by: next)
             if !faults.isEmpty { throw ShardMapError(faults: faults) }
+            try requireOwnAddresses(in: next)
         } catch { throw RPCError(.failedPrecondition, "the shard map in force can't be changed so: \(error.summary)") }
         if !change.isDryRun, !next.hasSameContent(as: current) { try await publish(next, to: registry) }
         return PolicyReport(shardMap: next.json())
@@ -45,10 +46,19 @@ struct MapEdit {
         }
     }
 
+    /// Refuses to bring a removed node back at another address. A process there could pass the other nodes'
+    /// proofs of membership on to the real node.
+    private func requireOwnAddresses(in next: ShardMap) throws(ShardMapError) {
+        for name in next.nodeNames where current.nodes[name] == nil {
+            guard let known = record.registrations[name]?.node.address, known != next.nodes[name] else { continue }
+            throw ShardMapError(place: "nodes", message: "\(name) has run at \(known): a new address needs a new name")
+        }
+    }
+
     private func edited() throws(ShardMapError) -> ShardMap {
         let leaving = change.remove.filter { current.nodes[$0] != nil }
         var map = current
-        for name in change.add { map = try adding(name, to: map, replacing: leaving.first) }
+        for name in change.add { map = try adding(name, to: map, replacing: leaving.first ?? change.remove.first) }
         if leaving.contains(where: { !map.shards(of: $0).isEmpty }) { map = try map.emptying(leaving) }
         for name in Set(leaving) where change.isDryRun || !hasReplicas(name) { map = try map.dropping(name) }
         return map
@@ -61,8 +71,8 @@ struct MapEdit {
         }
         let (isListed, hasShards) = (map.nodes[name] == address, !map.shards(of: name).isEmpty)
         let isOldEmpty = old.map { map.shards(of: $0).isEmpty } ?? true
-        if isListed, hasShards, isOldEmpty { return map }
         let zone = change.zone.isEmpty ? map.zones[name] : change.zone
+        if isListed, hasShards, isOldEmpty, zone == map.zones[name] { return map }
         let others = isListed && !hasShards ? try map.dropping(name) : map
         guard let old else { return try others.adding(name, at: address, zone: zone) }
         return try others.replacing(old, by: name, at: address, zone: zone)

@@ -114,9 +114,12 @@ extension ClusterRecord {
 extension ChangePolicyRequest {
     /// The longest duration that a policy accepts: 100 years.
     private static let maxMilliseconds: UInt64 = 36_500 * 86_400_000
+    /// The most nodes that a request may name, which bounds the time to answer it.
+    private static let maxNames = 1000
 
     /// Why this change is invalid for any cluster, or nil if it is valid.
     package var fault: String? {
+        if add.count + remove.count > Self.maxNames { return "name at most \(Self.maxNames) nodes at once" }
         if !(1...255).contains(replicas ?? 1) { return "--replicas must be 1…255" }
         if !(0...255).contains(minMembers ?? 0) { return "--min-members must be 0…255" }
         if !(1000...Self.maxMilliseconds).contains(replaceAfterMilliseconds ?? 1000) {

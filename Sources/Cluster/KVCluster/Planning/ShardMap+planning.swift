@@ -37,9 +37,11 @@ extension ShardMap {
     }
 
     /// Moves the shards of some nodes to the others, and balances those. A shard that is already on all other nodes
-    /// loses a replica.
+    /// loses a replica. A node without shards may have been emptied too, so it gets some only to prevent that.
     package func emptying(_ leaving: [String]) throws(ShardMapError) -> ShardMap {
-        var placement = placement(leaving: leaving)
+        let staying = Set(lists.joined()).subtracting(leaving)
+        let areEnough = leaving.flatMap(shards(of:)).allSatisfy { members(of: $0).count <= staying.count }
+        var placement = placement(leaving: areEnough ? nodeNames.filter { !staying.contains($0) } : leaving)
         for node in leaving {
             try requireNode(node)
             let old = nodeNames.firstIndex(of: node)!

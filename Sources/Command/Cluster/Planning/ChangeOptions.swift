@@ -35,8 +35,11 @@ struct ChangeOptions: ParsableArguments {
         }
         let path = cluster.client.shardMapPath
         let before = "\(path.isEmpty ? "shardmap.json" : path).before"
-        try FollowedFile.replace(before, with: change.undoing.json(), mode: 0o644)
-        let back = "to undo: shardkv shardmap publish \(before)"
+        var advice: [String] = []
+        if let undoing = change.undoing {
+            try FollowedFile.replace(before, with: undoing.json(), mode: 0o644)
+            advice = ["to undo: shardkv shardmap publish \(before)"]
+        }
         var progress = (text: transfer.progress(ClusterStatus(map: change.next, nodes: [])), at: ContinuousClock.now)
         do {
             let map = try await change.apply(wait: wait) {
@@ -47,7 +50,7 @@ struct ChangeOptions: ParsableArguments {
                 StandardStream.note(text)
                 progress = (text, .now)
             }
-            return (map, "in force: \(ShardMapReport(map).summary)\n\(back)\n")
-        } catch { throw CommandFailure("\(error); \(back)") }
+            return (map, (["in force: \(ShardMapReport(map).summary)"] + advice).joined(separator: "\n") + "\n")
+        } catch { throw CommandFailure((["\(error)"] + advice).joined(separator: "; ")) }
     }
 }
