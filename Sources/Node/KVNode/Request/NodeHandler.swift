@@ -40,9 +40,10 @@ package final class NodeHandler: RequestHandler {
     private let responder: Responder
     private let meter: RequestMeter
     private let needsTokens: Bool
+    private let lease: UInt64
 
     init(node: Node, answers: any LateAnswers, rules: AccessRules?) {
-        (self.node, lastPassAt) = (node, node.environment.now)
+        (self.node, lease, lastPassAt) = (node, node.times.lease, node.environment.now)
         loop = LoopContext(node, answers: answers, rules: rules)
         (access, responder, meter, needsTokens) = (loop.access, loop.responder, loop.responder.meter, loop.needsTokens)
         waiting = LazyWaitingRoom(loop)
@@ -191,7 +192,7 @@ package final class NodeHandler: RequestHandler {
         loop.frames.load = 0
         // After a pause of the process, requests may come before the timers, and must not go by a time that has
         // drifted.
-        if now > lastPassAt + node.times.lease { node.membership.updateClock() }
+        if now > lastPassAt + lease { node.membership.updateClock() }
         lastPassAt = now
         // When the ACL changes, end all waits, so that their callers retry and are checked against the new one.
         if needsTokens, access.followRules() { waiting.existing?.endWaits(isDraining: false) }
