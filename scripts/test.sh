@@ -12,6 +12,7 @@
 # redis         the Redis port, beside a real Redis or Valkey               1 to 30   release build
 # redis-suites  the Redis port, with the tests of Redis and of redis-py     10 to 30  release build
 # recovery      fixed schedules of crashes, power cuts and failed disks     4 to 15   release build
+# releases      the files and frames of each release, and the .proto files  1         release build
 # simulate      random histories of a simulated cluster                     any       release build
 # chaos         random faults of real servers, under load                   2 a run   release build; root for all faults
 # drill         every disaster in turn, with 2 GiB of data                  3 to 50   release build, 10 GiB of memory

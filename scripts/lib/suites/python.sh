@@ -28,7 +28,7 @@ tests=("$environment/bin/pytest" --quiet --numprocesses 4 --dist worksteal "${se
 generator=../../proto/conformance/generator
 check "$environment/bin/ruff" check --config pyproject.toml --quiet . "$generator"
 check "$environment/bin/ruff" format --config pyproject.toml --quiet --check . "$generator"
-examples=(../../Tests/Process/{GRPC,Recovery,Redis} ../../Tests/Tools/{CostFuzz,Drill} ../../examples)
+examples=(../../Tests/Process/{GRPC,Recovery,Redis,Releases} ../../Tests/Tools/{CostFuzz,Drill} ../../examples)
 check "$environment/bin/ruff" check --config pyproject.toml --quiet "${examples[@]}"
 check "$environment/bin/ruff" format --config pyproject.toml --quiet --check "${examples[@]}"
 measure=(--target-version py39 ../../Benchmarks/measure ../../Tests/Support/harness ../../Tests/Process/Threads)
