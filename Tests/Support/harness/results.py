@@ -17,6 +17,7 @@ PAGES = {
     "capacity": ("Memory, restarts and growth", ["data", "nodes"]),
     "experiments": ("Stress experiments", ["experiments"]),
     "drill": ("The disaster drill", ["drill"]),
+    "upgrade": ("Upgrade and rollback", ["upgrade"]),
     "simulation": ("Deterministic simulation", ["simulation"]),
     "chaos": ("Chaos, fuzzing and sanitizers", ["chaos", "fuzz", "fuzz-address-sanitizer", "threads"]),
     "tests": ("Generated stubs, containers and the dashboard", ["grpc-faults", "containers", "dashboard"]),

@@ -36,7 +36,7 @@ sorted set of {options.window_size:,} members that keeps changing. Then \
 and clients shared one machine. Violations are counted once for each key."""
     verdict = "**It passed.**" if has_passed(drill, failure) else "**It failed.**"
     parts = [
-        "# The drill",
+        "# Upgrade and rollback" if options.upgrade_to else "# The drill",
         textwrap.fill(f"{verdict} {about}", 120),
         *([f"A step did not end:\n```\n{failure}\n```"] if failure else []),
         _table(["", "result", "target", ""], ([*each[:3], "met" if each.is_met else "**missed**"] for each in figures)),
@@ -62,8 +62,12 @@ def _origin(drill: Drill) -> list[str]:
     is_own_build = server_program() == (ROOT / ".build/release/shardkv").resolve()
     build = "the release build" if is_own_build else "SHARDKV_BINARY"
     command = shlex.join(["scripts/test.sh", "drill", *sys.argv[1:]])
+    programs = f"{call(server_program(), '--version').strip()}, {build}"
+    if newer := drill.options.upgrade_to:
+        command = command.replace(shlex.quote(str(newer)), "NEW")
+        programs = f"NEW is {call(newer, '--version').strip()}, and the older program is {programs}"
     return [
         f"`{command}`, {time.strftime('%Y-%m-%d')}, {minutes:.1f} minutes",
-        f"{call(server_program(), '--version').strip()}, {build}; revision {revision}",
+        f"{programs}; revision {revision}",
         f"{os.cpu_count()} cores, Linux {os.uname().release}; load average {os.getloadavg()[1]:.1f}",
     ]
