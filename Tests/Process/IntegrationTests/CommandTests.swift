@@ -208,7 +208,8 @@ extension ProcessTests {
         }
 
         @Test func stressReportsAndChecks() async throws {
-            let cluster = try await Cluster.shared()
+            // On a busy machine any rate is an overload, and servers would rightly refuse a part of it.
+            let cluster = try await Cluster.own(.serverOptions(["--max-wait", "0"]))
             let latencyLog = cluster.directory.appending(path: "latencies").path
             let result = try await cluster.run(
                 "stress",
