@@ -42,6 +42,13 @@ package struct Hold: Sendable {
 /// The outstanding long polls of each node. A missing response does not show whether the node is alive, so the client
 /// probes these nodes separately.
 final class HeldRequests: Sendable {
+    /// One sending of a held request.
+    struct Attempt {
+        /// Whether it was cancelled because its node does not answer.
+        var isAbandoned = false
+        var cancel: (@Sendable () -> Void)?
+    }
+
     struct Request {
         let shard: Int
         /// Fails the request. It is called when a probe of the node gets no response.
@@ -97,7 +104,7 @@ extension ClusterClient {
         timeoutMilliseconds: UInt32,
         _ completion: @escaping @Sendable (Result<Request.Response, RPCError>) -> Void
     ) -> @Sendable () -> Void {
-        let state = Mutex<(isAbandoned: Bool, cancel: (@Sendable () -> Void)?)>((false, nil))
+        let state = Mutex(HeldRequests.Attempt())
         let held = HeldRequests.Request(shard: shard) {
             state.withLock { state in
                 state.isAbandoned = state.cancel != nil

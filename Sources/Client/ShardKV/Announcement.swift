@@ -3,9 +3,13 @@ internal import Synchronization
 /// Forwards the shard map versions (epochs) that servers announce from the connections to the client. The connections
 /// are created first, so the client registers its handler later.
 final class Announcement: Sendable {
-    private let handler = Mutex<(@Sendable (UInt64) -> Void)?>(nil)
+    private struct State {
+        var handler: (@Sendable (UInt64) -> Void)?
+    }
 
-    func handle(_ handler: @escaping @Sendable (UInt64) -> Void) { self.handler.withLock { $0 = handler } }
+    private let state = Mutex(State())
 
-    func tell(_ epoch: UInt64) { handler.withLock { $0 }?(epoch) }
+    func handle(_ handler: @escaping @Sendable (UInt64) -> Void) { state.withLock { $0.handler = handler } }
+
+    func tell(_ epoch: UInt64) { state.withLock { $0 }.handler?(epoch) }
 }

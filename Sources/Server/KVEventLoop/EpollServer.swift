@@ -116,7 +116,7 @@ package final class EpollServer: Sendable {
 
     /// Has the first loop call `body` at this interval from now on, between two passes. It must not block.
     package func every(milliseconds: UInt64, _ body: @escaping @Sendable () -> Void) {
-        gauges.timer.withLock { $0 = (milliseconds, body) }
+        gauges.timer.withLock { $0 = .init(milliseconds: milliseconds, body: body) }
         gauges.hasTimer.store(true, ordering: .releasing)
         loops.first?.ring()
     }

@@ -2,8 +2,13 @@ internal import Synchronization
 
 /// The flags and counters that all event loops of one server share.
 final class ServerGauges: Sendable {
+    struct Timer {
+        let milliseconds: UInt64
+        let body: @Sendable () -> Void
+    }
+
     /// What the first loop runs at intervals, and whether that has been set.
-    let timer = Mutex<(milliseconds: UInt64, body: @Sendable () -> Void)?>(nil)
+    let timer = Mutex<Timer?>(nil)
     let hasTimer = Atomic(false)
     /// The answer that the ports give to health checks.
     let isServing = Atomic<Bool>(true)

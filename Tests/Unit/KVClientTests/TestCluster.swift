@@ -88,7 +88,12 @@ struct TestCluster {
 
 /// A call that was begun.
 final class Pending<Output: Sendable>: Sendable {
-    private let state = Mutex<(outcome: Result<Output, CallFailure>?, cancel: @Sendable () -> Void)>((nil, {}))
+    private struct State {
+        var outcome: Result<Output, CallFailure>?
+        var cancel: @Sendable () -> Void = {}
+    }
+
+    private let state = Mutex(State())
 
     var outcome: Result<Output, CallFailure>? { state.withLock { $0.outcome } }
     var failure: CallFailure? { if case .failure(let failure) = outcome { failure } else { nil } }

@@ -39,6 +39,19 @@ struct ServerClockTests {
         #expect(batches.count == 3)
         for (earlier, later) in zip(batches, batches.dropFirst()) { #expect(later.now >= earlier.endedAt) }
     }
+
+    /// A node's timer runs for months. If each run went deeper into the stack, the node would crash within hours.
+    @Test func theTimerDoesNotGrowTheStack() throws {
+        let test = try TestServer()
+        let addresses = Mutex<[UInt]>([])
+        test.server.every(milliseconds: 1) {
+            var local = 0
+            let address = withUnsafeMutablePointer(to: &local) { UInt(bitPattern: $0) }
+            addresses.withLock { $0.append(address) }
+        }
+        try eventually("the timer has run") { addresses.withLock { $0.count >= 20 } }
+        #expect(addresses.withLock { Set($0).count } == 1)
+    }
 }
 
 /// Notes by which time each batch was answered, and when that was done.
