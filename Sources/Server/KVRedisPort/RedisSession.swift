@@ -21,6 +21,8 @@ final class RedisSession: PortSession {
     private let configuration: ServerConfiguration
     /// Whether no more commands are accepted, because the client has half-closed or the server is shutting down.
     @exclusivity(unchecked) private var hasInputEnded = false
+    /// Whether the server is shutting down, so that the next command ends the input.
+    @exclusivity(unchecked) private var isDraining = false
     @exclusivity(unchecked) private var hasMoved = false
     @exclusivity(unchecked) private var receivedBytes = 0
     /// The progress required of an incomplete command: the connection is closed at the deadline unless it has received
@@ -81,6 +83,7 @@ final class RedisSession: PortSession {
         case .incomplete: break
         case .complete(let arguments, let length):
             stall = nil
+            if isDraining { hasInputEnded = true }
             let info = arguments.first.flatMap(CommandTable.find)
             if let info, dispatcher.allowsFastPath,
                 pipeline.begin(with: info, arguments, length: length, maxRequestBytes: limit)
@@ -157,7 +160,13 @@ final class RedisSession: PortSession {
     var isOver: Bool { client.isClosing || hasInputEnded && (!hasOpenCalls || client.calls.isCommandWaiting) }
 
     func setServing(_ isServing: Bool) {}
-    func beginDraining() { hasInputEnded = true }
+
+    /// The protocol has no GOAWAY, and closing an idle connection can cross the client's next command, whose outcome
+    /// is then unknown. So such a connection is closed together with its next reply, or when the server exits.
+    func beginDraining() {
+        isDraining = true
+        if hasOpenCalls || !dispatcher.subscriptions.isEmpty { hasInputEnded = true }
+    }
 
     func finishAfterEndOfInput() -> Bool {
         hasInputEnded = true

@@ -106,3 +106,14 @@ def test_a_drain_answers_all_that_it_has_executed(own: Cluster) -> None:
         own.stop(primary)
         assert counting.result() == int(client.get("count"))
         assert waiter.read() == ""
+
+
+@pytest.mark.long
+def test_a_drain_closes_an_idle_connection_with_its_next_reply(own: Cluster) -> None:
+    with ThreadPoolExecutor() as pool, Wire(own, "n1") as subscriber, Wire(own, "n1") as idle:
+        subscriber.ask("SUBSCRIBE news")
+        stopping = pool.submit(own.stop, "n1")
+        assert subscriber.read() == ""
+        assert idle.ask("INCR count") == [":1"]
+        assert idle.read() == ""
+        stopping.result()
