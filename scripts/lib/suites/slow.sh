@@ -1,6 +1,6 @@
 # The tests that need a release build or much time: instructions per request, the measuring tool, recovery, the Redis
-# port, the small drill, the C client under sanitizers, simulation, mutation tests, the C++ stubs, fuzzing, chaos, and
-# the Swift tests of Tests/slow-tests.txt. Each step prints its duration.
+# port, the releases' formats, the small drill, the C client under sanitizers, simulation, mutation tests, the C++
+# stubs, fuzzing, chaos, and the Swift tests of Tests/slow-tests.txt. Each step prints its duration.
 #
 #   scripts/test.sh slow [--short]
 #
@@ -32,14 +32,20 @@ provide_tools() {
 beside .build/tools.log provide_tools
 tools=$job
 
-release=$(swift build -c release --show-bin-path)
+# The fuzzer and chaos come from the debug build. It takes the CPU that the next steps leave, so the release build needs
+# a folder of its own: SwiftPM locks one for each build.
+swift package resolve
+beside .build/debug-build.log nice -n 19 swift build --build-tests "${debug_options[@]}"
+debug_build=$job
+build_release=(swift build -c release --scratch-path .build/slow)
+release=$("${build_release[@]}" --show-bin-path)
 export SHARDKV_BINARY=$release/shardkv
 chaos_server=$SHARDKV_BINARY
 
 if ! $is_short; then
     step "release build with the rules' switches"
     switches=$PWD/.build/with-switches
-    SHARDKV_ABLATIONS=1 swift build -c release
+    SHARDKV_ABLATIONS=1 "${build_release[@]}"
     mkdir -p "$switches"
     cp "$release/shardkv" "$release/Simulate" "$switches"
     chaos_server=$switches/shardkv
@@ -54,13 +60,10 @@ fi
 
 # It comes last, so that the program in the build folder is the one for users.
 step "release build"
-SHARDKV_ABLATIONS=0 swift build -c release --product shardkv
+SHARDKV_ABLATIONS=0 "${build_release[@]}" --product shardkv
 
 step "rest of the installations"
 wait "$tools" || fail "cannot install the tests' tools: $(cat .build/tools.log)"
-
-# The fuzzer and chaos come from the debug build. It takes the CPU that the next steps leave.
-beside .build/debug-build.log nice -n 19 swift build --build-tests "${debug_options[@]}"
 
 step "instructions per request"
 # To accept a higher count, run: python3 Benchmarks/measure instructions --save
@@ -69,19 +72,41 @@ check python3 Benchmarks/measure instructions
 step "measuring tool"
 check python3 Benchmarks/measure test
 
+step "recovery"
+check scripts/test.sh recovery "$@"
+
+# Each of the next steps leaves a core idle.
+beside .build/drill.log scripts/test.sh drill --small
+drill=$job
+
 step "C client under sanitizers"
 SHARDKV_FUZZ_ITERATIONS=2000 check make -C clients/c --silent check-sanitizers
 # valgrind takes some thirty times as long for the same.
 $is_short || SHARDKV_FUZZ_ITERATIONS=300 check make -C clients/c --silent check-valgrind
 
-step "recovery"
-check scripts/test.sh recovery "$@"
+step "formats of the releases"
+check scripts/test.sh releases
 
 step "Redis port"
 check scripts/test.sh redis "$@"
 
+step "rest of the small drill"
+check wait "$drill"
+cat .build/drill.log
+
 step "rest of the debug build"
-wait "$job" || fail "the debug build failed: $(cat .build/debug-build.log)"
+wait "$debug_build" || fail "the debug build failed: $(cat .build/debug-build.log)"
+
+random_histories() {
+    # The seeds follow from the commit's sources, so each change of them tries new ones, and a second run the same.
+    sources=$(git rev-parse HEAD:Sources 2>/dev/null || echo 00000001)
+    SHARDKV_ABLATIONS=0 nice -n 19 "${build_release[@]}" --product Simulate &&
+        nice -n 19 "$release/Simulate" --histories 300 --seed $((16#${sources:0:8}))
+}
+
+# They take the CPU that the next steps leave.
+beside .build/histories.log random_histories
+histories=$job
 
 # slow_swift_tests JOBS runs the patterns of its input, so many at a time. Each prints its output in one piece.
 slow_swift_tests() {
@@ -115,19 +140,6 @@ step "rest of the slow Swift tests that compute"
 check wait "$computing"
 cat .build/computing-tests.log
 
-random_histories() {
-    # The seeds follow from the commit's sources, so each change of them tries new ones, and a second run the same.
-    sources=$(git rev-parse HEAD:Sources 2>/dev/null || echo 00000001)
-    SHARDKV_ABLATIONS=0 nice -n 19 swift build -c release --product Simulate &&
-        nice -n 19 "$release/Simulate" --histories 300 --seed $((16#${sources:0:8}))
-}
-
-# They take the CPU that the next steps leave.
-beside .build/histories.log random_histories
-
-step "small drill"
-check scripts/test.sh drill --small
-
 step "fuzzing"
 check .build/debug/Fuzz --binary "$SHARDKV_BINARY" --seconds "$fuzz_seconds" --seed 1
 
@@ -135,6 +147,6 @@ step "chaos"
 SHARDKV_CHAOS=1 SHARDKV_BINARY=$chaos_server check "${swift_tests[@]}" --filter "$chaos_tests"
 
 step "rest of the random histories"
-check wait "$job"
+check wait "$histories"
 cat .build/histories.log
 finish
