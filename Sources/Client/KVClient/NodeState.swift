@@ -14,8 +14,8 @@ package final class NodeState: Sendable {
     private static let unknownMicroseconds = 1_000_000_000.0
 
     package let name: String
-    /// Two counters: requests in flight in the lower 32 bits, and finished requests in the upper 32 bits.
-    private let counts = Atomic<UInt64>(0)
+    private let begunCount = Atomic<UInt64>(0)
+    private let finishedCount = Atomic<UInt64>(0)
     private let failures = Atomic<UInt64>(0)
     private let peak = Atomic<UInt64>(0)
     private let peakAt = Atomic<UInt64>(0)
@@ -36,8 +36,11 @@ package final class NodeState: Sendable {
 
     package init(_ name: String) { self.name = name }
 
-    package var inFlight: Int { Int(UInt32(truncatingIfNeeded: counts.load(ordering: .relaxed))) }
-    package var finished: UInt64 { counts.load(ordering: .relaxed) >> 32 }
+    package var inFlight: Int {
+        let finished = finished
+        return Int(max(finished, begunCount.load(ordering: .relaxed)) - finished)
+    }
+    package var finished: UInt64 { finishedCount.load(ordering: .relaxed) }
     package var failed: UInt64 { failures.load(ordering: .relaxed) }
     package var load: Int { Int(reportedLoad.load(ordering: .relaxed)) }
     package var isEjected: Bool { isOut.load(ordering: .relaxed) }
@@ -70,12 +73,12 @@ package final class NodeState: Sendable {
 
     // MARK: Requests
 
-    package func began() { counts.add(1, ordering: .relaxed) }
+    package func began() { begunCount.add(1, ordering: .relaxed) }
 
     /// Records a successful response.
     /// - Parameter began: when the request was sent, in microseconds.
     package func answered(began: UInt64, now: UInt64) {
-        counts.add(1 << 32 - 1, ordering: .relaxed)
+        finishedCount.add(1, ordering: .relaxed)
         if warmAt.load(ordering: .relaxed) == 0 { warm(now: now) }
         observe(now - min(now, began), now: now)
     }
@@ -83,7 +86,7 @@ package final class NodeState: Sendable {
     /// Records that a request failed or was abandoned.
     /// - Parameter waited: a lower bound of the node's latency in microseconds, or nil if there is none.
     package func ended(waited: UInt64?, now: UInt64) {
-        counts.add(1 << 32 - 1, ordering: .relaxed)
+        finishedCount.add(1, ordering: .relaxed)
         if let waited { observe(waited, now: now) }
     }
 
