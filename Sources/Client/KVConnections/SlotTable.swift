@@ -1,7 +1,11 @@
 /// A table whose elements are found by a 32-bit number. The lower 16 bits are an index. The upper 16 bits are a
 /// generation, so that an old number does not find a slot's new element.
+///
+/// A busy slot uses up its generations within seconds, and the response to an abandoned call can come later than that.
+/// So such a slot rests until `restingCount` others have done the same, which takes about 2^26 elements.
 struct SlotTable<Element: ~Copyable>: ~Copyable {
-    static var maxCount: Int { 1 << 16 }
+    static var maxCount: Int { 1 << 16 - restingCount }
+    private static var restingCount: Int { 1 << 10 }
 
     private struct Slot: ~Copyable {
         var generation: UInt16
@@ -15,6 +19,8 @@ struct SlotTable<Element: ~Copyable>: ~Copyable {
     /// The number of slots that have ever been used. Later slots are uninitialized.
     private var used = 0
     private var firstFree: Int32 = -1
+    /// The indexes of the slots that rest, oldest first.
+    private var resting: [Int] = []
     private(set) var count = 0
 
     init() {
@@ -29,12 +35,12 @@ struct SlotTable<Element: ~Copyable>: ~Copyable {
     /// Stores an element.
     /// - Returns: the element's number, or nil if the table is full.
     mutating func insert(_ element: consuming Element) -> UInt32? {
+        guard count < Self.maxCount else { return nil }
         var index = Int(firstFree)
         if index >= 0 {
             firstFree = slots[index].nextFree
             slots[index].element = consume element
         } else {
-            guard used < Self.maxCount else { return nil }
             if used == capacity { grow() }
             index = used
             used += 1
@@ -74,10 +80,15 @@ struct SlotTable<Element: ~Copyable>: ~Copyable {
 
     private mutating func take(_ index: Int) -> Element? {
         slots[index].generation &+= 1
-        slots[index].nextFree = firstFree
-        firstFree = Int32(index)
+        if slots[index].generation == 0 { resting.append(index) } else { free(index) }
+        if resting.count > Self.restingCount { free(resting.removeFirst()) }
         count -= 1
         return slots[index].element.take()
+    }
+
+    private mutating func free(_ index: Int) {
+        slots[index].nextFree = firstFree
+        firstFree = Int32(index)
     }
 
     private mutating func grow() {

@@ -39,6 +39,17 @@ import Testing
         }
     }
 
+    /// The response to an abandoned call may come after a lone caller has made many more.
+    @Test func slotTableDoesNotRepeatANumberSoon() {
+        var table = SlotTable<Int>()
+        var numbers: Set<UInt32> = []
+        for element in 0..<70_000 {
+            guard let number = table.insert(element), table.remove(number) == element else { break }
+            numbers.insert(number)
+        }
+        #expect(numbers.count == 70_000)
+    }
+
     @Test func slotTableIsBounded() {
         var table = SlotTable<Int>()
         for element in 0..<SlotTable<Int>.maxCount { #expect(table.insert(element) != nil) }
