@@ -24,7 +24,8 @@ struct RegistryCommand: ParsableCommand {
 
                 Each node that answers first rejects the old registry for good. A silent node cannot be made to, so \
                 name it with --without only when it is switched off. If it comes back, it is refused until it joins \
-                anew. After an interruption, run the command again.
+                anew. A node that has restarted without its intact disk must be named too, which gives that disk up. \
+                After an interruption, run the command again.
 
                 EXAMPLES
                   shardkv registry rebuild
@@ -32,7 +33,7 @@ struct RegistryCommand: ParsableCommand {
                 """
         )
 
-        @Option(help: ArgumentHelp("A node that is switched off for good. May be repeated.", valueName: "node"))
+        @Option(help: ArgumentHelp("A node whose disk is lost for good. May be repeated.", valueName: "node"))
         var without: [String] = []
 
         @Flag(help: "Do not ask for confirmation.")
@@ -61,9 +62,10 @@ struct RegistryCommand: ParsableCommand {
 
         private func warnings(_ outcome: RebuildRegistryResponse) -> String {
             var text = ""
-            if !without.isEmpty {
+            let silent = without.filter { !outcome.nodes.contains($0) }
+            if !silent.isEmpty {
                 text += """
-                    \(without.listed) cannot be fenced: you assert that each is switched off, and stays off with its etcd.
+                    \(silent.listed) cannot be fenced: you assert that each is switched off, and stays off with its etcd.
                     Otherwise two clusters may serve the same keys. A node that returns can only join anew.
 
                     """

@@ -134,6 +134,33 @@ import Testing
         settle(story)
     }
 
+    /// Two hosts boot before their volumes are mounted. A rebuild would give up those disks, and perhaps all records.
+    @Test(arguments: [false, true]) func aNodeWithoutItsDiskMustBeNamed(areDisksLost: Bool) throws {
+        let story = try story()
+        let (cluster, names) = (story.cluster, ["n1", "n2"])
+        cluster.loseRegistry()
+        cluster.cutPower(names, duringFlush: false)
+        for name in names {
+            cluster.unmount(name)
+            cluster.start(name)
+        }
+        cluster.run(milliseconds: 500)
+        #expect(rebuild(story).hasSuffix("give the disk up, and add --without n1 --without n2"), story.log)
+        if areDisksLost {
+            #expect(rebuild(story, without: names) == "doubtful", story.log)
+        } else {
+            for name in names {
+                cluster.crash(name)
+                cluster.mount(name)
+                cluster.start(name)
+            }
+            cluster.run(milliseconds: 500)
+            #expect(rebuild(story) == "done", story.log)
+        }
+        settle(story)
+        #expect(cluster.get("key", on: "n1") == "old" && (cluster.view(of: 1)?.loss != nil) == areDisksLost)
+    }
+
     @Test func aRunningNodeThatWasLeftOutExits() throws {
         let story = try story()
         story.cluster.loseRegistry()

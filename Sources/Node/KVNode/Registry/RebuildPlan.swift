@@ -21,6 +21,8 @@ struct RebuildPlan {
     private var map: ShardMap?
     /// The nodes that have not reported, although they have run and the map or a view names them.
     private(set) var silentNodes: [String] = []
+    /// The nodes that have reported, but have restarted without the intact disk that they had.
+    private(set) var nodesWithoutDisk: [String] = []
 
     /// - Throws: if no node knows the cluster, or the newest value of a key cannot be read.
     init(_ reports: [String: GetRegistryCopyResponse]) throws(RPCError) {
@@ -39,7 +41,9 @@ struct RebuildPlan {
             }
         }
         map = others["map"].flatMap { try? ShardMap(json: $0.value) }
-        silentNodes = findSilentNodes()
+        let nodes = nodesInUse
+        silentNodes = nodes.filter { reports[$0] == nil }
+        nodesWithoutDisk = nodes.filter { reports[$0] != nil && !isWitness($0) && registrations[$0]?.disk != nil }
     }
 
     private static func shard(of key: String) -> Int? { key.hasPrefix("shard/") ? Int(key.dropFirst(6)) : nil }
@@ -67,10 +71,10 @@ struct RebuildPlan {
 
     func knows(_ node: String) -> Bool { registrations[node] != nil || map?.nodes[node] != nil }
 
-    private func findSilentNodes() -> [String] {
+    private var nodesInUse: [String] {
         let replicas = views.values.flatMap { $0.view.replicas + $0.view.holders.map(\.replica) }
         let inUse = map.map { Set($0.nodeNames).union(replicas.map(\.node)) } ?? Set(registrations.keys)
-        return inUse.filter { reports[$0] == nil && registrations[$0] != nil }.sorted()
+        return inUse.filter { registrations[$0] != nil }.sorted()
     }
 
     private var haveAllKeptRunning: Bool { silentNodes.isEmpty && reports.values.allSatisfy(\.isRegistered) }

@@ -182,20 +182,26 @@ final class RegistryRebuilder: Sendable {
         }
     }
 
-    /// The operator must name each silent node, and no other.
+    /// The operator must name each node whose disk the rebuild goes without, and no other.
     private func plan(_ reports: Reports, without: [String]) throws(RPCError) -> RebuildPlan {
         let plan = try RebuildPlan(reports)
         for name in without {
             if !plan.knows(name) { throw refusal("the cluster has no node \(name)") }
-            if reports[name] != nil { throw refusal("\(name) answers: leave out --without \(name)") }
+            if reports[name] != nil, !plan.nodesWithoutDisk.contains(name) {
+                throw refusal("\(name) answers: leave out --without \(name)")
+            }
         }
-        let unnamed = plan.silentNodes.filter { !without.contains($0) }
-        guard unnamed.isEmpty else {
+        func demand(_ nodes: [String], _ advice: (String) -> String) throws(RPCError) {
+            let unnamed = nodes.filter { !without.contains($0) }
             let options = unnamed.map { "--without \($0)" }.joined(separator: " ")
-            throw refusal(
-                "\(node.name) hears nothing from \(unnamed.listed). Start each node that has its disk. Otherwise switch "
-                    + "it off for good, and add \(options)"
-            )
+            if !unnamed.isEmpty { throw refusal("\(advice(unnamed.listed)), and add \(options)") }
+        }
+        try demand(plan.silentNodes) {
+            "\(node.name) hears nothing from \($0). Start each node that has its disk. Otherwise switch it off for good"
+        }
+        try demand(plan.nodesWithoutDisk) {
+            "\($0) restarted without an intact disk. Mount each disk that still exists, and restart its node. "
+                + "Otherwise give the disk up"
         }
         return plan
     }

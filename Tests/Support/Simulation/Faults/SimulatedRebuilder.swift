@@ -12,6 +12,8 @@ final class SimulatedRebuilder {
     private(set) var lastBusy: UInt64 = 0
     /// The process that runs a rebuild, and when the command gives up on it.
     private var attempt: (process: UInt64, end: UInt64)?
+    /// The nodes of which a refusal has said that they lack their disks.
+    private var nodesWithoutDisk: Set<String> = []
 
     private var cluster: SimulatedCluster { schedule.cluster }
     private var lease: UInt64 { schedule.scenario.leaseMilliseconds }
@@ -52,7 +54,15 @@ final class SimulatedRebuilder {
             return
         }
         attempt = (process.number, cluster.now + 12 * lease)
-        cluster.rebuildRegistry(at: process.name, without: giveUpNodes()) { [self] _ in attempt = nil }
+        // A volume that is only not mounted will come back.
+        let lost = nodesWithoutDisk.filter { cluster.unmounted[$0] == nil && cluster.processes[$0] != nil }
+        cluster.rebuildRegistry(at: process.name, without: lost.union(giveUpNodes()).sorted()) { [self] result in
+            attempt = nil
+            guard case .failure(let error) = result, error.message.contains("without an intact disk") else {
+                return nodesWithoutDisk.removeAll()
+            }
+            nodesWithoutDisk.formUnion(schedule.scenario.nodes.filter { error.message.contains("--without \($0)") })
+        }
     }
 
     /// Returns the nodes that are gone, or down without a usable disk. Now and then it destroys the disk of one more.
