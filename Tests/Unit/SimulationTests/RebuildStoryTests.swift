@@ -145,7 +145,7 @@ import Testing
             cluster.start(name)
         }
         cluster.run(milliseconds: 500)
-        #expect(rebuild(story).hasSuffix("give the disk up, and add --without n1 --without n2"), story.log)
+        #expect(rebuild(story).hasSuffix("give that disk up, and add --without n1 --without n2"), story.log)
         if areDisksLost {
             #expect(rebuild(story, without: names) == "doubtful", story.log)
         } else {
@@ -159,6 +159,35 @@ import Testing
         }
         settle(story)
         #expect(cluster.get("key", on: "n1") == "old" && (cluster.view(of: 1)?.loss != nil) == areDisksLost)
+    }
+
+    /// n1 and n2 have run with empty volumes, which are given up. Their own disks are back, with the newest write.
+    @Test func aRecoveryWaitsForDisksThatHaveReturned() throws {
+        let story = try story()
+        let (cluster, names) = (story.cluster, ["n1", "n2"])
+        story.isolate("n3")
+        story.waitForMembers(names)
+        #expect(cluster.set("key", "new", on: "n1") == "done")
+        cluster.cutPower(names, duringFlush: false)
+        cluster.mendAll()
+        cluster.registry.cutOff = []
+        for name in names {
+            cluster.unmount(name)
+            cluster.start(name)
+        }
+        cluster.run(milliseconds: 1000)
+        cluster.loseRegistry()
+        for name in names {
+            cluster.crash(name)
+            cluster.mount(name)
+            cluster.start(name)
+        }
+        cluster.run(milliseconds: 500)
+        cluster.rebuildRegistry(at: "n3", without: names) { _ in for name in names { cluster.hang(name) } }
+        cluster.run(milliseconds: 8000)
+        for name in names { cluster.resume(name) }
+        settle(story)
+        #expect(cluster.get("key", on: "n3") == "new" && cluster.view(of: 1)?.loss?.kind == .olderCopy, story.log)
     }
 
     @Test func aRunningNodeThatWasLeftOutExits() throws {

@@ -21,7 +21,7 @@ struct RebuildPlan {
     private var map: ShardMap?
     /// The nodes that have not reported, although they have run and the map or a view names them.
     private(set) var silentNodes: [String] = []
-    /// The nodes that have reported, but have restarted without the intact disk that they had.
+    /// The nodes that have reported, but have restarted with a damaged disk or with another one.
     private(set) var nodesWithoutDisk: [String] = []
 
     /// - Throws: if no node knows the cluster, or the newest value of a key cannot be read.
@@ -84,6 +84,12 @@ struct RebuildPlan {
         return report.isRegistered || report.disk != 0 && report.disk == registrations[node]?.disk
     }
 
+    /// Whether the replica's node has its disk again, after it has run with another. That node is no witness, but a
+    /// recovery must wait for its copy.
+    private func hasReturned(_ replica: ShardView.Replica) -> Bool {
+        !isWitness(replica.node) && replica.hasDisk && reports[replica.node]?.disk == replica.disk
+    }
+
     // MARK: Shards
 
     /// The shards that may have committed entries in a view which no witness knows.
@@ -112,13 +118,13 @@ struct RebuildPlan {
         )
         let suspects = suspects(in: view, of: shard)
         if !suspects.isEmpty {
-            let dropped = view.replicas.filter { !suspects.contains($0) }.map { replica in
+            let dropped = view.replicas.filter { !suspects.contains($0) || hasReturned($0) }.map { replica in
                 let leftIn = view.members.contains(replica) ? next.number : 0
                 return ShardView.Former(replica: replica, leftIn: leftIn, wallMilliseconds: wall.milliseconds)
             }
             let earlier = view.former.filter { old in
-                isWitness(old.replica.node) && !suspects.contains { $0.node == old.replica.node }
-                    && view.member(old.replica.node) == nil
+                guard isWitness(old.replica.node) else { return hasReturned(old.replica) }
+                return !suspects.contains { $0.node == old.replica.node } && view.member(old.replica.node) == nil
             }
             next.former = earlier + dropped.filter { new in !earlier.contains { $0.replica.node == new.replica.node } }
             (next.members, next.joining, next.copies) = (suspects, [], 0)

@@ -200,8 +200,8 @@ final class RegistryRebuilder: Sendable {
             "\(node.name) hears nothing from \($0). Start each node that has its disk. Otherwise switch it off for good"
         }
         try demand(plan.nodesWithoutDisk) {
-            "\($0) restarted without an intact disk. Mount each disk that still exists, and restart its node. "
-                + "Otherwise give the disk up"
+            "\($0) restarted with a damaged disk, or another than before. Mount each earlier disk that still "
+                + "has data, and restart its node. Otherwise give that disk up"
         }
         return plan
     }

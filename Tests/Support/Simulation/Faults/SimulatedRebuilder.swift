@@ -58,7 +58,7 @@ final class SimulatedRebuilder {
         let lost = nodesWithoutDisk.filter { cluster.unmounted[$0] == nil && cluster.processes[$0] != nil }
         cluster.rebuildRegistry(at: process.name, without: lost.union(giveUpNodes()).sorted()) { [self] result in
             attempt = nil
-            guard case .failure(let error) = result, error.message.contains("without an intact disk") else {
+            guard case .failure(let error) = result, error.message.contains("give that disk up") else {
                 return nodesWithoutDisk.removeAll()
             }
             nodesWithoutDisk.formUnion(schedule.scenario.nodes.filter { error.message.contains("--without \($0)") })
