@@ -41,7 +41,7 @@ extension SimulatedCluster {
         }
         log("the registry has generation \(generation)")
         let wishedPolicy = policy
-        for entry in entries { acceptLoss(in: entry) }
+        for entry in entries { noteRebuilt(entry) }
         (registry.table, registry.wreck) = (RegistryTable(), nil)
         registry.table.apply(RegistrySnapshot(entries: [], revision: RegistryGeneration.base(of: generation)))
         _ = replace(entries.map { RegistryChange(key: $0.key, expected: 0, value: $0.value) })
@@ -52,11 +52,13 @@ extension SimulatedCluster {
     }
 
     /// The operator has confirmed a possible loss in the shards whose rebuilt views name members without their disks.
-    private func acceptLoss(in entry: RegistryEntry) {
+    private func noteRebuilt(_ entry: RegistryEntry) {
         guard entry.key.hasPrefix("shard/"), let shard = Int(entry.key.dropFirst(6)),
-            let lost = try? ShardView(json: entry.value).members.filter({ !$0.hasDisk }), !lost.isEmpty
+            let view = try? ShardView(json: entry.value)
         else { return }
-        checkers?[shard].giveUp(lost.map(\.node))
+        checkers?[shard].noteRebuild(view)
+        let lost = view.members.filter { !$0.hasDisk }
+        if !lost.isEmpty { checkers?[shard].giveUp(lost.map(\.node)) }
     }
 
     /// Ends a process that a rebuild has left out. In a random history its operator lets it join anew.

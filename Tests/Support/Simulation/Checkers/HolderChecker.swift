@@ -10,6 +10,8 @@ struct HolderChecker {
     private var flushed: [ObjectIdentifier: Version] = [:]
     private var view: ShardView?
     private var newestTold = Version.none
+    /// The same, among the answers of views that claimed copies.
+    private var newestPromised = Version.none
     /// The last view that has given up earlier entries.
     private var lastGap: UInt64 = 0
 
@@ -20,7 +22,13 @@ struct HolderChecker {
 
     mutating func note(_ next: ShardView) { (view, lastGap) = (next, next.gaps.last?.view ?? 0) }
 
-    mutating func noteAnswer(with version: Version) { newestTold = max(newestTold, version) }
+    mutating func noteAnswer(with version: Version) {
+        newestTold = max(newestTold, version)
+        if view?.copies ?? 0 > 0 { newestPromised = newestTold }
+    }
+
+    /// Forgets the answers since the level was lowered.
+    mutating func forgetLowerLevel() { newestTold = newestPromised }
 
     func violation(in cluster: SimulatedCluster) -> String? {
         guard let view, view.copies > 0, !newestTold.isNone, newestTold.view >= lastGap else { return nil }

@@ -54,6 +54,8 @@ final class ShardChecker {
     private var leases = LeaseChecker()
     private var views: [UInt64: ShardView] = [:]
     private var newestView: ShardView?
+    /// When the level was lowered from `durable`, if no view has claimed copies since.
+    private var loweredAt: UInt64?
     /// The newest stream that a primary has opened.
     private var openStream: UInt64 = 0
     /// When the youngest process started that has ever been a member. Earlier values may have come from its disk.
@@ -96,6 +98,8 @@ final class ShardChecker {
             for member in view.members where old.joining.contains(member) { checkCopy(of: member) }
         }
         for member in view.members { lastStart = max(lastStart, cluster.starts[member.process] ?? 0) }
+        if view.copies > 0 { loweredAt = nil }
+        if !view.isDurable, newestView?.copies ?? 0 > 0 { loweredAt = cluster.instant() }
         (views[view.number], newestView) = (view, view)
         holders.note(view, of: shard, isOpen: view.streamStart == openStream, in: cluster)
         holderChecker.note(view)
@@ -112,6 +116,14 @@ final class ShardChecker {
     private func checkHolders() { if let text = holderChecker.violation(in: cluster) { fail(.tooFewHolders, text) } }
 
     func note(_ map: ShardMap) { if let newestView { holders.note(wanted: map.members(of: shard), newestView) } }
+
+    /// A rebuild of the registry is about to write this view. If it claims copies although the level was lowered, no
+    /// disk has recorded that change. The answers since then are not promised (a price in docs/consistency.md).
+    func noteRebuild(_ view: ShardView) {
+        guard view.copies > 0, let loweredAt else { return }
+        holderChecker.forgetLowerLevel()
+        acknowledgements = acknowledgements.filter { $0.value.isDurable || $0.value.instant < loweredAt }
+    }
 
     /// An operator has accepted a loss, and has declared the copies of these nodes lost.
     func giveUp(_ nodes: [String]) {
