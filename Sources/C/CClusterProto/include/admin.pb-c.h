@@ -949,13 +949,14 @@ struct  Kv__RaiseVersionsResponse
 /*
  * Rebuilds a lost or stale registry from the copies that the nodes keep. The recipient asks all nodes, and writes to
  * its own registry. The call fails with ALREADY_EXISTS if the recipient finds that sound, and with FAILED_PRECONDITION
- * if `without` does not name exactly the silent nodes. It may take 40 s, and may be retried after any failure.
+ * if `without` does not name exactly the nodes that are silent, or have lost their disks. It may take 40 s, and may be
+ * retried after any failure.
  */
 struct  Kv__RebuildRegistryRequest
 {
   ProtobufCMessage base;
   /*
-   * The nodes that are switched off. They can only join anew.
+   * The nodes whose disks are given up. A silent one must be switched off, and can only join anew.
    */
   size_t n_without;
   char **without;
