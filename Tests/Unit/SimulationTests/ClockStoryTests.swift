@@ -118,4 +118,23 @@ import Testing
         cluster.start("n1")
         #expect(cluster.run(atMost: 8000) { cluster.get("lock", on: "n1") == "value" })
     }
+
+    /// The monotonic clock loses 12 s. If that counted as a jump of the time, a restart would add it to each deadline.
+    @Test func driftDuringALongSleepDelaysNoExpiry() throws {
+        let (cluster, _) = try makeCluster([["n1"]], ["n1"]) {
+            ($0.hasDisks, $0.clocks, $0.unaskedCheckpoints) = (true, ["n1": MachineClock(pace: 980)], [])
+        }
+        cluster.network.conditions.delayMilliseconds = 0...0
+        cluster.sleep(600_000)
+        for (key, ttl): (String, Int64) in [("lock", 1000), ("kept", 0)] {
+            let set = SetRequest(key: Array(key.utf8), value: Array("value".utf8), ttlMilliseconds: ttl)
+            cluster.processes["n1"]?.answer(set, connection: 1, timeoutMilliseconds: 1000) { _ in }
+        }
+        cluster.run(milliseconds: 20)
+        cluster.crash("n1")
+        cluster.run(milliseconds: 2000)
+        cluster.start("n1")
+        #expect(cluster.run(atMost: 8000) { cluster.get("kept", on: "n1") == "value" })
+        #expect(cluster.get("lock", on: "n1") == "nothing")
+    }
 }

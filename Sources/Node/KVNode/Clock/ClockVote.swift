@@ -50,7 +50,7 @@ struct ClockVote: Sendable {
     /// - Parameter voters: the other nodes that count even while they are silent, or nil if they are not known yet.
     mutating func count(own: ClockOffset, voters: [String]?, now: MonotonicTime) {
         self.own = own
-        let drift = Int64(now.milliseconds(since: countedAt ?? now)) * Self.driftPercent / 100
+        let drift = Self.drift(since: countedAt, until: now)
         countedAt = now
         clocks = [(node, own...own)]
         for (peer, answer) in answers {
@@ -89,6 +89,11 @@ struct ClockVote: Sendable {
         let reference = agreed ?? own...own
         let wrong = clocks.filter { Self.distance($0.bounds, reference) > Self.tolerance }
         return (hasMajority || wrong.isEmpty ? wrong : clocks).map(\.node).sorted()
+    }
+
+    /// By how many milliseconds a monotonic clock may have drifted.
+    static func drift(since start: MonotonicTime?, until now: MonotonicTime) -> Int64 {
+        Int64(now.milliseconds(since: start ?? now)) * driftPercent / 100
     }
 
     private static func distance(_ one: Bounds, _ other: Bounds) -> Int64 {

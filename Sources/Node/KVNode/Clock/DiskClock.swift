@@ -36,6 +36,10 @@ final class DiskClock: Sendable {
         /// The offsets since the newest checkpoint began, if it began with an agreed time.
         var usedByCheckpoint: ClosedRange<ClockOffset>?
         var agreed: ClockOffset?
+        var agreedAt: MonotonicTime?
+        /// How much of the agreed time's lead over `used` the drift of the monotonic clock explains. That is no jump:
+        /// the earlier deadlines are still right.
+        var drift: Int64 = 0
         var relative: ClockOffset?
         var noted: (at: MonotonicTime, shape: [Bool], jump: Int64)?
 
@@ -93,7 +97,7 @@ final class DiskClock: Sendable {
     /// Sets a started clock to the agreed time if that is known, and renews the note when it is due.
     func follow(_ agreed: ClockVote.Bounds?, now: MonotonicTime) {
         state.withLock { state in
-            if let agreed { take(agreed, &state) }
+            if let agreed { take(agreed, &state, now: now) }
             guard let offset = state.agreed ?? state.relative else { return }
             // The note must precede the first deadline that goes by the new offset.
             renewNote(&state, now: now)
@@ -101,7 +105,7 @@ final class DiskClock: Sendable {
         }
     }
 
-    private func take(_ bounds: ClockVote.Bounds, _ state: inout State) {
+    private func take(_ bounds: ClockVote.Bounds, _ state: inout State, now: MonotonicTime) {
         let agreed = bounds.upperBound
         if state.agreed == nil, let provisional = state.used?.lowerBound {
             // The time for which the node was stopped is known now. It is no jump of the clock.
@@ -116,13 +120,15 @@ final class DiskClock: Sendable {
         if state.agreed == nil, let relative = state.relative, Self.rightLeads.contains(relative - agreed) {
             state.relative = nil
         }
-        state.agreed = agreed
+        let explained = min(agreed - (state.agreed ?? agreed), ClockVote.drift(since: state.agreedAt, until: now))
+        (state.agreed, state.agreedAt, state.drift) = (agreed, now, max(0, state.drift + explained))
     }
 
     private func renewNote(_ state: inout State, now: MonotonicTime) {
         var (jump, isUniform) = (inherited.jump, inherited.isUniform)
         if let agreed = state.agreed, let used = state.used {
-            (jump, isUniform) = (state.isUniform ? 0 : agreed - used.lowerBound, state.isUniform)
+            isUniform = state.isUniform
+            jump = isUniform ? 0 : max(0, agreed - used.lowerBound - state.drift)
         }
         let offsets = [state.used?.lowerBound, state.relative]
         let shape = offsets.map { $0 == nil } + [state.agreed == nil, isUniform]
@@ -145,7 +151,9 @@ final class DiskClock: Sendable {
 
     func checkpointIsInstalled() {
         state.withLock { state in
-            if let used = state.usedByCheckpoint { (state.used, state.relative) = (used, nil) }
+            guard let used = state.usedByCheckpoint else { return }
+            state.drift = max(0, state.drift - (used.lowerBound - (state.used ?? used).lowerBound))
+            (state.used, state.relative) = (used, nil)
         }
     }
 }
