@@ -112,5 +112,8 @@ final class ServerProcess: Sendable {
         return true
     }
 
-    private static func hasStarted(_ child: RunningProcess) -> Bool { child.errors.contains("listening on") }
+    /// A node opens its ports before it registers, and its start still fails if it then cannot claim its disk.
+    private static func hasStarted(_ child: RunningProcess) -> Bool {
+        child.errors.contains("listening on") && !child.errors.contains("can't write to its data directory")
+    }
 }
