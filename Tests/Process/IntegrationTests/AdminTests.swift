@@ -1,4 +1,5 @@
 import Foundation
+import Synchronization
 import TestCluster
 import Testing
 
@@ -44,14 +45,25 @@ extension ProcessTests {
         @Test(arguments: ["--shardmap", "--nodes"])
         func theOneSetOfACommandReachesAReplicaDirectlyIfItIsToBeReplicated(source: String) async throws {
             let port = try freePorts(1)[0]
-            let cluster = try await Cluster.own(.mapFile([[1, 2]]), .noTLS, .adminPorts(["n2": port]))
+            let cluster = try await Cluster.own(.mapFile([[1, 2]]), .links, .adminPorts(["n2": port]))
             _ = try await cluster.settledMembers()
             let place = source == "--shardmap" ? cluster.mapPath : "127.0.0.1:\(cluster.port("n1"))"
             #expect(try await shardkv("set", "plain", "value", source, place).exitCode == 0)
-            #expect(try await shardkv("set", "replicated", "value", "--replicate", source, place).exitCode == 0)
+            // The command exits at the primary's answer, even before it has connected to n2. So hold that Set back.
+            let isHeld = Mutex(true)
+            defer { isHeld.withLock { $0 = false } }
+            try #require(cluster.links["n1"]).state.withLock { state in
+                state.alter = { bytes in
+                    while bytes.contains("replicated".utf8), isHeld.withLock({ $0 }) { usleep(1000) }
+                    return bytes
+                }
+            }
+            async let set = shardkv("set", "replicated", "value", "--replicate", "--timeout", "60s", source, place)
             try await eventually("n2 has read one Replicate") {
                 try ask(port, "GET /metrics").contains("\nshardkv_requests_total{method=\"Replicate\"} 1\n")
             }
+            isHeld.withLock { $0 = false }
+            #expect(try await set.exitCode == 0)
         }
 
         @Test func prometheusTakesItsMetricsAndItsAlerts() async throws {
