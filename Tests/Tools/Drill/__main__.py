@@ -100,9 +100,10 @@ def run(drill: Drill) -> None:
     if not drill.ledger.counts[REDIS_WRITES]:
         raise HarnessError("no write through the Redis port was acknowledged; that takes 10 clients or more")
     if drill.options.upgrade_to:
-        if failures := drill.ledger.failures:
+        failures = drill.ledger.failures
+        drill.measured("failed calls", f"{failures.total():,}", "0", is_met=not failures)
+        if failures:
             raise HarnessError("\n".join(f"{count} calls have failed: {why}" for why, count in failures.most_common(9)))
-        drill.measured("failed calls", "0", "0", is_met=True)
         return
     for action in steps.AFTERWARDS:
         with step(drill, action.__doc__):
