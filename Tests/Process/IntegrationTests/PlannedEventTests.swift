@@ -154,6 +154,9 @@ extension ProcessTests {
         @Test func aStoppedClusterIsChangedThroughItsMapFile() async throws {
             let cluster = try await Cluster.own(.mapFile([[1, 2], [2, 3]]))
             try await cluster.set("k", "v")
+            // Stopped first, n3 leaves its shard, but a recovery may still need its copy.
+            cluster.server("n3").signal(SIGTERM)
+            _ = try await cluster.server("n3").finish()
             try await cluster.stopAll(SIGTERM)
             #expect(try await cluster.run("settings", "--max-value-bytes", "1MiB").text.contains("1MiB"))
             // The node stays in the map for as long as it has replicas, however often the command runs.

@@ -78,12 +78,13 @@ struct MapEdit {
         return try others.replacing(old, by: name, at: address, zone: zone)
     }
 
-    /// Whether the map in force gives the node a shard, or the node still has a replica of one that is in use.
+    /// Whether the map in force gives the node a shard, or a view of one that is in use still names the node. A
+    /// former replica counts, because a recovery may need its copy (R15).
     private func hasReplicas(_ name: String) -> Bool {
         current.shards.contains { shard in
             let owners = current.members(of: shard)
-            let holders = owners.isEmpty ? [] : record.views[shard]?.replicas.map(\.node) ?? []
-            return owners.contains(name) || holders.contains(name)
+            let copies = record.views[shard].map { $0.replicas + $0.former.map(\.replica) } ?? []
+            return owners.contains(name) || !owners.isEmpty && copies.contains { $0.node == name }
         }
     }
 }
