@@ -101,6 +101,9 @@ def _work(connection: Connection, access: Access, numbers: range, mean_pause: fl
                     continue
                 options = access.options(timeout=CALL_TIMEOUT_SECONDS, replicate=number % 3 == 0)
                 client = await stack.enter_async_context(AsyncClient(access.url, options=options))
+                # Clients reach the nodes one after the other. All their handshakes at once would stall this process
+                # for longer than the connect timeout, and so be repeated again and again.
+                await client.get_many([b"counter:%d" % each for each in range(COUNTERS)], timeout=60)
                 users.append(User(number, client, events))
             while True:
                 connection.send(events)
