@@ -68,4 +68,10 @@ struct Knowledge: Sendable {
     func diskFails(at name: String) -> Bool {
         name == node ? disk == .failed : links.condition(of: name).diskFails
     }
+
+    /// Returns the members whose disks have failed or are missing, if the others are too few for a commit in the view.
+    func disksThatBlock(_ view: ShardView) -> [String] {
+        let failed = view.members.filter { !$0.hasDisk || diskFails(at: $0.node) }.map(\.node)
+        return view.members.count - failed.count < view.flushes ? failed : []
+    }
 }

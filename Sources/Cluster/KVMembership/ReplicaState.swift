@@ -82,8 +82,8 @@ package struct ReplicaState: Sendable, Hashable {
         self.others = others
         withoutDisk = others.filter { !known.roster.hasDisk($0) }
         flushes = shardView.flushes
-        let failed = shardView.members.filter { !$0.hasDisk || known.diskFails(at: $0.node) }.map(\.node)
-        if !failed.isEmpty, shardView.members.count - failed.count < flushes {
+        let failed = known.disksThatBlock(shardView)
+        if !failed.isEmpty {
             lackOfDisks =
                 "shard \(replica.shard) takes no durable writes, because the disk is full, failing or missing on \(failed.listed): see shardkv status"
         }

@@ -238,7 +238,8 @@ struct ViewRules {
                 (next.number, isDue) = (known.viewNumber(after: primary.raiseAbove), true)
             }
             if let loss = view.loss, loss.view <= primary.acknowledgedThrough { next.loss = nil }
-            next.isDurable = known.isDurable
+            next.isDurable = known.isDurable || view.isDurable && !mayLowerLevel(of: view)
+            if isLoweringLevel, view.copies > 0 { isDue = true }
             if view.awaitsCommit {
                 if replica.hasSeenCommit { isDue = true } else if !view.hasTooFewMembers { waits = true }
             } else if !view.former.isEmpty && isComplete(next) {
@@ -247,6 +248,14 @@ struct ViewRules {
             if minMembers(of: next) != view.minMembers { isDue = true }
         }
         return isDue || next != unchanged ? .change(next) : waits ? .wait : .stay
+    }
+
+    private var isLoweringLevel: Bool { replica.primary != nil && !known.isDurable }
+
+    /// Whether the view's successor may commit without flushes. The disks must first know that the shard claims no
+    /// copies, or a rebuilt registry would claim them again. Disks that take no commit cannot be told (R18).
+    private func mayLowerLevel(of view: ShardView) -> Bool {
+        view.copies == 0 && replica.hasSeenCommit || !known.disksThatBlock(view).isEmpty
     }
 
     /// Drops the replicas whose processes have exited, and those that this member's group leaves out.
@@ -349,7 +358,7 @@ struct ViewRules {
 
     /// Returns on how many holders' disks every committed entry is, including those that `next` will commit (R18).
     private func copies(after view: ShardView, in next: ShardView) -> Int {
-        guard next.isDurable, !next.members.isEmpty else { return 0 }
+        guard next.isDurable, !isLoweringLevel, !next.members.isEmpty else { return 0 }
         if next.recordsNewLoss { return min(view.copies, 1) }
         if next.hasTooFewMembers { return view.copies }
         return known.keeps(.raisedLevel) ? min(view.copies, next.flushes) : next.flushes

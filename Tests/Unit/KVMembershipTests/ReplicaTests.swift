@@ -55,7 +55,7 @@ import Testing
     }
 
     /// R18
-    @Test mutating func aRaisedLevelCountsAfterACommitAndALowerOneAtOnce() throws {
+    @Test mutating func aRaisedLevelCountsAfterACommit() throws {
         replica.adopt(.make(2, all, durable: false), known)
         known.isDurable = true
         let raised = try #require(proposal)
@@ -65,7 +65,17 @@ import Testing
         let confirmed = try #require(proposal)
         replica.adopt(confirmed, known)
         #expect(confirmed.copies == 2 && !confirmed.awaitsCommit)
+    }
+
+    /// R18
+    @Test mutating func theLevelIsLoweredAfterTheDisksKnowOfIt() throws {
+        replica.adopt(.make(2, all), known)
+        replica.hasSeenCommit = true
         known.isDurable = false
+        let announced = try #require(proposal)
+        replica.adopt(announced, known)
+        #expect(announced.flushes == 2 && announced.copies == 0 && proposal == nil)
+        replica.hasSeenCommit = true
         #expect(proposal?.flushes == 0 && proposal?.copies == 0)
     }
 

@@ -124,7 +124,7 @@ package struct ShardView: Sendable, Hashable {
     package var minMembers = 1
     /// The number of the last view that had its minimum of members. No later view has acknowledged a write.
     package var lastWritable: UInt64 = 0
-    /// Whether a commit in this view needs flushes. The primary copies it from the cluster's durability level.
+    /// Whether a commit in this view needs flushes. The primary sets it by the cluster's durability level (R18).
     package var isDurable = false
     /// Every committed entry is on the disks of this many `holders`. With 0 the view promises nothing (R18).
     package var copies = 0

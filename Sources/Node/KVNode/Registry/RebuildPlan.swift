@@ -98,8 +98,9 @@ struct RebuildPlan {
     /// Returns the replicas that may have gone on without the others, unseen. There are none unless enough nodes for
     /// a commit may have forgotten a view.
     private func suspects(in view: ShardView, of shard: Int) -> [ShardView.Replica] {
-        // Below `durable` a disk may lack a view. A recovery allows for that, but a member that still runs does not.
-        let needsMemory = !view.isDurable && view.members.contains { reports[$0.node]?.isRegistered == true }
+        // Views that claim no copies may have successors that the disks lack. A recovery allows for that, but a member
+        // that still runs does not.
+        let needsMemory = view.copies == 0 && view.members.contains { reports[$0.node]?.isRegistered == true }
         func mayHaveForgotten(_ node: String) -> Bool {
             !isWitness(node) || needsMemory && reports[node]?.isRegistered == false
         }

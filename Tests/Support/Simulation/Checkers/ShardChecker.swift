@@ -54,7 +54,7 @@ final class ShardChecker {
     private var leases = LeaseChecker()
     private var views: [UInt64: ShardView] = [:]
     private var newestView: ShardView?
-    /// When the level was lowered from `durable`, if no view has claimed copies since.
+    /// When the level was lowered while disks may have been unable to write, if no view has claimed copies since.
     private var loweredAt: UInt64?
     /// The newest stream that a primary has opened.
     private var openStream: UInt64 = 0
@@ -99,7 +99,9 @@ final class ShardChecker {
         }
         for member in view.members { lastStart = max(lastStart, cluster.starts[member.process] ?? 0) }
         if view.copies > 0 { loweredAt = nil }
-        if !view.isDurable, newestView?.copies ?? 0 > 0 { loweredAt = cluster.instant() }
+        if let old = newestView, old.isDurable, !view.isDurable, ledger.mayLackDisks(in: old) {
+            loweredAt = loweredAt ?? cluster.instant()
+        }
         (views[view.number], newestView) = (view, view)
         holders.note(view, of: shard, isOpen: view.streamStart == openStream, in: cluster)
         holderChecker.note(view)
@@ -117,8 +119,8 @@ final class ShardChecker {
 
     func note(_ map: ShardMap) { if let newestView { holders.note(wanted: map.members(of: shard), newestView) } }
 
-    /// A rebuild of the registry is about to write this view. If it claims copies although the level was lowered, no
-    /// disk has recorded that change. The answers since then are not promised (a price in docs/consistency.md).
+    /// A rebuild of the registry is about to write this view. It may still claim copies if the level was lowered while
+    /// the disks could not record that. The answers since then are not promised (a price in docs/consistency.md).
     func noteRebuild(_ view: ShardView) {
         guard view.copies > 0, let loweredAt else { return }
         holderChecker.forgetLowerLevel()

@@ -102,6 +102,12 @@ final class FaultLedger {
     /// No write that a caller has seen may be lost, unless an operator gives it up.
     var promisesDurability: Bool { isDurable && harmedDisks.count < promisedCopies }
 
+    /// A member has no disk, or disks have been made to refuse writes or to fall behind.
+    func mayLackDisks(in view: ShardView) -> Bool {
+        view.members.contains { !$0.hasDisk }
+            || [.writeErrors, .fullDisk, .stalledFlushes, .narrowDisk].contains { counts[$0] != nil }
+    }
+
     /// No value may expire early. Only deadlines on disks depend on wall clocks.
     var promisesDeadlines: Bool { !cluster.hasDisks || hasCorrectClocks }
 
