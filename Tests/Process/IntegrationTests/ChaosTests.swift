@@ -16,6 +16,14 @@ extension ProcessTests {
             #expect(result.text.contains("power-cut-of-all 2"), "\(result.text)")
         }
 
+        /// Such a node answers heartbeats and takes new connections, so only its Stores show the fault.
+        @Test(.enabled(if: isOn, "SHARDKV_CHAOS is not 1"))
+        func aNodeThatSendsNoLargePacketsIsDropped() async throws {
+            let fault = ["--fault", "sends-no-large-packets"]
+            let result = try await chaos(fault + ["--seconds", "0", "--sieges", "3", "--seed", "1"])
+            #expect(result.exitCode == 0, "\(result.text) \(result.errors)")
+        }
+
         @Test(.enabled(if: isOn, "SHARDKV_CHAOS is not 1"))
         func otherClustersAreLinearizable() async throws {
             let result = try await chaos("--varied", "--seconds", "6", "--sieges", "0", "--seed", "4", "--runs", "2")

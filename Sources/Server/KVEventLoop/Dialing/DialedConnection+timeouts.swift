@@ -42,7 +42,7 @@ extension DialedConnection {
             loop.fail(request, RPCError(.deadlineExceeded, "no answer in time", reason: .indeterminate))
         }
         if !expired.isEmpty || pendingCount == 0, let silence = exceededSilence(now: now) {
-            return end(RPCError(.unavailable, "silent for \(silence) ms"))
+            return end(afterSilenceOf: silence)
         }
         if isRetired && pendingCount == 0 { return end(Self.closed) }
         loop.planTimeout(at: max(nextDeadline, now + Self.timeoutGrainMilliseconds))
@@ -54,12 +54,18 @@ extension DialedConnection {
         if pendingCount > 0, let silentSince {
             loop.planTimeout(at: now + lossMilliseconds)
             if max(silentSince + lossMilliseconds, transferEndsAt) <= now, linux_is_retransmitting(socket) {
-                end(RPCError(.unavailable, "silent for \(lossMilliseconds) ms"))
+                end(afterSilenceOf: lossMilliseconds)
             }
         } else if account != .replication, usedAt + Self.idleMilliseconds <= now {
             end(Self.closed)
         }
         return isEnded
+    }
+
+    /// Gives the connection up. Its requests fail as timed out, because that is how their senders notice a link that
+    /// takes new connections but loses some messages (R8 of docs/replication.md).
+    private func end(afterSilenceOf milliseconds: UInt64) {
+        end(RPCError(.deadlineExceeded, "silent for \(milliseconds) ms"))
     }
 
     /// Returns the silence limit that the connection has exceeded, in milliseconds, or nil if it may stay open.

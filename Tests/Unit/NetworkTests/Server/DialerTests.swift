@@ -262,6 +262,7 @@ struct DialerTests {
         let patient = caller.start(Self.delete, timeout: 60_000)
         try eventually("it is replaced") { caller.get("again", timeout: 300).error == nil }
         #expect(patient.error?.message.hasPrefix("silent for 100 ms") == true)
+        #expect(patient.error?.code == .deadlineExceeded, "only a timeout counts against the link")
     }
 
     /// Gives the socket that a server of this process has accepted a filter that lets no packet pass.
