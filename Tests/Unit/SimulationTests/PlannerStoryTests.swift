@@ -107,6 +107,16 @@ import Testing
         #expect(cluster.bringPlannerToRest() == [])
     }
 
+    @Test func aShortSilenceGetsNoAdvice() throws {
+        let (cluster, first) = try makePlanned()
+        defer { cluster.stop() }
+        let planner = try #require(cluster.processes[first.members(of: 1)[0]]).node
+        func hasAdvice() -> Bool { planner.problems.contains { $0.kind == .plannerWaits } }
+        cluster.hang(first.members(of: 1)[1])
+        #expect(!cluster.run(atMost: 1700, until: hasAdvice))
+        #expect(cluster.run(atMost: 2000, until: hasAdvice))
+    }
+
     @Test func aFullNodeGetsNoShardsUntilItHasRoom() throws {
         let (cluster, first) = try makePlanned()
         defer { cluster.stop() }

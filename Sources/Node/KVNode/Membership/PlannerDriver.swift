@@ -2,7 +2,6 @@ import KVCluster
 import KVMembership
 import KVRegistry
 import KVSharding
-import KVStatus
 import KVWire
 import Synchronization
 
@@ -27,10 +26,10 @@ struct PlannerDriver: Sendable {
     private func run(_ round: PlanningRound) {
         let plan: Plan
         do throws(ShardMapError) { plan = try round.planner.plan() } catch {
-            return endRound(round, wantsChange: false, problems: [.plannerFails(error)])
+            return endRound(round, wantsChange: false, outcome: .failure(error))
         }
-        let problems = Problem.of(plan, round.planner.policy)
-        @Sendable func end() { endRound(round, wantsChange: plan.map != nil, problems: problems) }
+        let outcome = PlannerOutcome.plan(plan, round.planner.policy)
+        @Sendable func end() { endRound(round, wantsChange: plan.map != nil, outcome: outcome) }
         let copies = round.mayWrite && plan.moves.contains { $0.to != nil }
         if round.planner.memory == nil, round.planner.map != nil, copies || round.needsSizes { return measure(round) }
         guard let map = plan.map, round.mayWrite else { return end() }
@@ -46,8 +45,8 @@ struct PlannerDriver: Sendable {
         }
     }
 
-    private func endRound(_ round: PlanningRound, wantsChange: Bool, problems: [Problem]) {
-        reporter.update { $0.plannerProblems = problems }
+    private func endRound(_ round: PlanningRound, wantsChange: Bool, outcome: PlannerOutcome) {
+        reporter.update { $0.plannerOutcome = outcome }
         membership.endPlanning(round, wantsChange: wantsChange)
     }
 

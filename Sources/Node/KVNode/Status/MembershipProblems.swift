@@ -13,8 +13,8 @@ struct MembershipProblems {
     let node: NodeContext
 
     /// Returns the problems of this node's shards and peers.
-    /// - Parameter plannerProblems: included only if this node is the one that plans.
-    func find(in membership: MembershipDriver, plannerProblems: [Problem]) -> [Problem] {
+    /// - Parameter plannerOutcome: counts only if this node is the one that plans.
+    func find(in membership: MembershipDriver, plannerOutcome: PlannerOutcome?) -> [Problem] {
         let wall = node.clock.wall
         return membership.withCoordinator { coordinator in
             let status = coordinator.status
@@ -28,8 +28,9 @@ struct MembershipProblems {
             if let (shards, nodes) = status.overdueFailover { problems.append(.failoverOverdue(shards, from: nodes)) }
             problems += status.slowNodes.map(Problem.nodeSlow)
             if status.isReplaced { problems.append(.nodeReplaced(node.name)) }
-            return problems + status.exposures.map(Problem.exposed)
-                + (coordinator.isFirstPlanner ? plannerProblems : [])
+            problems += status.exposures.map(Problem.exposed)
+            guard coordinator.isFirstPlanner, let plannerOutcome else { return problems }
+            return problems + plannerOutcome.problems(isLost: status.isLost)
         }
     }
 

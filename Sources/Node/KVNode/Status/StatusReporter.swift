@@ -16,8 +16,7 @@ final class StatusReporter: Sendable {
         var isDraining = false
         /// Keyed by the part of the server that found them.
         var problems: [String: [Problem]] = [:]
-        /// The problems that the planner's last round could not solve.
-        var plannerProblems: [Problem] = []
+        var plannerOutcome: PlannerOutcome?
         var connections = ConnectionUsage()
         var etcdMembers: [EtcdMember] = []
     }
@@ -163,7 +162,7 @@ final class StatusReporter: Sendable {
             problems.append(.overloaded(at: node.name, largestPart: largest.name))
         }
         if !inputs.mapError.isEmpty { problems.append(.mapRefused(at: node.name, inputs.mapError)) }
-        problems += MembershipProblems(node: node).find(in: membership, plannerProblems: inputs.plannerProblems)
+        problems += MembershipProblems(node: node).find(in: membership, plannerOutcome: inputs.plannerOutcome)
         return problems.merged
     }
 
