@@ -103,6 +103,9 @@ struct ClientOptions: ParsableArguments {
             var configuration = ShardKVClient.Configuration(shardMap: source)
             configuration.tls = security.tlsOptions
             configuration.token = token
+            // On a busy machine every handshake may outlast the usual second, and then no retry would succeed.
+            configuration.connections.connectTimeoutMilliseconds =
+                Int64(min(max(plainTimeout / 3, .seconds(1)), .seconds(5)) / .milliseconds(1))
             // Keep the user's addresses as gateways, which forward requests to nodes that cannot be reached directly,
             // even if `configure` replaces the source of the shard map.
             if let named = try? namedSource { configuration.connections.gateways = try named.gateways }
