@@ -60,12 +60,14 @@ def test_top_names_a_hot_key_its_client_and_a_large_prefix(keys: int, one_in: in
 
 def test_a_slow_request_names_the_disk_or_the_replica() -> None:
     with Cluster(start=False, **SMALL) as cluster:
-        preload(cluster.nodes["n3"], Path(__file__).with_name("slow_flush.c"))
+        # A commit waits for all disks but one.
+        for name in ("n2", "n3"):
+            preload(cluster.nodes[name], Path(__file__).with_name("slow_flush.c"))
         shop = start_shop(cluster)
 
         def causes(prefix: str) -> set[str]:
             shop.set_many({f"{prefix}{number}": b"" for number in range(50)})
-            slow = [row for row in top(cluster)["slow_requests"] if row["node"] != "n3"]
+            slow = [row for row in top(cluster)["slow_requests"] if row["node"] == "n1"]
             return {row["waited_for"] for row in slow if row["key"].startswith(prefix) and row["token"] == "shop"}
 
         eventually("the slow disk of another node is named", lambda: "disk" in causes("shop:flushed:"))
