@@ -19,6 +19,8 @@ final class Link: ServerProxy {
         var bytes = 0
         /// The connections with these numbers, counted from 1, go to other ports, as at a load balancer.
         var diverted: [Int: Int] = [:]
+        /// How long each new connection waits before its bytes pass.
+        var openingSeconds = 0.0
     }
 
     let port: Int
@@ -72,6 +74,7 @@ final class Link: ServerProxy {
         for (source, sink) in [(near, far), (far, near)] {
             sink.sendAtOnce()
             Thread.detachNewThread { [self] in
+                Thread.sleep(forTimeInterval: state.withLock { $0.openingSeconds })
                 while case var bytes = source.receive(), !bytes.isEmpty {
                     if source === near {
                         caller.hear(bytes)

@@ -20,6 +20,14 @@ extension ProcessTests {
             #expect(try cluster.members(at: members[1]).first == members[0])
         }
 
+        /// No retry would help: each handshake takes longer than the usual second.
+        @Test func aCommandWithTimeWaitsForASlowHandshake() async throws {
+            let cluster = try await Cluster.own(.mapFile([[1]]), .links)
+            try #require(cluster.links["n1"]).state.withLock { $0.openingSeconds = 1.2 }
+            let set = try await cluster.set("key", "value", "--timeout", "60s")
+            #expect(set.exitCode == 0, "\(set.errors)")
+        }
+
         /// It answers heartbeats, so only the missing answer shows that it fails. With etcd, nobody knows that the old
         /// primary has ended, so both others seem silent to the new one.
         @Test func aReplicaThatGivesANewPrimaryNoTailIsDropped() async throws {
