@@ -214,17 +214,19 @@ if ! await_ready 2>/dev/null; then
     fail "the cluster did not start; the servers' logs are in $logs"
 fi
 
-# The registry outlives a run, so the cluster keeps the level of an earlier run that had no disks.
-if [ -n "$data" ] && [[ " $* " != *" --durability"[\ =]* ]] &&
-    "$shardkv" settings --shardmap "$map" --json | grep -q '"durability":"memory"'; then
-    "$shardkv" settings --shardmap "$map" --durability durable >/dev/null || true
-fi
-
 kept="Its data is lost then; --data-dir DIR would keep it."
 [ -z "$data" ] || kept="Its data stays in $data."
-if [[ $("$shardkv" status --shardmap "$map" --json 2>/dev/null) == *'"kind":"records_lost"'* ]]; then
-    kept+=$'\n'"shardkv status still reports that an earlier run lost its data, as every run without --data-dir does."
+
+# The registry outlives a run. After one that had no disks, it has that run's level, and reports its data as lost.
+if [[ " $* " != *" --durability"[\ =]* ]] &&
+    "$shardkv" settings --shardmap "$map" --json | grep -q '"durability":"memory"'; then
+    if [[ $("$shardkv" status --shardmap "$map" --json 2>/dev/null) == *'"kind":"records_lost"'* ]]; then
+        "$shardkv" recover --shardmap "$map" --acknowledge --yes >/dev/null || true
+        kept+=$'\n'"The cluster has begun empty, because the earlier run had its data only in memory."
+    fi
+    [ -z "$data" ] || "$shardkv" settings --shardmap "$map" --durability durable >/dev/null || true
 fi
+
 cat <<END
 ready
 $addresses

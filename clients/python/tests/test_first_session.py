@@ -74,10 +74,13 @@ def test_the_first_session_the_examples_and_the_python_program(tmp_path: Path) -
 
 
 @pytest.mark.skipif(not BINARY, reason="SHARDKV_BINARY does not name the server's program")
-def test_a_second_run_mentions_the_lost_data_and_prints_no_error(tmp_path: Path) -> None:
+def test_a_second_run_says_that_it_begins_empty_and_is_ready(tmp_path: Path) -> None:
     def run() -> str:
         with Process(ROOT / "scripts/run-cluster.sh", shard_map, environment=variables) as script:
             eventually("it is ready", lambda: "Ctrl-C" in script.output or not script.is_running, 120)
+            with Process(BINARY, "status", "--shardmap", shard_map, "--json", environment=variables) as status:
+                status.finish()
+                assert '"problems"' in status.output and "records_lost" not in status.output
             script.terminate()
             assert (script.finish(), script.errors) == (0, "")
             return script.output
@@ -86,7 +89,7 @@ def test_a_second_run_mentions_the_lost_data_and_prints_no_error(tmp_path: Path)
     with reserved_port() as port:
         node = {"address": "127.0.0.1", "port": port.getsockname()[1]}
         shard_map.write_text(json.dumps({"numShards": 1, "nodes": {"n1": node}, "shards": {"1": ["n1"]}}))
-        assert ["an earlier run lost" in run() for _ in range(2)] == [False, True]
+        assert ["has begun empty" in run() for _ in range(2)] == [False, True]
 
 
 def with_script_functions(commands: str) -> subprocess.CompletedProcess[str]:
