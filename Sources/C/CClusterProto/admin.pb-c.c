@@ -2158,7 +2158,7 @@ const ProtobufCMessageDescriptor kv__connection_usage__descriptor =
   (ProtobufCMessageInit) kv__connection_usage__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__shard_status__field_descriptors[15] =
+static const ProtobufCFieldDescriptor kv__shard_status__field_descriptors[16] =
 {
   {
     "shard",
@@ -2340,6 +2340,18 @@ static const ProtobufCFieldDescriptor kv__shard_status__field_descriptors[15] =
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "last_version",
+    19,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ShardStatus, last_version),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__shard_status__field_indices_by_name[] = {
   8,   /* field[8] = awaited */
@@ -2352,6 +2364,7 @@ static const unsigned kv__shard_status__field_indices_by_name[] = {
   14,   /* field[14] = ids_refused_ms */
   13,   /* field[13] = joining */
   2,   /* field[2] = keys */
+  15,   /* field[15] = last_version */
   10,   /* field[10] = members */
   0,   /* field[0] = shard */
   7,   /* field[7] = source */
@@ -2363,7 +2376,7 @@ static const ProtobufCIntRange kv__shard_status__number_ranges[3 + 1] =
   { 1, 0 },
   { 14, 11 },
   { 17, 13 },
-  { 0, 15 }
+  { 0, 16 }
 };
 const ProtobufCMessageDescriptor kv__shard_status__descriptor =
 {
@@ -2373,7 +2386,7 @@ const ProtobufCMessageDescriptor kv__shard_status__descriptor =
   "Kv__ShardStatus",
   "kv",
   sizeof(Kv__ShardStatus),
-  15,
+  16,
   kv__shard_status__field_descriptors,
   kv__shard_status__field_indices_by_name,
   3,  kv__shard_status__number_ranges,

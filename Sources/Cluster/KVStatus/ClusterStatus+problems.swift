@@ -29,7 +29,7 @@ extension ClusterStatus {
             }
         }
         problems += statuses.flatMap(\.problems).map { reassessed(Problem($0).onOneLine, absent: Set(absent)) }
-        problems += shardsWithOneCopy + (differing.isEmpty ? [] : [.replicasDiffer(differing)])
+        problems += shardsWithOneCopy + differenceProblems
         problems += shardsAheadOfTheClock + (faultTolerance?.warnings ?? [])
         problems += etcdMembers.filter { !$0.failure.isEmpty }.map {
             Problem.etcdMemberDown($0.name, address: $0.address, $0.failure).onOneLine

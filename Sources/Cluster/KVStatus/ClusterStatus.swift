@@ -186,18 +186,40 @@ package struct ClusterStatus: Sendable {
     /// Whether any replicas differ now. If so, the caller should read the status again and use `differing(since:)`.
     package var mayDiffer: Bool { digests.values.contains { Set($0.values).count > 1 } }
 
-    /// The content hashes of each shard's members, by node. Nodes with an old view are left out, because they may have
-    /// been dropped without knowing it.
-    private var digests: [Int: [String: UInt64]] {
+    /// The problems of the `differing` shards. Members that have the same writes must have the same records. Otherwise
+    /// a difference only shows that a write is stuck on its way.
+    var differenceProblems: [Problem] {
+        let reports = memberReports
+        var (diverged, stuck, behind) = ([Int](), [Int](), Set<String>())
+        for shard in differing {
+            let members = reports[shard] ?? [:]
+            let byVersion = Dictionary(grouping: members.values, by: \.lastVersion)
+            if byVersion.values.contains(where: { Set($0.map(\.digest)).count > 1 }) {
+                diverged.append(shard)
+            } else {
+                stuck.append(shard)
+                behind.formUnion(members.filter { $0.value.lastVersion != byVersion.keys.max() }.keys)
+            }
+        }
+        return (diverged.isEmpty ? [] : [.replicasDiffer(diverged)])
+            + (stuck.isEmpty ? [] : [.writesWait(stuck, for: behind.sorted())])
+    }
+
+    /// The content hashes of each shard's members, by node.
+    private var digests: [Int: [String: UInt64]] { memberReports.mapValues { $0.mapValues(\.digest) } }
+
+    /// The reports of each shard's members, by node. Nodes with an old view are left out, because they may have been
+    /// dropped without knowing it.
+    private var memberReports: [Int: [String: ShardStatus]] {
         let views = newestViews
-        var digests: [Int: [String: UInt64]] = [:]
+        var reports: [Int: [String: ShardStatus]] = [:]
         for node in nodes {
             for shard in node.status?.shards ?? []
             where shard.state == .serving && shard.view >= views[shard.shard]?.view ?? 0 {
-                digests[shard.shard, default: [:]][node.name] = shard.digest
+                reports[shard.shard, default: [:]][node.name] = shard
             }
         }
-        return digests
+        return reports
     }
 }
 

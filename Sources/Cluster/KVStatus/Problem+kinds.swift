@@ -30,6 +30,7 @@ extension Problem {
         case shardsWait = "shards_wait"
         case cannotServe = "cannot_serve"
         case replicasDiffer = "replicas_differ"
+        case writesWait = "writes_wait"
 
         // Resources and configuration.
         case diskFails = "disk_fails"
@@ -543,6 +544,19 @@ extension Problem {
             "the replicas differ",
             remedy: "look at shardkv contents \(shards[0]) --node NODE, and restart the node that is wrong; "
                 + "it copies the shard anew"
+        )
+    }
+
+    /// - Parameter nodes: the members that lack the shards' newest writes.
+    package static func writesWait(_ shards: [Int], for nodes: [String]) -> Problem {
+        Problem(
+            .writesWait,
+            .critical,
+            about: .shards,
+            nodes: nodes,
+            shards: shards,
+            "writes wait for \(nodes.listed)",
+            remedy: "check the load of \(nodes.listed), and whether large packets get there"
         )
     }
 }

@@ -73,9 +73,10 @@ import Testing
     /// One shard has a digest of half a megabyte, and many shards have small ones.
     @Test(arguments: [1, 8, 1000]) func theStatusIsWrittenInSteps(shardCount: Int) throws {
         let (server, twin) = (Server(shardCount: shardCount), Server(shardCount: shardCount))
-        let set = SetRequest(key: server.key(shard: shardCount), value: [1])
-        _ = try server.call(set)
+        let set = SetRequest(key: server.key(shard: shardCount), value: [1], withVersion: true)
+        let version = try server.call(set).version
         let shards = try server.call(GetStatusRequest()).shards
+        #expect(shards.last?.lastVersion == version)
         #expect(server.steps > 25)
         #expect(shards.map(\.shard) == Array(1...shardCount))
         #expect(shards.filter { $0.digest != 0 }.map { [$0.shard, Int($0.keys)] } == [[shardCount, 1]])

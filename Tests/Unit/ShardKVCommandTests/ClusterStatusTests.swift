@@ -1,4 +1,5 @@
 import KVCluster
+import KVCore
 import KVNode
 import KVSharding
 import KVStatus
@@ -119,9 +120,6 @@ import Testing
             nodes: [answer("n1", [shard(1, .serving), shard(2, .joining)]), n2]
         )
         #expect(StatusReport(moving).text.hasPrefix("not ready yet: n1: does not serve yet: shard 2\nsurvives "))
-        var different = ready
-        different.differing = [2]
-        #expect(StatusReport(different).text.hasPrefix("! shard 2: the replicas differ") && !different.isReady)
     }
 
     @Test func ofManyShardsTheFirstAreNamed() {
@@ -130,12 +128,25 @@ import Testing
         #expect((1...10).listedShards == "shards 1, 2, 3, 4, 5, 6, 7, 8 and 2 more")
     }
 
+    /// Shard 1 on n1 and n2, with these digests, after so many writes.
+    private func look(_ first: UInt64, _ second: UInt64, writes: (UInt32, UInt32) = (1, 1)) throws -> ClusterStatus {
+        var shards = [shard(1, .serving), shard(1, .serving)]
+        (shards[0].digest, shards[1].digest) = (first, second)
+        shards[0].lastVersion = Version(view: 1, count: writes.0)
+        shards[1].lastVersion = Version(view: 1, count: writes.1)
+        let nodes = [answer("n1", [shards[0], shard(2, .serving)]), answer("n2", [shards[1]])]
+        return ClusterStatus(map: try map(), nodes: nodes)
+    }
+
+    @Test func aMemberThatLacksAWriteIsNotCalledWrong() throws {
+        var (diverged, stuck) = (try look(5, 6), try look(5, 6, writes: (2, 1)))
+        (diverged.differing, stuck.differing) = ([1], [1])
+        #expect(StatusReport(diverged).text.hasPrefix("! shard 1: the replicas differ") && !diverged.isReady)
+        #expect(StatusReport(stuck).text.hasPrefix("! shard 1: writes wait for n2") && !stuck.isReady)
+        #expect(!StatusReport(stuck).text.contains("restart"))
+    }
+
     @Test func replicasDifferIfTheyStayAsTheyAre() throws {
-        func look(_ first: UInt64, _ second: UInt64) throws -> ClusterStatus {
-            var shards = [shard(1, .serving), shard(1, .serving)]
-            (shards[0].digest, shards[1].digest) = (first, second)
-            return ClusterStatus(map: try map(), nodes: [answer("n1", [shards[0]]), answer("n2", [shards[1]])])
-        }
         #expect(try look(5, 6).differing(since: look(5, 6)) == [1])
         // Somebody writes.
         #expect(try look(5, 6).differing(since: look(4, 5)) == [])

@@ -78,6 +78,7 @@ FIELD_TYPES = {
     "MemoryPart.bytes": "Int",
     "RaiseVersionsRequest.above": "Version",
     "ShardCopy.since": "Version",
+    "ShardStatus.last_version": "Version",
     "WatchRequest.after": "Version",
 }
 # For each type of number: its type in C, as Swift names it, and the most bytes that it takes.

@@ -434,10 +434,14 @@ struct  Kv__ShardStatus
    * After a crash of all replicas: for how much longer the shard refuses new request ids, by this node's clock.
    */
   uint64_t ids_refused_ms;
+  /*
+   * The version of the newest write that the replica has, or 0. Members that agree on it must agree on the digest.
+   */
+  uint64_t last_version;
 };
 #define KV__SHARD_STATUS__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__shard_status__descriptor) \
-    , 0, KV__SHARD_STATE__SHARD_STATE_UNSPECIFIED, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, 0,NULL, 0, 0,NULL, 0, 0, 0,NULL, 0 }
+    , 0, KV__SHARD_STATE__SHARD_STATE_UNSPECIFIED, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, 0,NULL, 0, 0,NULL, 0, 0, 0,NULL, 0, 0 }
 
 
 /*

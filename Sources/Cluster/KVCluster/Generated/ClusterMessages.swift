@@ -643,6 +643,8 @@ package struct ShardStatus: GeneratedMessage, Hashable {
     package var joining: [View.Member]
     /// After a crash of all replicas: for how much longer the shard refuses new request ids, by this node's clock.
     package var idsRefusedMilliseconds: UInt64
+    /// The version of the newest write that the replica has, or 0. Members that agree on it must agree on the digest.
+    package var lastVersion: Version
 
     package init(
         shard: Int = 0,
@@ -659,7 +661,8 @@ package struct ShardStatus: GeneratedMessage, Hashable {
         copyElapsedMilliseconds: UInt64 = 0,
         digest: UInt64 = 0,
         joining: [View.Member] = [],
-        idsRefusedMilliseconds: UInt64 = 0
+        idsRefusedMilliseconds: UInt64 = 0,
+        lastVersion: Version = .none
     ) {
         self.shard = shard
         self.state = state
@@ -676,6 +679,7 @@ package struct ShardStatus: GeneratedMessage, Hashable {
         self.digest = digest
         self.joining = joining
         self.idsRefusedMilliseconds = idsRefusedMilliseconds
+        self.lastVersion = lastVersion
     }
 
     package init(_ message: Kv__ShardStatus) {
@@ -694,10 +698,11 @@ package struct ShardStatus: GeneratedMessage, Hashable {
         self.digest = message.digest
         self.joining = UnsafeBufferPointer(start: message.joining, count: message.n_joining).map { View.Member($0!.pointee) }
         self.idsRefusedMilliseconds = message.ids_refused_ms
+        self.lastVersion = Version(rawValue: message.last_version)
     }
 
     package var maxEncodedBytes: Int {
-        var count = 134
+        var count = 144
         count += self.source.utf8.count
         count += 7 * self.awaited.count
         for element in self.awaited { count += element.utf8.count }
@@ -738,6 +743,7 @@ package struct ShardStatus: GeneratedMessage, Hashable {
         message.n_joining = self.joining.count
         message.joining = arena.list(self.joining) { element, arena in element.stored(in: &arena) }
         message.ids_refused_ms = self.idsRefusedMilliseconds
+        message.last_version = self.lastVersion.rawValue
         return message
     }
 }

@@ -61,9 +61,9 @@ struct StatusCommand: AsyncParsableCommand {
         }
     }
 
-    /// The pause before the replicas' content hashes are compared again. It is longer than a write needs to reach all
-    /// replicas, so a difference that persists is real.
+    /// How long the replicas' content hashes must differ to count. A write needs less to reach all replicas.
     private static let settlingTime = Duration.seconds(1)
+    private static let pollingPause = Duration.milliseconds(100)
 
     /// Polls until the cluster is ready or the deadline passes. Only the latest status decides, because a node may seem
     /// ready for a moment before it learns that it was removed from its shards.
@@ -73,14 +73,21 @@ struct StatusCommand: AsyncParsableCommand {
         while true {
             let isLast = ContinuousClock.now >= deadline || Task.isCancelled
             var status = await reader.ask()
-            if status.mayDiffer, isLast || status.obstacles.isEmpty {
-                try? await Task.sleep(for: Self.settlingTime)
-                let first = status
-                status = await reader.ask()
-                status.differing = status.differing(since: first)
-            }
+            if status.mayDiffer, isLast || status.obstacles.isEmpty { status = await settle(status, &reader) }
             if isLast || status.obstacles.isEmpty { return status }
-            try? await Task.sleep(for: .milliseconds(100))
+            try? await Task.sleep(for: Self.pollingPause)
+        }
+    }
+
+    /// Polls until each difference between replicas in `first` has changed, or has lasted for `settlingTime`.
+    private func settle(_ first: ClusterStatus, _ reader: inout StatusReader) async -> ClusterStatus {
+        let end = ContinuousClock.now + Self.settlingTime
+        while true {
+            try? await Task.sleep(for: Self.pollingPause)
+            let isLast = ContinuousClock.now >= end || Task.isCancelled
+            var status = await reader.ask()
+            status.differing = status.differing(since: first)
+            if isLast || status.differing.isEmpty { return status }
         }
     }
 

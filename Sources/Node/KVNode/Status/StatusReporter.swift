@@ -114,8 +114,9 @@ final class StatusReporter: Sendable {
     /// A shard's status without its digest and sizes, or nil if this node has no role in the shard.
     func status(of shard: Int, now: MonotonicTime) -> ShardStatus? {
         guard var status = membership.read({ $0.status(of: shard) }) else { return nil }
-        let floor = WallTime(milliseconds: replicas.withStream(shard) { $0.calls.floor })
+        let (floor, last) = replicas.withStream(shard) { (WallTime(milliseconds: $0.calls.floor), $0.last) }
         status.idsRefusedMilliseconds = floor.milliseconds(since: node.clock.wall)
+        status.lastVersion = last
         if let copy = copies.progress(of: shard) {
             status.copiedKeys = UInt64(copy.keys)
             status.copiedBytes = UInt64(copy.bytes)
