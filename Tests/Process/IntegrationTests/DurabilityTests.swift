@@ -172,9 +172,14 @@ extension ProcessTests {
             #expect(restored.text == "0 records restored\n", "\(restored)")
         }
 
+        /// The source's clock is two hours behind, so a TTL of one hour has passed only for the target. With such a
+        /// clock the source would refuse the certificates.
         @Test func aRestoreCountsWhatHasExpired() async throws {
-            let cluster = try await Cluster.own(.nodes(1), .shards(1))
-            #expect(try await cluster.shell(["set a 1", "set b 1 1"]) == ["OK", "OK"])
+            let cluster = try await Cluster.unstarted(.mapFile([[1]]), .noTLS)
+            let clock = try await cluster.clockLibrary(aheadMilliseconds: -7_200_000)
+            try cluster.start("n1", by: ["/usr/bin/env", "LD_PRELOAD=\(clock)"])
+            try await cluster.waitReady()
+            #expect(try await cluster.shell(["set a 1", "set b 1 3600000"]) == ["OK", "OK"])
             try await cluster.stopAll(SIGTERM)
             let other = try await Cluster.own()
             let restored = try await other.run("restore", cluster.dataPath("n1"))
