@@ -42,7 +42,10 @@ final class MapFetch: Sendable {
 
     func ended(_ failure: CallFailure?) {
         let waiting = state.withLock { state in
-            defer { (state.isRunning, state.waiting) = (false, [:]) }
+            defer {
+                state.isRunning = false
+                state.waiting = [:]
+            }
             return state.waiting.sorted { $0.key < $1.key }
         }
         for (_, tell) in waiting { tell(failure) }

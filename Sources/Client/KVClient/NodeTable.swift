@@ -86,7 +86,8 @@ package final class NodeTable: Sendable {
                 state.windowBegin = now
                 state.counted = state.nodes.mapValues { ($0.finished, $0.failed) }
             }
-            var (own, others): (Double?, [Double]) = (nil, [])
+            var own: Double? = nil
+            var others: [Double] = []
             for (name, other) in state.nodes {
                 let before = state.counted[name] ?? (0, 0)
                 let finished = other.finished &- before.finished
@@ -104,7 +105,8 @@ package final class NodeTable: Sendable {
     /// count as usable. Returns nil in the usual case that all nodes are usable.
     package func split(_ nodes: [NodeState], now: UInt64) -> (well: [NodeState], ejected: [NodeState])? {
         guard ejectedCount.load(ordering: .relaxed) > 0 else { return nil }
-        var (well, ejected) = ([NodeState](), [NodeState]())
+        var well = [NodeState]()
+        var ejected = [NodeState]()
         for node in nodes {
             let isAdmitted = !node.isEjected || node.ejection(now: now) { $0.admit(now: now / 1000) }.2
             if isAdmitted { well.append(node) } else { ejected.append(node) }

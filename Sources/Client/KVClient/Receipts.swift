@@ -18,7 +18,9 @@ struct Receipts {
         let followers = route.nodes.dropFirst()
         guard route.hasView, !followers.isEmpty, !followers.contains(where: \.isSilent) else { return nil }
         copy = ReplicateRequest(write, shard: route.shard)
-        (view, unasked, missing) = (route.view, followers.map(\.name)[...], followers.count)
+        view = route.view
+        unasked = followers.map(\.name)[...]
+        missing = followers.count
     }
 
     /// Returns each follower once.

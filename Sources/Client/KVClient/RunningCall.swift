@@ -169,7 +169,8 @@ final class RunningCall<Plan: CallPlan, Sender: ClusterSender, Time: ClientTime>
     private func replicate(_ copy: ReplicateRequest, to node: String, now: UInt64) {
         let sent = SentRequest(.replicate, to: client.nodes.state(of: node), at: now, isHeld: true)
         let (deadline, view) = state.withLock { ($0.plan.deadline, $0.route?.view ?? 0) }
-        let (shard, timeout) = (copy.shard, UInt32(clamping: max(1, deadline - min(deadline, now / 1000))))
+        let shard = copy.shard
+        let timeout = UInt32(clamping: max(1, deadline - min(deadline, now / 1000)))
         client.began(sent)
         _ = client.sender.start(copy, to: node, timeoutMilliseconds: timeout) { [self] answer in
             record(answer, to: sent)
@@ -207,7 +208,8 @@ final class RunningCall<Plan: CallPlan, Sender: ClusterSender, Time: ClientTime>
             return state.attempts[number].request
         }
         record(answer, to: request)
-        let (route, now) = (try? newestRoute(), client.time.monotonicMilliseconds)
+        let route = try? newestRoute()
+        let now = client.time.monotonicMilliseconds
         let (isRunning, hasOvertaken) = state.withLock { state in
             guard case .running = state.phase, let route = route ?? state.route else { return (false, false) }
             state.plan.ended(number, answer, client.context(route, now: now))
@@ -272,7 +274,8 @@ final class RunningCall<Plan: CallPlan, Sender: ClusterSender, Time: ClientTime>
         let ended = state.withLock { state -> (tell: @Sendable (Outcome) -> Void, Outcome, [@Sendable () -> Void])? in
             guard case .running(let tell) = state.phase else { return nil }
             defer {
-                (state.phase, state.cleanUps) = (.ended, [])
+                state.phase = .ended
+                state.cleanUps = []
                 state.plan.close()
             }
             return (tell, outcome(state.plan), state.cleanUps + state.attempts.compactMap { $0.cancel })

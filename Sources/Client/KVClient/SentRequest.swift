@@ -47,7 +47,8 @@ extension ClusterClient {
 
     /// Records that a request failed or was abandoned, and updates the routing if the error lists the shard's replicas.
     func failed(_ request: SentRequest, _ error: RPCError) {
-        let (node, now) = (request.node, time.monotonicMicroseconds)
+        let node = request.node
+        let now = time.monotonicMicroseconds
         // Error responses are always fast, so only timeouts and cancellations count as latency samples.
         let waited = error.code == .deadlineExceeded || error.code == .cancelled ? now - min(now, request.at) : nil
         if !request.isHeld { node.ended(waited: waited, now: now) }

@@ -129,7 +129,8 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
 
     mutating func close() {
         if !request.call.isNone { calls.end(request.call) }
-        (request.call, receipts) = (.none, nil)
+        request.call = .none
+        receipts = nil
     }
 
     private var mayHaveHappened: Bool { isInDoubt || attempts.contains { $0.isInFlight } }
@@ -145,7 +146,8 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
             let nodes = route.members + route.others
             return (nodes[turn % nodes.count], unknown)
         }
-        let (node, path) = (route.nodes[0].name, WriteAttempt.Path.primary(incarnation: route.primaryIncarnation))
+        let node = route.nodes[0].name
+        let path = WriteAttempt.Path.primary(incarnation: route.primaryIncarnation)
         for index in attempts.indices where attempts[index].node == node && attempts[index].path == unknown {
             attempts[index].path = path
         }

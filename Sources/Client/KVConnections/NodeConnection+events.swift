@@ -197,7 +197,8 @@ extension NodeConnection {
     /// Closes the connection, and fails its calls. Calling it again has no effect.
     func end(_ error: RPCError) {
         let (ended, flushed, channel, isUsable, hadHello) = state.withLock { state in
-            var (isUsable, hadHello) = (true, true)
+            var isUsable = true
+            var hadHello = true
             switch state.phase {
             case .ended: return (nil as [Call]?, UInt64(0), nil as (any Channel)?, false, true)
             case .draining: isUsable = false

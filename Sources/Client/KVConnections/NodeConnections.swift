@@ -56,7 +56,9 @@ package final class NodeConnections: RequestSender {
         state = Mutex(State(endpoints: endpoints))
         gateways = options.gateways.addresses.values.map { endpoint in
             var options = options
-            (options.gateways, options.via, options.connectionsPerNode) = (Gateways(), endpoint, 1)
+            options.gateways = Gateways()
+            options.via = endpoint
+            options.connectionsPerNode = 1
             return NodeConnections(endpoints: [:], eventLoopGroup: eventLoopGroup, options: options)
         }
     }
@@ -264,7 +266,8 @@ package final class NodeConnections: RequestSender {
         let isGateway = options.gateways.addresses[name] != nil
         let pools = isGateway ? [self] : (options.gateways.isForced ? [] : [self]) + Array(orderedGateways(for: name))
         var candidates = pools.map { (pool: $0, wasSilent: false, isRedial: false) }
-        var (failure, causes) = (RPCError(.unavailable, ""), [String]())
+        var failure = RPCError(.unavailable, "")
+        var causes = [String]()
         while !candidates.isEmpty {
             let (pool, wasSilent, isRedial) = candidates.removeFirst()
             let turnEnd = min(deadline, NodeConnection.now + Self.headStartMilliseconds)

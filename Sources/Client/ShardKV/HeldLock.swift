@@ -34,7 +34,8 @@ public final class HeldLock: Sendable {
     /// - Throws: ABORTED if the lock was lost before.
     public func release() async throws(ShardKVError) {
         if isReleased.exchange(true, ordering: .relaxed) { return }
-        let (wasHeld, heldUntil) = (lease.isHeld, lease.heldUntil)
+        let wasHeld = lease.isHeld
+        let heldUntil = lease.heldUntil
         renewals.cancel()
         lease.giveUp()
         let loss = await renewals.value
@@ -152,7 +153,9 @@ private struct LockHolder: Sendable {
 
     func acquire(wait: Duration?) async throws(ShardKVError) -> LockLease {
         let end = wait.map { ContinuousClock.now + $0 }
-        var (ticket, retries, mayOwn) = (0 as UInt64, Retries(), false)
+        var ticket = 0 as UInt64
+        var retries = Retries()
+        var mayOwn = false
         do throws(ShardKVError) {
             while true {
                 let sent = ContinuousClock.now
@@ -206,7 +209,8 @@ private struct LockHolder: Sendable {
     /// Renews the lock until it is lost, or the task is cancelled.
     /// - Returns: the reason why the lock was lost, or nil if the task was cancelled.
     func keep(_ lock: LockLease) async -> ShardKVError? {
-        var (retries, cause) = (Retries(), Self.notRenewed)
+        var retries = Retries()
+        var cause = Self.notRenewed
         while true {
             do { try await Task.sleep(until: lock.heldUntil - usable + renewalInterval) } catch { return nil }
             let sent = ContinuousClock.now

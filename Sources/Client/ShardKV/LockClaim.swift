@@ -21,6 +21,10 @@ public struct LockClaim: Hashable, Sendable {
 
     /// Creates a claim.
     package init(key: [UInt8], owner: [UInt8], ttl: Duration, wait: Duration, ticket: UInt64) {
-        (self.key, self.owner, self.ttl, self.wait, self.ticket) = (key, owner, ttl, wait, ticket)
+        self.key = key
+        self.owner = owner
+        self.ttl = ttl
+        self.wait = wait
+        self.ticket = ticket
     }
 }

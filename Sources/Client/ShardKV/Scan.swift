@@ -61,7 +61,8 @@ public struct Scan: AsyncSequence, Sendable {
         public mutating func next(isolation actor: isolated (any Actor)?) async throws(ShardKVError) -> Item? {
             while items.isEmpty, let position {
                 let page = try await read(position)
-                (items, self.position) = (page.items[...], page.next)
+                items = page.items[...]
+                self.position = page.next
             }
             return items.popFirst()
         }

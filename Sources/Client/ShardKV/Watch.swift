@@ -89,9 +89,13 @@ public struct Watch: AsyncSequence, Sendable {
         }
 
         fileprivate mutating func take(_ batch: Batch) {
-            (events, position.cursor) = (batch.events[...], batch.cursor)
+            events = batch.events[...]
+            position.cursor = batch.cursor
             isExistingComplete = batch.isExistingComplete && events.first != .reset
-            if events.first == .reset { (position.start, position.cursor) = (.existing, []) }
+            if events.first == .reset {
+                position.start = .existing
+                position.cursor = []
+            }
         }
     }
 

@@ -63,7 +63,9 @@ extension KeyOperation {
         case .get: return .get(GetRequest(key: key, withMetadata: true, metadataOnly: !returnsValue))
         case .set(let value, let ttl, let keepsTTL):
             var set = SetRequest(key: key, value: value, ttlMilliseconds: ttl.onWire, condition: condition)
-            (set.withVersion, set.withOldValue, set.keepTTL) = (returnsVersion, returnsValue, keepsTTL)
+            set.withVersion = returnsVersion
+            set.withOldValue = returnsValue
+            set.keepTTL = keepsTTL
             return .set(set)
         case .delete: return .delete(DeleteRequest(key: key, condition: condition, withOldValue: returnsValue))
         case .increment(let amount, let limit, let ttl):
@@ -72,7 +74,8 @@ extension KeyOperation {
             return .increment(increment)
         case .touch(let ttl, let slack):
             var touch = TouchRequest(key: key, ttlMilliseconds: ttl.onWire, condition: condition)
-            (touch.withValue, touch.persist) = (returnsValue, ttl.onWire == 0)
+            touch.withValue = returnsValue
+            touch.persist = ttl.onWire == 0
             touch.slackMilliseconds = slack.signedMilliseconds
             return .touch(touch)
         }
@@ -144,7 +147,8 @@ extension ScanRequest {
 extension Scan.Page {
     init(_ response: ScanResponse, of position: Scan.Position) {
         var next = position
-        (next.token, next.shard) = (response.nextPageToken, response.nextShard)
+        next.token = response.nextPageToken
+        next.shard = response.nextShard
         let items = response.items.map { item in
             let entry = Entry(item.value, item.ttlMillisecondsRemaining, item.version)
             return Scan.Item(key: item.key, entry: entry, valueBytes: max(item.valueBytes, item.value.count))

@@ -47,7 +47,8 @@ struct MemoryContents {
     mutating func perform(_ operation: KeyOperation, isInTransaction: Bool = false) throws(ShardKVError)
         -> KeyOperation.Outcome
     {
-        let (key, old) = (operation.key, entry(operation.key))
+        let key = operation.key
+        let old = entry(operation.key)
         var result = KeyOperation.Outcome(wasFound: old != nil, value: operation.returnsValue ? old?.value : nil)
         result.isRefused = !holds(operation.condition, for: key)
         switch operation.action {
@@ -70,7 +71,8 @@ struct MemoryContents {
             if overflow { throw ShardKVError(.outOfRange, "\(number) + \(amount) is beyond 64 bits") }
             result.isRefused = limit.map { amount < 0 ? sum < $0 : sum > $0 } ?? false
             if !result.isRefused { put(key, String(sum).bytes, ttl: old == nil ? ttl : old?.ttl) }
-            (result.counter, result.ttl) = (result.isRefused ? number : sum, entry(key)?.ttl)
+            result.counter = result.isRefused ? number : sum
+            result.ttl = entry(key)?.ttl
         }
         if operation.returnsVersion { result.version = entry(key)?.version }
         return result
@@ -86,7 +88,8 @@ struct MemoryContents {
             )
         }
         let succeeded = transaction.checks.allSatisfy { holds($0.condition, for: $0.key) }
-        var (changed, results) = (self, [KeyOperation.Outcome]())
+        var changed = self
+        var results = [KeyOperation.Outcome]()
         for operation in succeeded ? transaction.then : transaction.otherwise {
             // All writes of a transaction get the same version.
             let written = changed.newestVersion

@@ -32,7 +32,8 @@ package struct DiskVerdict: Sendable {
         quick = isHealthy && stalled < times.lease ? quick + tick : 0
         flush = unfinishedFlush
         if !hasWorked {
-            (hasWorked, condition) = (isHealthy, isHealthy ? .good : .failed)
+            hasWorked = isHealthy
+            condition = isHealthy ? .good : .failed
         } else if unhealthy >= times.diskFailure || stalled >= times.diskStall {
             condition = .failed
         } else if condition != .good, isHealthy {

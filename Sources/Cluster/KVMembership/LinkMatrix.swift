@@ -8,7 +8,10 @@ struct LinkMatrix: Sendable, Equatable {
         let first: String
         let second: String
 
-        init(_ one: String, _ other: String) { (first, second) = (min(one, other), max(one, other)) }
+        init(_ one: String, _ other: String) {
+            first = min(one, other)
+            second = max(one, other)
+        }
     }
 
     /// The subset of a shard's members (its in-sync replicas) that one member proposes to keep.

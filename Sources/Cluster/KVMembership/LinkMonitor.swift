@@ -228,7 +228,8 @@ struct LinkMonitor: Sendable {
         }
         rows.append((roster.node, row))
 
-        var (next, accusers) = (LinkMatrix(), [String: Int]())
+        var next = LinkMatrix()
+        var accusers = [String: Int]()
         for (name, row) in rows where row != Row() {
             next.add(rowOf: name, down: row.down, late: row.late)
             for other in row.slow { accusers[other, default: 0] += 1 }
@@ -269,7 +270,9 @@ struct LinkMonitor: Sendable {
             else { continue }
             var link = links[index]
             defer { links[index] = link }
-            (link.nextHeartbeatAt, link.askedAt, link.isResting) = (nil, now, false)
+            link.nextHeartbeatAt = nil
+            link.askedAt = now
+            link.isResting = false
             link.rest = min(link.rest, now.milliseconds(since: link.contactAt + times.heartbeat))
             var request = HeartbeatRequest(
                 node: roster.node,
@@ -360,8 +363,12 @@ struct LinkMonitor: Sendable {
         guard process != links[index].process else { return false }
         var link = links[index]
         defer { links[index] = link }
-        (link.process, link.processSince, link.knownChange) = (process, now, 0)
-        (link.storesFailUntil, link.slowUntil, link.row) = (.zero, .zero, Row())
+        link.process = process
+        link.processSince = now
+        link.knownChange = 0
+        link.storesFailUntil = .zero
+        link.slowUntil = .zero
+        link.row = Row()
         link.quality.forgetFaults()
         return true
     }
@@ -377,7 +384,8 @@ struct LinkMonitor: Sendable {
         if let earlier = links[index].unansweredStores, clock.running(since: earlier.upperBound) < 2 * times.lease {
             since = earlier.lowerBound
         }
-        (links[index].unansweredStores, links[index].lateUntil) = (since...now, now + times.isolation)
+        links[index].unansweredStores = since...now
+        links[index].lateUntil = now + times.isolation
         guard clock.running(since: since) >= times.silence else { return }
         links[index].storesFailUntil = now + 2 * times.lease
         links[index].quality.noteOutage(now: now)
@@ -385,7 +393,8 @@ struct LinkMonitor: Sendable {
 
     mutating func storeSucceeded(_ node: String) {
         let index = add(node)
-        (links[index].storesFailUntil, links[index].unansweredStores) = (.zero, nil)
+        links[index].storesFailUntil = .zero
+        links[index].unansweredStores = nil
     }
 
     // MARK: This node's row

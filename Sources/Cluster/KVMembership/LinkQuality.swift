@@ -29,7 +29,8 @@ struct LinkQuality: Sendable {
     private var lateAnswers: [MonotonicTime] = []
 
     mutating func noteAnswer(isLate: Bool, now: MonotonicTime) {
-        (isFailing, isRefused) = (false, false)
+        isFailing = false
+        isRefused = false
         if isLate { lateAnswers = lateAnswers.suffix(Self.lateAnswersLimit - 1) + [now] }
     }
 
@@ -48,7 +49,8 @@ struct LinkQuality: Sendable {
     ///   the peer.
     mutating func noteFailedHeartbeat(isRefused: Bool, isOutage: Bool, now: MonotonicTime) {
         if isOutage { noteOutage(now: now) }
-        (isFailing, self.isRefused) = (true, isRefused)
+        isFailing = true
+        self.isRefused = isRefused
     }
 
     mutating func noteOutage(now: MonotonicTime) {
@@ -59,7 +61,11 @@ struct LinkQuality: Sendable {
 
     /// Resets the statistics after the peer has restarted, because that outage was not the link's fault.
     mutating func forgetFaults() {
-        (outages, lateAnswers, delays, delayMilliseconds, fastestRoundTrip) = ([], [], [], nil, .max)
+        outages = []
+        lateAnswers = []
+        delays = []
+        delayMilliseconds = nil
+        fastestRoundTrip = .max
     }
 
     func isUnstable(now: MonotonicTime) -> Bool {

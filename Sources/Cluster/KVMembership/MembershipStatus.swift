@@ -105,7 +105,9 @@ package struct MembershipStatus: Sendable {
         guard state(of: shard) != .absent else { return nil }
         var status = ShardStatus(shard: shard, state: state(of: shard))
         let view = replicas[shard - 1].clientView(roster)
-        (status.view, status.members, status.joining) = (view.number, view.members, view.joining)
+        status.view = view.number
+        status.members = view.members
+        status.joining = view.joining
         status.awaited = awaited(replicas[shard - 1])
         return status
     }
@@ -131,7 +133,8 @@ package struct MembershipStatus: Sendable {
     /// The shards that are stuck at this node, each with the nodes or disks that it waits for.
     package var waits: [(shard: Int, wait: Wait)] {
         replicas.flatMap { replica -> [(shard: Int, wait: Wait)] in
-            let (plan, nodes) = (replica.recovery?.plan, awaited(replica))
+            let plan = replica.recovery?.plan
+            let nodes = awaited(replica)
             var waits: [Wait] = []
             if let plan, plan.hasLostAllMembers, plan.winner != nil, !plan.missingDisks.isEmpty,
                 !plan.awaited.contains(where: known.reaches)
@@ -149,7 +152,8 @@ package struct MembershipStatus: Sendable {
 
     /// The shards that should long have dropped the replicas that this node's group cannot reach, and their nodes.
     package var overdueFailover: (shards: [Int], nodes: [String])? {
-        var (shards, nodes) = ([Int](), Set<String>())
+        var shards = [Int]()
+        var nodes = Set<String>()
         for replica in replicas {
             guard let split = known.splits[replica.shard], known.now >= split.since + known.times.overdueFailover else {
                 continue
@@ -189,7 +193,8 @@ package struct MembershipStatus: Sendable {
         var all = own
         var isThere: [UInt64: Bool] = [:]
         for replica in replicas {
-            let (owners, members) = (roster.owners(of: replica.shard), replica.view?.members ?? [])
+            let owners = roster.owners(of: replica.shard)
+            let members = replica.view?.members ?? []
             if owners.isEmpty { continue }
             for member in members where isThere[member.process] == nil {
                 isThere[member.process] =

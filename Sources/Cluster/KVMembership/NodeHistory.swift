@@ -78,10 +78,15 @@ struct NodeHistory: Sendable {
     ///   - revision: the greatest registry revision that the node has seen.
     ///   - change: the node's count of view changes.
     mutating func observe(_ known: Knowledge, _ replicas: [Replica], revision: UInt64, change: UInt64) {
-        guard let policy = known.roster.policy else { return self = NodeHistory(restMilliseconds: restMilliseconds) }
-        let (now, before) = (known.now, census)
+        guard let policy = known.roster.policy else {
+            self = NodeHistory(restMilliseconds: restMilliseconds)
+            return
+        }
+        let now = known.now
+        let before = census
         if now >= counted.nextAt, !census.isWhole || (revision, change) != (counted.revision, counted.change) {
-            (census, counted) = (Census(known, replicas), (revision, change, now + known.times.heartbeat))
+            census = Census(known, replicas)
+            counted = (revision, change, now + known.times.heartbeat)
         }
         for name in [known.node] + known.links.calledNodes { noteAbsence(of: name, policy, known) }
         guard !census.shardCounts.isEmpty else { return }
@@ -93,7 +98,8 @@ struct NodeHistory: Sendable {
             newUntil[name] = restsAt
         }
         guard let until = expectsShardsUntil else {
-            return expectsShardsUntil = census.shardCounts[known.node] == nil ? restsAt : .zero
+            expectsShardsUntil = census.shardCounts[known.node] == nil ? restsAt : .zero
+            return
         }
         let isCopying = census.lacking.contains { known.reaches($0) && !isStalled($0, known) }
         if now < until, isCopying || census != before || !known.roster.isInMap(known.node) || known.isPlannerPaused {
@@ -119,7 +125,8 @@ struct NodeHistory: Sendable {
     }
 
     private mutating func noteAbsence(of name: String, _ policy: ClusterPolicy, _ known: Knowledge) {
-        let (now, capacity) = (known.now, known.capacity(of: name))
+        let now = known.now
+        let capacity = known.capacity(of: name)
         let isStalling =
             known.reaches(name) && (capacity.diskFails || census.lacking.contains(name) && !capacity.isCopying)
         stallingSince[name] = isStalling ? stallingSince[name] ?? now : nil

@@ -71,7 +71,10 @@ struct PlanningSchedule: Sendable {
     /// Updates the nodes' history. Call it at each timer tick, with the same arguments as `begin`.
     mutating func observe(_ known: Knowledge, _ replicas: [Replica], revision: UInt64, change: UInt64) {
         history.observe(known, replicas, revision: revision, change: change)
-        guard known.roster.policy != nil else { return isFirstPlanner = false }
+        guard known.roster.policy != nil else {
+            isFirstPlanner = false
+            return
+        }
         // Plan at once when the set of nodes that are shutting down changes, because they cannot wait for the next
         // round.
         let names = known.links.calledNodes.filter { known.links.condition(of: $0).isLeaving }
@@ -90,7 +93,9 @@ struct PlanningSchedule: Sendable {
         // A node that was dropped from the map is partitioned from the others, and must not plan. The other nodes add
         // it to the map again when they hear from it.
         guard roster.isInMap(known.node) || !wasMapped, let turn = Self.turn(known, replicas) else {
-            (isFirstPlanner, settled, undone) = (false, nil, nil)
+            isFirstPlanner = false
+            settled = nil
+            undone = nil
             return nil
         }
         let conditions = observation(known).conditions

@@ -89,7 +89,8 @@ struct Proposals: Sendable {
                 }
             }
         case .failure(let error):
-            (hasFailed, retryAt) = (true, now + Self.retryMilliseconds)
+            hasFailed = true
+            retryAt = now + Self.retryMilliseconds
             return sent.map { proposal in
                 if error.isInDoubt { inDoubt.insert(proposal.shard) }
                 // This proposal failed, but keep withholding leases if it or an earlier one is in doubt, and so may

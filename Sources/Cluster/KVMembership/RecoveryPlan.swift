@@ -62,7 +62,8 @@ struct RecoveryPlan: Sendable {
         let owners = roster.owners(of: shard)
         let evidence = CopyEvidence(view, reports: reports, known)
         let winner = Self.choose(reports, evidence, owners: owners, known)
-        let (isDurable, isLossless) = (view.copies > 0, winner != nil && winner?.loss == nil)
+        let isDurable = view.copies > 0
+        let isLossless = winner != nil && winner?.loss == nil
 
         // Wait for a former replica only if it may have newer data. It has no entries from the view in which it left,
         // or later.
@@ -119,7 +120,8 @@ struct RecoveryPlan: Sendable {
         _ known: Knowledge
     ) -> Winner? {
         let candidates = reports.sorted { $0.key < $1.key }.map { node, report in
-            let (copy, position) = (report.copy, report.copy.position)
+            let copy = report.copy
+            let position = report.copy.position
             let loss = evidence.loss(with: copy)
             let rank = (
                 loss == nil ? 1 : 0,

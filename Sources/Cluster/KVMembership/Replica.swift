@@ -181,9 +181,17 @@ struct Replica: Sendable {
         precondition(next.number > view?.number ?? 0, "R2: views follow each other")
         let mine = next.replica(known.node).flatMap { $0.incarnation == known.roster.incarnation ? $0 : nil }
         if joined > 0, mine?.joined != joined { end(known, rejoins: mine == nil) }
-        if let mine, joined == 0 { (joined, role) = (mine.joined, .joining(Joiner())) }
-        (view, viewEntry, learnedAt, recovery, isCandidate) = (next, entry, known.now, nil, false)
-        (self.change, hasSeenCommit) = (change, false)
+        if let mine, joined == 0 {
+            joined = mine.joined
+            role = .joining(Joiner())
+        }
+        view = next
+        viewEntry = entry
+        learnedAt = known.now
+        recovery = nil
+        isCandidate = false
+        self.change = change
+        hasSeenCommit = false
         guard let mine, next.members.contains(mine) else {
             precondition(member == nil, "a member does not become a joining replica")
             // A source that has left the view may miss later commits, so restart the copy from a member.
@@ -228,7 +236,8 @@ struct Replica: Sendable {
             rejoinPause = wasSteady ? 0 : min(longest, max(rejoin.lowerBound, 2 * rejoinPause))
             next.joinAt = known.now + rejoinPause
         }
-        (role, joined) = (.outside(next), 0)
+        role = .outside(next)
+        joined = 0
     }
 
     /// Makes this node the active primary, once it has the undelivered entries of all other replicas (S7).

@@ -74,8 +74,11 @@ package struct ReplicaState: Sendable, Hashable {
             isPrimary: replica.primary != nil && !isBeingDropped && replica.pauseEnd(known) == nil,
             isFull: others.contains { !known.links.condition(of: $0).hasRoom }
         )
-        (view, viewEntry, joined) = (shardView.number, replica.viewEntry, replica.joined)
-        (streamStart, hasEarlierStream) = (shardView.streamStart, shardView.hasEarlierStream)
+        view = shardView.number
+        viewEntry = replica.viewEntry
+        joined = replica.joined
+        streamStart = shardView.streamStart
+        hasEarlierStream = shardView.hasEarlierStream
         isAfterGap = shardView.gaps.contains { $0.view >= shardView.streamStart }
         isFirstMember = replica.isFirstMember
         tooFewMembers = shardView.tooFewMembersText.map { "shard \(replica.shard): \($0)" }

@@ -116,7 +116,8 @@ package struct ReplicationCoordinator: Sendable {
         earliestWall: WallTime? = nil
     ) -> [ReplicationAction] {
         known.links.advance(to: now)
-        (known.wall, known.earliestWall) = (wall, earliestWall ?? wall)
+        known.wall = wall
+        known.earliestWall = earliestWall ?? wall
         take(input)
         refreshLinks()
         while case let shards = queue.takeMarked(), !shards.isEmpty {
@@ -171,7 +172,8 @@ package struct ReplicationCoordinator: Sendable {
     private mutating func refreshLinks() {
         let before = known.links.matrix
         known.links.refresh(known.roster)
-        let (matrix, now) = (known.links.matrix, now)
+        let matrix = known.links.matrix
+        let now = now
         guard matrix != before else { return }
         known.splits.follow(matrix, now: now)
         for link in matrix.down.symmetricDifference(before.down) {
@@ -236,7 +238,8 @@ package struct ReplicationCoordinator: Sendable {
             neighborhood = Neighborhood(replicas, known.roster)
             neighborhoodSource = (changeCount, known.roster.epoch)
         }
-        let (roster, neighborhood) = (known.roster, neighborhood)
+        let roster = known.roster
+        let neighborhood = neighborhood
         output.actions += known.links.tick(roster, neighborhood).map { .report($0) }
         // The planner may run on any node, and follows those that leave or copy, or that no partner watches.
         if known.isLeaving || !copying.isEmpty || neighborhood.partners.isEmpty { known.links.survey() }
@@ -386,7 +389,8 @@ package struct ReplicationCoordinator: Sendable {
 
     private mutating func askForGrants() {
         guard known.roster.incarnation > 0 else { return }
-        let (roster, wall) = (known.roster, known.wall)
+        let roster = known.roster
+        let wall = known.wall
         for (name, request) in known.links.dueHeartbeats(roster, wall: wall) { emit(.askForGrant(node: name, request)) }
     }
 
@@ -407,7 +411,8 @@ package struct ReplicationCoordinator: Sendable {
     }
 
     private mutating func answer(_ request: HeartbeatRequest) -> HeartbeatResponse {
-        let (now, roster) = (now, known.roster)
+        let now = now
+        let roster = known.roster
         var response = HeartbeatResponse(
             process: roster.process,
             incarnation: roster.incarnation,
@@ -416,14 +421,18 @@ package struct ReplicationCoordinator: Sendable {
             change: changeCount,
             hasRoom: true
         )
-        (response.isLeaving, response.padding) = (known.isLeaving, request.padding)
-        (response.diskFails, response.isCopying) = (known.capacity.diskFails, known.capacity.isCopying)
+        response.isLeaving = known.isLeaving
+        response.padding = request.padding
+        response.diskFails = known.capacity.diskFails
+        response.isCopying = known.capacity.isCopying
         response.memoryPercent = known.capacity.memoryPercent
         // Keep no state for unknown nodes.
         guard roster.incarnation > 0, known.links.isKnown(request.node) else { return response }
         if known.links.heartbeatReceived(request) { markShards(of: request.node) }
         let row = known.links.row
-        (response.down, response.late, response.slow) = (row.down, row.late, row.slow)
+        response.down = row.down
+        response.late = row.late
+        response.slow = row.slow
         // Grant only to a node that knows the newest views (R7). Otherwise send it the views that it lacks.
         let knownChange = request.knownProcess == roster.process ? request.knownChange : 0
         guard request.knownProcess == roster.process, knownChange >= changeCount else {
@@ -495,7 +504,8 @@ package struct ReplicationCoordinator: Sendable {
     /// Tracks which replicas a partition separates from this member's best-connected group (R8).
     private mutating func noteSplit(_ shard: Int) {
         let replicas = self[shard].member == nil ? nil : self[shard].view.map { Splits.Replicas($0, known.roster) }
-        let (matrix, now) = (known.links.matrix, now)
+        let matrix = known.links.matrix
+        let now = now
         known.splits.assign(shard, to: replicas, matrix, now: now)
         guard let choice = known.splits[shard]?.choice else { return }
         // Groups rank by their links in the whole cluster.
@@ -507,7 +517,8 @@ package struct ReplicationCoordinator: Sendable {
     private mutating func publish(_ shard: Int) {
         if let end = self[shard].pauseEnd(known) { queue.wait(shard, until: end) }
         let replicaState = ReplicaState(self[shard], known, isBeingDropped: proposals.drops(known.node, from: shard))
-        let (terms, isNew) = (leaseTerms(of: shard), replicaState != published[shard - 1])
+        let terms = leaseTerms(of: shard)
+        let isNew = replicaState != published[shard - 1]
         guard isNew || terms != leases.terms(of: shard) else { return }
         // Revoke the lease first, because the new view may need grants from different replicas.
         if leases.terms(of: shard) != nil { emit(.lease([shard], until: .zero)) }
@@ -614,7 +625,10 @@ package struct ReplicationCoordinator: Sendable {
     private mutating func recoverIfNeeded(_ shard: Int) {
         guard self[shard].member == nil, let view = self[shard].view, known.wants(shard),
             ShardRecovery.isNeeded(in: view, known)
-        else { return self[shard].recovery = nil }
+        else {
+            self[shard].recovery = nil
+            return
+        }
         var recovery = self[shard].recovery ?? ShardRecovery(view, of: shard, known)
         for name in recovery.advance(known) { output.questions[name, default: []].append(shard) }
         self[shard].recovery = recovery
@@ -622,14 +636,16 @@ package struct ReplicationCoordinator: Sendable {
 
     private mutating func askForPositions() {
         for (name, shards) in output.questions.sorted(by: { $0.key < $1.key }) {
-            var (request, bytes) = (GetPositionsRequest(), 0)
+            var request = GetPositionsRequest()
+            var bytes = 0
             for shard in shards {
                 guard let view = self[shard].view, let entry = self[shard].viewEntry else { continue }
                 request.shards.append(.init(shard: shard, view: view.number, entry: entry))
                 bytes += entry.value.count + 64
                 guard bytes >= Self.maxQuestionBytes else { continue }
                 emit(.askForPositions(node: name, request))
-                (request, bytes) = (GetPositionsRequest(), 0)
+                request = GetPositionsRequest()
+                bytes = 0
             }
             if bytes > 0 { emit(.askForPositions(node: name, request)) }
         }
@@ -704,7 +720,8 @@ package struct ReplicationCoordinator: Sendable {
         guard let joiner = self[shard].joiner, case .waiting(let time) = joiner.progress else { return }
         let sources = self[shard].view?.members.map(\.node).filter(known.links.isInContact) ?? []
         guard now >= time, copying.count < Self.maxCopies, !sources.isEmpty else { return queue.wait(shard) }
-        let (source, id) = (sources[(shard + joiner.failedAttempts) % sources.count], lastCopyID + 1)
+        let source = sources[(shard + joiner.failedAttempts) % sources.count]
+        let id = lastCopyID + 1
         lastCopyID = id
         copying.insert(shard)
         self[shard].joiner?.progress = .copying(source: source, id: id)

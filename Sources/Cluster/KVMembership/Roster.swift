@@ -46,7 +46,9 @@ struct Roster: Sendable {
 
     mutating func take(_ next: ShardMap, revision: UInt64) {
         precondition(revision > epoch, "maps follow each other")
-        (map, epoch, exposures) = (next, revision, next.exposures)
+        map = next
+        epoch = revision
+        exposures = next.exposures
         var sharing: [String: Set<String>] = [:]
         for members in Set((1...next.numShards).map(next.members(of:))) {
             for name in members { sharing[name, default: []].formUnion(members) }
@@ -56,7 +58,8 @@ struct Roster: Sendable {
 
     mutating func take(_ next: ClusterPolicy, revision: UInt64) {
         precondition(revision > policyRevision, "policies follow each other")
-        (policy, policyRevision) = (next.isPlanned ? next : nil, revision)
+        policy = next.isPlanned ? next : nil
+        policyRevision = revision
     }
 
     mutating func take(_ registration: NodeRegistration, of name: String, revision: UInt64, now: MonotonicTime) {
@@ -87,7 +90,8 @@ struct Roster: Sendable {
     /// Returns a node's address. In a planned cluster the registration takes precedence over the map, so a node can
     /// change its address.
     func address(of name: String) -> NodeAddress? {
-        let (mapped, registered) = (map?.nodes[name], registrations[name]?.node.address)
+        let mapped = map?.nodes[name]
+        let registered = registrations[name]?.node.address
         return policy == nil ? mapped ?? registered : registered ?? mapped
     }
 

@@ -12,7 +12,11 @@ struct RunningClock: Sendable {
     /// The periods in which a tick was overdue, oldest first.
     private var pauses: [Range<MonotonicTime>] = []
 
-    init(horizon: UInt64, now: MonotonicTime) { (self.horizon, self.now, tickedAt) = (horizon, now, now) }
+    init(horizon: UInt64, now: MonotonicTime) {
+        self.horizon = horizon
+        self.now = now
+        tickedAt = now
+    }
 
     mutating func advance(to time: MonotonicTime) { now = max(now, time) }
 

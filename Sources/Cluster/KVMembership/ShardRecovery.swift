@@ -78,7 +78,8 @@ struct ShardRecovery: Sendable {
     /// Withdraws an operator's declaration of loss, because the node has returned.
     mutating func cancelWriteOff(of node: String) {
         writeOffs.nodes.remove(node)
-        (writeOffs.missingDisks, writeOffs.accepted) = (false, nil)
+        writeOffs.missingDisks = false
+        writeOffs.accepted = nil
     }
 
     var writtenOff: Set<String> { writeOffs.nodes }

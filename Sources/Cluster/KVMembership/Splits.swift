@@ -14,7 +14,8 @@ struct Splits: Sendable {
             func running(_ replicas: [ShardView.Replica]) -> Set<String> {
                 Set(replicas.filter { $0.node == roster.node || !roster.hasExitedOrRestarted($0) }.map(\.node))
             }
-            (members, joiners) = (running(view.members), running(view.joining))
+            members = running(view.members)
+            joiners = running(view.joining)
         }
     }
 

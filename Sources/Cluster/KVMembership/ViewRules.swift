@@ -132,7 +132,8 @@ struct ViewRules {
         // A report of lost data stays in the view until an operator acknowledges it, so a milder loss must not replace
         // it.
         if let earlier = view.loss, earlier.kind.isWorse(than: kind) { loss = earlier }
-        (loss.view, loss.wallMilliseconds) = (number, known.wall.milliseconds)
+        loss.view = number
+        loss.wallMilliseconds = known.wall.milliseconds
         next.loss = loss
         return .change(next)
     }
@@ -213,7 +214,8 @@ struct ViewRules {
         var next = unchanged
         // The map gives the shard to no node.
         if owners.isEmpty {
-            (next.members, next.joining) = ([], [])
+            next.members = []
+            next.joining = []
             return .change(next)
         }
         var waits = dropFaultyReplicas(from: &next)
@@ -235,7 +237,8 @@ struct ViewRules {
         if isInDoubt { RareBranch.proposalInDoubt.reach() }
         if let primary = replica.primary {
             if primary.raiseAbove >= view.number {
-                (next.number, isDue) = (known.viewNumber(after: primary.raiseAbove), true)
+                next.number = known.viewNumber(after: primary.raiseAbove)
+                isDue = true
             }
             if let loss = view.loss, loss.view <= primary.acknowledgedThrough { next.loss = nil }
             next.isDurable = known.isDurable || view.isDurable && !mayLowerLevel(of: view)
@@ -265,7 +268,8 @@ struct ViewRules {
         next.members.removeAll { isOver($0) && !mayRead($0) }
         next.joining.removeAll(where: isOver)
         guard let split = known.splits[replica.shard] else { return next.members.contains(where: isOver) }
-        let (leftOut, since) = (split.leftOut, split.since)
+        let leftOut = split.leftOut
+        let since = split.since
         // Wait longer if the better group's heartbeats arrive: it is alive, and may only be unable to reach the
         // registry.
         let waitFactor = !known.keeps(.betterGroup) ? 0 : leftOut.contains(where: links.isHeard) ? 10 : 1
@@ -372,7 +376,8 @@ struct ViewRules {
             let earlier = former.firstIndex { $0.replica.node == old.node }.map { former.remove(at: $0) }
             var entry = ShardView.Former(replica: old, leftIn: 0, wallMilliseconds: known.wall.milliseconds)
             if view.members.contains(old) {
-                (entry.leftIn, entry.floor) = (next.number, view.holder(old.node)?.floor)
+                entry.leftIn = next.number
+                entry.floor = view.holder(old.node)?.floor
             } else if let earlier, earlier.isHolder || roster.hasCopy(earlier.replica) {
                 // A node that has failed to join goes to the end of the list, and so gives up its turn.
                 entry = earlier

@@ -43,7 +43,12 @@ package final class GenerationalRegistry: Registry {
     package func read() async throws(RegistryError) -> RegistrySnapshot {
         if state.withLock(\.needsReopening) {
             let reopened = try reopenStore()
-            state.withLock { if $0.needsReopening { ($0.store, $0.needsReopening) = (reopened, false) } }
+            state.withLock {
+                if $0.needsReopening {
+                    $0.store = reopened
+                    $0.needsReopening = false
+                }
+            }
         }
         let source = state.withLock { $0.store }
         let stored: RegistrySnapshot
@@ -55,7 +60,9 @@ package final class GenerationalRegistry: Registry {
         try state.withLock { state throws(RegistryError) in
             guard found.number >= max(state.least, state.generation.number) else { throw .awaitsRebuild }
             guard found.number > state.generation.number else { return }
-            (state.store, state.generation, state.needsReopening) = (source, found, false)
+            state.store = source
+            state.generation = found
+            state.needsReopening = false
             for listener in state.listeners.values { listener.yield() }
         }
         return found.contents(of: stored)
@@ -133,7 +140,8 @@ package final class GenerationalRegistry: Registry {
     /// Writes the entries as a new generation, and puts it in force. They get new revisions.
     /// - Throws: if another rebuild has used this generation, or has finished a later one.
     package func install(_ entries: [RegistryEntry], generation number: UInt64) async throws(RegistryError) {
-        let (store, next) = (try reopenStore(), Generation(number: number))
+        let store = try reopenStore()
+        let next = Generation(number: number)
         let stored = try await store.read()
         let conflict = RegistryError(.unavailable, "another rebuild has written to \(location)")
         guard try Generation(in: stored, of: location).number < number else { throw conflict }

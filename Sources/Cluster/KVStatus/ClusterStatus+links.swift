@@ -17,7 +17,8 @@ extension ClusterStatus {
     func linkProblems(without absent: Set<String>) -> [Problem] {
         let running = map.nodeNames.filter { !absent.contains($0) }
         let isRunning = Set(running).contains
-        var (down, unstable) = (Set<Link>(), Set<Link>())
+        var down = Set<Link>()
+        var unstable = Set<Link>()
         for node in nodes {
             for peer in node.status?.peers ?? [] where isRunning(peer.node) && isRunning(node.name) {
                 let link = Link(from: node.name, to: peer.node)

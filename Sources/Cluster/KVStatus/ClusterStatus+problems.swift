@@ -139,7 +139,8 @@ extension Problem {
     /// escapes.
     fileprivate var onOneLine: Problem {
         var problem = self
-        (problem.summary, problem.remedy) = (summary.onOneLine, remedy.onOneLine)
+        problem.summary = summary.onOneLine
+        problem.remedy = remedy.onOneLine
         return problem
     }
 }

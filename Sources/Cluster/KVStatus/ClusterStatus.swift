@@ -179,7 +179,8 @@ package struct ClusterStatus: Sendable {
     /// Returns the shards whose replicas differ and are unchanged since `earlier`. Requiring both rules out differences
     /// that come from writes in flight.
     package func differing(since earlier: ClusterStatus) -> [Int] {
-        let (before, now) = (earlier.digests, digests)
+        let before = earlier.digests
+        let now = digests
         return now.filter { shard, digests in Set(digests.values).count > 1 && before[shard] == digests }.keys.sorted()
     }
 
@@ -190,7 +191,9 @@ package struct ClusterStatus: Sendable {
     /// a difference only shows that a write is stuck on its way.
     var differenceProblems: [Problem] {
         let reports = memberReports
-        var (diverged, stuck, behind) = ([Int](), [Int](), Set<String>())
+        var diverged = [Int]()
+        var stuck = [Int]()
+        var behind = Set<String>()
         for shard in differing {
             let members = reports[shard] ?? [:]
             let byVersion = Dictionary(grouping: members.values, by: \.lastVersion)

@@ -67,7 +67,8 @@ package struct FaultTolerance: Sendable {
     /// The verdict in one line, such as `survives the loss of any host`.
     package var summary: String {
         if usesEtcd, voters.isEmpty { return "what the cluster survives is unknown: no node knows etcd's members" }
-        let (survived, fatal) = (scopes.filter(survives), scopes.filter { !survives($0) })
+        let survived = scopes.filter(survives)
+        let fatal = scopes.filter { !survives($0) }
         if !survived.contains(.process) { return "survives nothing: one more failure can cause an outage" }
         let named = survived.count > 1 ? Array(survived.dropFirst()) : survived
         var text = "survives the loss of " + named.map { "any \($0)" }.joined(separator: " or ")

@@ -75,7 +75,8 @@ extension Sequence<Problem> {
         var merged: [Problem] = []
         for problem in self {
             var words = problem
-            (words.nodes, words.shards) = ([], [])
+            words.nodes = []
+            words.shards = []
             guard let place = places[words] else {
                 places[words] = merged.count
                 merged.append(problem)

@@ -24,7 +24,9 @@ private struct StatusDocument: Encodable {
     @Nullable var lastBackupAtMs: ExactInteger?
 
     init(_ status: ClusterStatus) {
-        let (map, found, views) = (status.map, status.problems, status.newestViews)
+        let map = status.map
+        let found = status.problems
+        let views = status.newestViews
         problems = found.map(ProblemDocument.init)
         obstacles = status.obstacles
         ready = obstacles.isEmpty && found.allSatisfy { $0.severity == .notice }

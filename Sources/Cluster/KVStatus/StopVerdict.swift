@@ -26,10 +26,15 @@ package struct StopVerdict: Sendable {
     }
 
     private static func objectionsOfShards(to node: String, _ cluster: ClusterStatus) -> [String] {
-        let (map, views, reliable) = (cluster.map, cluster.newestViews, cluster.reliableMembers)
-        var (short, last, missing) = ([Int](), [Int](), Set<String>())
+        let map = cluster.map
+        let views = cluster.newestViews
+        let reliable = cluster.reliableMembers
+        var short = [Int]()
+        var last = [Int]()
+        var missing = Set<String>()
         for shard in map.shards {
-            let (owners, members) = (map.members(of: shard), views[shard]?.members.map(\.node) ?? [])
+            let owners = map.members(of: shard)
+            let members = views[shard]?.members.map(\.node) ?? []
             guard owners.contains(node) || members.contains(node) else { continue }
             let others = reliable[shard, default: []].filter { $0 != node }
             let wanted = owners.filter { $0 != node }

@@ -20,8 +20,12 @@ struct ByteSize: Hashable, Sendable, ExpressibleByArgument, CustomStringConverti
 
     /// The size as an argument, in the largest unit that gives a whole number.
     var defaultValueDescription: String {
-        var (size, unit) = (bytes, 0)
-        while size > 0, size % 1024 == 0, unit < Self.unitNames.count - 1 { (size, unit) = (size / 1024, unit + 1) }
+        var size = bytes
+        var unit = 0
+        while size > 0, size % 1024 == 0, unit < Self.unitNames.count - 1 {
+            size /= 1024
+            unit += 1
+        }
         return unit == 0 ? "\(size)" : "\(size)\(Self.unitNames[unit])"
     }
 

@@ -57,7 +57,8 @@ enum UsageAdvice {
 
     /// The number of insertions, deletions, substitutions and adjacent swaps that turn `word` into `other`.
     private static func editDistance(_ word: String, _ other: String) -> Int {
-        let (word, other) = (Array(word), Array(other))
+        let word = Array(word)
+        let other = Array(other)
         // distances[i][j] compares the first i characters of `word` with the first j characters of `other`.
         var distances = (0...word.count).map { i in (0...other.count).map { j in i == 0 ? j : i } }
         for i in word.indices {

@@ -54,8 +54,10 @@ struct RedisCommand: ParsableCommand {
         /// database, so that no write can follow the check that it is empty. That value has a TTL, in case this command
         /// dies.
         private func shard(using access: KeyValueAccess) async throws {
-            let (client, partition) = (access.client, RedisPartition(whole: database))
-            let (key, sharded) = (RecordSpace.layout.prefix(in: partition), Array(DatabaseLayout.sharded.rawValue.utf8))
+            let client = access.client
+            let partition = RedisPartition(whole: database)
+            let key = RecordSpace.layout.prefix(in: partition)
+            let sharded = Array(DatabaseLayout.sharded.rawValue.utf8)
             if try await access.get(key) == sharded { return }
             // Check before blocking too, so that a database that is in use is not interrupted.
             try await requireEmpty(partition, access)

@@ -6,14 +6,18 @@ struct TreeName: Hashable, Sendable {
     private let partition: RedisPartition
     private let id: TreeID
 
-    init(of record: TreeRecordKey) { (partition, id) = (record.partition, record.id) }
+    init(of record: TreeRecordKey) {
+        partition = record.partition
+        id = record.id
+    }
 
     /// Returns nil unless the record is the Redis key of a large collection.
     init?(ofHead value: Bytes, at key: some Collection<UInt8>) {
         guard let id = TreeID(head: value), let partition = RedisPartition(ofRecord: key),
             key.starts(with: RecordSpace.key.prefix(in: partition))
         else { return nil }
-        (self.partition, self.id) = (partition, id)
+        self.partition = partition
+        self.id = id
     }
 
     var keyPrefix: [UInt8] { RecordSpace.key.prefix(in: partition) }

@@ -199,7 +199,8 @@ struct BackupCommand: AsyncParsableCommand {
         return try await transfer.persist { factor throws(CommandFailure) in
             var options = options
             options.timeout = options.readTimeout * factor
-            var (count, hasBegun) = (0, false)
+            var count = 0
+            var hasBegun = false
             do throws(CommandFailure) {
                 let reader = try await ShardReader(client, options)
                 try await reader.read(shard, asSnapshot: true, staleAllowed: stale) { records throws(CommandFailure) in

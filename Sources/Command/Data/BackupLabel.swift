@@ -36,7 +36,8 @@ struct CalendarTime: Sendable {
 
     /// - Parameter format: a format of `strftime`.
     func formatted(_ format: String) -> String {
-        var (seconds, parts) = (time_t(milliseconds / 1000), tm())
+        var seconds = time_t(milliseconds / 1000)
+        var parts = tm()
         gmtime_r(&seconds, &parts)
         return String(unsafeUninitializedCapacity: 64) { text in
             text.withMemoryRebound(to: CChar.self) { strftime($0.baseAddress!, $0.count, format, &parts) }

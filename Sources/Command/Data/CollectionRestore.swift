@@ -36,19 +36,22 @@ struct CollectionRestore {
     /// How many pages an insertion writes depends on the collection, and the limit on the cluster's settings. So the
     /// insertions become smaller whenever one is refused.
     private func fill(_ temporary: [UInt8]) async throws(CommandFailure) {
-        var (insertions, wordsPerItem) = ([RedisKey.Command](), 1)
+        var insertions = [RedisKey.Command]()
+        var wordsPerItem = 1
         value.withUnsafeBytes { value in
             guard let collection = StoredCollection(decoding: value) else { return }
             if collection.type == .hash || collection.type == .zset { wordsPerItem = 2 }
             RedisKey.insertions(of: collection, at: temporary) { insertions.append($0) }
         }
-        var (maxWords, isFirst) = (Int.max, true)
+        var maxWords = Int.max
+        var isFirst = true
         for insertion in insertions {
             var rest = insertion.dropFirst(2)
             while case let words = rest.prefix(maxWords), !words.isEmpty {
                 do throws(CommandFailure) {
                     try await insert(Array(insertion.prefix(2) + words), into: temporary, isFirst: isFirst)
-                    (rest, isFirst) = (rest.dropFirst(words.count), false)
+                    rest = rest.dropFirst(words.count)
+                    isFirst = false
                 } catch {
                     guard error.isTooLarge, words.count > wordsPerItem else { throw error }
                     maxWords = words.count / wordsPerItem / 2 * wordsPerItem

@@ -38,8 +38,11 @@ struct ExportCommand: AsyncParsableCommand {
         let mayCollide = survey.selectedDatabases.isSuperset(of: [nil, nativeDatabase])
         var writer: any ExportWriter =
             format == .json ? JSONExport() : RedisExport(nativeDatabase: nativeDatabase, mayCollide: mayCollide)
-        let (output, now) = (OutputBuffer(), CalendarTime.now.milliseconds)
-        var (batches, exported, expired) = (archive.batches(survey), 0, 0)
+        let output = OutputBuffer()
+        let now = CalendarTime.now.milliseconds
+        var batches = archive.batches(survey)
+        var exported = 0
+        var expired = 0
         while let batch = try await batches.next() {
             for record in batch.records {
                 guard case .key(let key) = RecordRole(ofRecord: record.key) else { continue }

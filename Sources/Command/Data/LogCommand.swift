@@ -75,7 +75,9 @@ private struct Document: Encodable {
 
     init(_ report: ReplayReport, _ label: BackupLabel?) {
         takenAtMs = label?.takenAt.milliseconds
-        (node, cluster, closedCleanly) = (report.identity.node, report.identity.cluster, report.wasClosed)
+        node = report.identity.node
+        cluster = report.identity.cluster
+        closedCleanly = report.wasClosed
         files = report.files.map {
             File(name: $0.name, records: $0.records, tombstones: $0.tombstones, bytes: $0.bytes)
         }

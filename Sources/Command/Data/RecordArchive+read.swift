@@ -45,7 +45,8 @@ extension RecordArchive {
         let (stream, continuation) = AsyncStream.makeStream(of: Result<Batch, CommandFailure>.self)
         let demand = DispatchSemaphore(value: 0)
         DispatchQueue.global().async {
-            var (batch, bytes) = (Batch(), 0)
+            var batch = Batch()
+            var bytes = 0
             func handOver() {
                 demand.wait()
                 continuation.yield(.success(exchange(&batch, with: Batch())))
@@ -132,7 +133,8 @@ extension RecordArchive {
                 } else if case .renewal(let renewal) = entry, var state = states[digest],
                     state.version == renewal.previous
                 {
-                    (state.version, state.deadline) = (renewal.version, renewal.deadline)
+                    state.version = renewal.version
+                    state.deadline = renewal.deadline
                     states[digest] = state
                 }
             }

@@ -13,7 +13,8 @@ struct RedisKey: Sendable {
     init?(record key: [UInt8]) {
         guard let partition = RedisPartition(ofRecord: key), key.starts(with: RecordSpace.key.prefix(in: partition))
         else { return nil }
-        (self.partition, name) = (partition, Array(key.dropFirst(RecordSpace.key.prefix(in: partition).count)))
+        self.partition = partition
+        name = Array(key.dropFirst(RecordSpace.key.prefix(in: partition).count))
     }
 
     static func command(_ name: String, _ key: [UInt8], _ words: String...) -> Command {
@@ -31,17 +32,21 @@ struct RedisKey: Sendable {
             case .zset: "ZADD"
             case .string: preconditionFailure("a string is not a collection")
             }
-        var (words, itemCount, bytes) = (command(name, key), 0, 0)
+        var words = command(name, key)
+        var itemCount = 0
+        var bytes = 0
         for item in collection.items {
             let itemBytes = item.name.count + item.value.count
             if itemCount == 256 || itemCount > 0 && bytes + itemBytes > 64 << 10 {
                 body(exchange(&words, with: command(name, key)))
-                (itemCount, bytes) = (0, 0)
+                itemCount = 0
+                bytes = 0
             }
             if collection.type == .zset { words.append(Array(item.score.redisText.utf8)) }
             words.append(Array(item.name))
             if collection.type == .hash { words.append(Array(item.value)) }
-            (itemCount, bytes) = (itemCount + 1, bytes + itemBytes)
+            itemCount += 1
+            bytes += itemBytes
         }
         body(words)
     }
@@ -64,12 +69,14 @@ struct RedisKey: Sendable {
         let output = OutputBuffer()
         for command in commands { Self.encode(command, to: output) }
         var request = RunRequest(database: partition.database, commands: Array(output.bytes), readOnly: readOnly)
-        (request.partition, request.atomic) = (partition.number, true)
+        request.partition = partition.number
+        request.atomic = true
         let replies: [UInt8]
         do throws(ShardKVError) { replies = try await client.write(request, timeout).value } catch {
             throw CommandFailure(error)
         }
-        var (words, failure) = ([[UInt8]](), String?.none)
+        var words = [[UInt8]]()
+        var failure = String?.none
         replies.withUnsafeBytes { replies in
             var reader = ReplyReader(replies)
             while let element = reader.next() {

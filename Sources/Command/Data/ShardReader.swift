@@ -35,7 +35,8 @@ struct ShardReader {
         }
         var window = TransferWindow(mostBytes: Self.maxPageBytes)
         var request = GetShardContentsRequest(shard: shard, maxPageBytes: window.bytes)
-        (request.snapshot, request.staleAllowed) = (asSnapshot, staleAllowed)
+        request.snapshot = asSnapshot
+        request.staleAllowed = staleAllowed
         var source = options.node
         repeat {
             let began = ContinuousClock.now
@@ -45,7 +46,8 @@ struct ShardReader {
             }
             window.note(window.bytes, took: began.duration(to: .now))
             try take(page.response.values)
-            (request.pageToken, request.maxPageBytes) = (page.response.nextPageToken, window.bytes)
+            request.pageToken = page.response.nextPageToken
+            request.maxPageBytes = window.bytes
             // A page token is valid only at the node that issued it.
             source = page.node
         } while !request.pageToken.isEmpty

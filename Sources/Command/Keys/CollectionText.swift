@@ -38,9 +38,12 @@ enum CollectionText {
         _ timeout: Duration
     ) async throws(CommandFailure) -> [Item]? {
         let width = type == .hash || type == .zset ? 2 : 1
-        var (items, cursor, count) = ([Item](), "0", 4096)
+        var items = [Item]()
+        var cursor = "0"
+        var count = 4096
         while true {
-            let (first, last) = ("\(items.count)", "\(items.count + count - 1)")
+            let first = "\(items.count)"
+            let last = "\(items.count + count - 1)"
             let command =
                 switch type {
                 case .list: RedisKey.command("LRANGE", key.name, first, last)

@@ -75,7 +75,8 @@ struct DeleteCommand: AsyncParsableCommand {
     private func deleteAll(_ access: KeyValueAccess) async throws {
         let scan = try access.keys(withPrefix: RawArgument.bytes(of: prefix ?? ""))
         if !yes { try confirm(count: try await scan.reduce(0) { count, _ in count + 1 }) }
-        var (batch, count) = ([[UInt8]](), 0)
+        var batch = [[UInt8]]()
+        var count = 0
         defer { StandardStream.note("keys deleted: \(count)") }
         func deleteBatch() async throws {
             let results = try await access.store.deleteMany(batch, timeout: options.plainTimeout)

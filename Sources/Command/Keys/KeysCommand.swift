@@ -38,7 +38,8 @@ struct KeysCommand: AsyncParsableCommand {
     func run() async throws {
         let wanted = prefix ?? prefixOption ?? ""
         try await options.withAccess { access in
-            var (lines, isEmpty) = ([UInt8](), true)
+            var lines = [UInt8]()
+            var isEmpty = true
             for try await item in try access.keys(withPrefix: RawArgument.bytes(of: wanted)) {
                 isEmpty = false
                 if json.isOn {

@@ -80,7 +80,8 @@ struct SetCommand: AsyncParsableCommand {
     func run() async throws {
         let value = value == "-" ? try StandardStream.readInput() : RawArgument.bytes(of: value)
         let ttl = ttl ?? ttlMilliseconds.first.flatMap(TTLArgument.init(milliseconds:))
-        let (key, condition) = (RawArgument.bytes(of: key), ifAbsent ? .absent : conditions.condition)
+        let key = RawArgument.bytes(of: key)
+        let condition = ifAbsent ? .absent : conditions.condition
         var set = KeyOperation.set(key, value, ttl: ttl?.duration, keepsTTL: keepTtl, if: condition, returnsValue: get)
         set.returnsVersion = showVersion || json.isOn
         let result = try await options.withAccess(replicate.apply) { access in

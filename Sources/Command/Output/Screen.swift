@@ -16,9 +16,11 @@ struct Screen {
     /// ellipsis.
     func shortened(_ text: String, toRows rows: Int = 2) -> String {
         // This leaves room for a prefix such as `error: `.
-        let (text, limit) = (text.onOneLine, rows * Self.columns - 12)
+        let text = text.onOneLine
+        let limit = rows * Self.columns - 12
         guard isLimited, text.count > limit else { return text }
-        let (head, tail) = (text.prefix(limit / 2), text.suffix(limit / 2))
+        let head = text.prefix(limit / 2)
+        let tail = text.suffix(limit / 2)
         return "\(head[..<(head.lastIndex(of: " ") ?? head.endIndex)]) …\(tail.drop { $0 != " " })"
     }
 
@@ -28,7 +30,8 @@ struct Screen {
     ///   - rank: returns the priority of the line at an index. Lines with a lower rank are kept first.
     func fit(_ lines: [String], rows: Int, noun: String, rank: (Int) -> Int = { _ in 0 }) -> [String] {
         guard isLimited, Self.height(of: lines) > rows else { return lines }
-        var (kept, free) = ([Int](), rows - 1)
+        var kept = [Int]()
+        var free = rows - 1
         for index in lines.indices.sorted(by: { (rank($0), $0) < (rank($1), $1) }) {
             free -= Self.height(of: [lines[index]])
             if free < 0 { break }

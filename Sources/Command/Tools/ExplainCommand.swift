@@ -168,7 +168,9 @@ private struct Document: Encodable {
         _ records: [String: Result<GetResponse, ShardKVError>],
         routed: Set<String>
     ) {
-        (hash, shard, mapMembers) = (explanation.hash, explanation.shard, explanation.mapMembers)
+        hash = explanation.hash
+        shard = explanation.shard
+        mapMembers = explanation.mapMembers
         view = explanation.view.map { "\($0.number)" }
         joining = explanation.view?.joining.map(\.node) ?? []
         readOrder = explanation.order

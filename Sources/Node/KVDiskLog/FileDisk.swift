@@ -151,7 +151,8 @@ private final class SystemFile: DiskFile {
     func evict(_ range: Range<Int>) {
         // The kernel keeps each folio (a run of pages of up to 2 MiB) that the range covers only in part.
         let mask = 2 << 20 - 1
-        let (start, end) = (range.lowerBound & ~mask, (range.upperBound + mask) & ~mask)
+        let start = range.lowerBound & ~mask
+        let end = (range.upperBound + mask) & ~mask
         posix_fadvise(descriptor, off_t(start), off_t(end - start), POSIX_FADV_DONTNEED)
         // Pages that the kernel reads ahead would only be evicted again.
         posix_fadvise(descriptor, 0, 0, POSIX_FADV_RANDOM)

@@ -117,9 +117,11 @@ struct FrameHeader {
     func flippedByte(in payload: UnsafeRawBufferPointer) -> Int? {
         // A CRC is linear: what a flipped bit does to it depends only on the distance of that bit from the end.
         let difference = linux_crc32c(0, payload.baseAddress, payload.count) ^ payloadChecksum
-        var (effect, bit) = (UInt32(1), 8 * payload.count)
+        var effect = UInt32(1)
+        var bit = 8 * payload.count
         while bit > 0 {
-            (effect, bit) = (effect >> 1 ^ (effect & 1) * Self.polynomial, bit - 1)
+            effect = effect >> 1 ^ (effect & 1) * Self.polynomial
+            bit -= 1
             if effect == difference { return bit / 8 }
         }
         return nil

@@ -62,7 +62,8 @@ extension LogEntry {
     /// Decodes an entry. Returns nil for a note (the log's own metadata) and for an unknown control record.
     @inline(always)
     init?(_ header: RecordHeader, key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer) {
-        let (version, deadline) = (header.version, header.deadline)
+        let version = header.version
+        let deadline = header.deadline
         switch header.kind {
         case .live, .deleted:
             let kind: RecordKind = header.kind == .live ? .live : .deleted
@@ -85,17 +86,28 @@ extension LogEntry {
 
     /// Calls `body` with the entry's header, key and value in their on-disk form.
     func withParts<Result>(_ body: (RecordHeader, UnsafeRawBufferPointer, UnsafeRawBufferPointer) -> Result) -> Result {
-        var (key, deadline) = (UnsafeRawBufferPointer(start: nil, count: 0), UInt64(0))
+        var key = UnsafeRawBufferPointer(start: nil, count: 0)
+        var deadline = UInt64(0)
         let (control, number): (Control, UInt64)
         switch self {
         case .record(let record): return body(RecordHeader(record), record.key, record.value)
         case .renewal(let renewal):
-            (key, deadline) = (renewal.key, renewal.deadline)
-            (control, number) = (.renewal, renewal.previous.rawValue)
-        case .shard(let shard, .isAt): (control, number) = (.isAt, UInt64(shard))
-        case .shard(let shard, .isMixed): (control, number) = (.isMixed, UInt64(shard))
-        case .shard(let shard, .isErased): (control, number) = (.isErased, UInt64(shard))
-        case .shard(let shard, .horizon): (control, number) = (.horizon, UInt64(shard))
+            key = renewal.key
+            deadline = renewal.deadline
+            control = .renewal
+            number = renewal.previous.rawValue
+        case .shard(let shard, .isAt):
+            control = .isAt
+            number = UInt64(shard)
+        case .shard(let shard, .isMixed):
+            control = .isMixed
+            number = UInt64(shard)
+        case .shard(let shard, .isErased):
+            control = .isErased
+            number = UInt64(shard)
+        case .shard(let shard, .horizon):
+            control = .horizon
+            number = UInt64(shard)
         }
         let header = RecordHeader(
             version: version,

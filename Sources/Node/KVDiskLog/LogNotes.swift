@@ -40,7 +40,8 @@ final class LogNotes: Sendable {
         state.withLock { state in
             guard all || !state.unwritten.isEmpty else { return nil }
             let names = all ? Set(state.notes.keys) : state.unwritten.union(state.writtenOnce)
-            (state.writtenOnce, state.unwritten) = (all ? names : state.unwritten, [])
+            state.writtenOnce = all ? names : state.unwritten
+            state.unwritten = []
             if names.isEmpty { return nil }
             let records = names.sorted().map { name in
                 let note = state.notes[name]!

@@ -221,7 +221,8 @@ extension LogWriter {
     }
 
     private mutating func note(_ fault: LogFault) {
-        (found.count, found.newest) = (found.count + 1, fault)
+        found.count += 1
+        found.newest = fault
         if let name = fault.file { catalog.noteDamage(in: name) }
     }
 }
@@ -297,7 +298,8 @@ extension LogWriter {
             catalog.manifest = known
             throw error
         }
-        (isProvisional, reasonForGap) = (false, nil)
+        isProvisional = false
+        reasonForGap = nil
         _ = signals.mode.compareExchange(expected: .provisional, desired: .complete, ordering: .releasing)
         // Delete the old checkpoint first, and then the old log files, oldest first.
         catalog.endCheckpoint(dropping: known.files.filter { !isKept($0) }.map(\.name))

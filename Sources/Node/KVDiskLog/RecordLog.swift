@@ -186,7 +186,8 @@ package final class RecordLog: Sendable {
                 lastLogBytes.store(writer.bytes(of: .log), ordering: .relaxed)
                 lastCheckpointBytes.store(writer.bytes(of: .checkpoint), ordering: .relaxed)
                 writer.checkState()
-                let (state, damage) = (writer.state, writer.damage)
+                let state = writer.state
+                let damage = writer.damage
                 lastDamage.withLock { $0 = damage }
                 lastState.withLock { $0 = state }
             }

@@ -33,7 +33,9 @@ struct Scrubber: Sendable {
     mutating func beginPass(over files: [Manifest.File], now: UInt64) {
         let bytes = files.reduce(0) { $0 + ($1.end ?? 0) }
         bytesPerSecond = max(Self.minBytesPerSecond, bytes / Self.longestPassSeconds)
-        (self.files, position, steppedAt) = (files, 0, now)
+        self.files = files
+        position = 0
+        steppedAt = now
     }
 
     /// Verifies as many bytes as are due since the last step. It stops at the first fault.
@@ -50,7 +52,10 @@ struct Scrubber: Sendable {
             bytes += min(range.count, reached - position)
             position = reached
             let isDamaged = reached < range.upperBound
-            if isDamaged || reached >= end { (files, position) = (Array(files.dropFirst()), 0) }
+            if isDamaged || reached >= end {
+                files = Array(files.dropFirst())
+                position = 0
+            }
             if isDamaged { return (bytes, .damaged(file: file.name, bytes: reached..<range.upperBound)) }
         }
         return (bytes, nil)

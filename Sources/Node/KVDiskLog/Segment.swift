@@ -67,7 +67,8 @@ struct Segment: Sendable {
     }
 
     private func writeFlushMark() throws(DiskError) {
-        let (frame, offset) = (Frame(capacity: FrameHeader.size, owner: nil), SegmentHeader.flushMarkOffset)
+        let frame = Frame(capacity: FrameHeader.size, owner: nil)
+        let offset = SegmentHeader.flushMarkOffset
         defer { withExtendedLifetime(frame) {} }
         try file.write([frame.placed(at: offset, flushed: end, in: header.id)], at: offset)
     }

@@ -118,12 +118,14 @@ struct SegmentReader: ~Copyable {
         let position = outcome.end
         guard case (let frame, var payload)? = intactFrame(at: position) else { return false }
         entries.removeAll(keepingCapacity: true)
-        var (records, tombstones) = (0, 0)
+        var records = 0
+        var tombstones = 0
         var previous = RecordHeader()
         while !payload.isEmpty {
             guard let header = RecordHeader(taking: &payload, after: previous) else { return false }
             previous = header
-            let (key, value) = (payload.take(header.keyBytes), payload.take(header.valueBytes))
+            let key = payload.take(header.keyBytes)
+            let value = payload.take(header.valueBytes)
             if let entry = LogEntry(header, key: key, value: value) {
                 entries.append(entry)
                 if header.kind != .control { records += 1 }

@@ -45,14 +45,16 @@ struct ShardIndex: Sendable {
     mutating func load(_ value: UnsafeRawBufferPointer) {
         for index in 0..<value.count / Self.spanBytes {
             let start = value.baseAddress! + index * Self.spanBytes
-            let (from, to) = (Int(clamping: start.word(at: 0)), Int(clamping: start.word(at: 8)))
+            let from = Int(clamping: start.word(at: 0))
+            let to = Int(clamping: start.word(at: 8))
             if from < to { spans.append((from..<to, ShardMask(start + 16))) }
         }
     }
 
     /// The shards that may have entries in a range: all of them, unless the index covers the whole range.
     func shards(in bytes: Range<Int>) -> ShardMask {
-        var (shards, covered) = (ShardMask.empty, bytes.lowerBound)
+        var shards = ShardMask.empty
+        var covered = bytes.lowerBound
         for span in spans where span.bytes.contains(covered) && covered < bytes.upperBound {
             shards.formUnion(span.shards)
             covered = span.bytes.upperBound

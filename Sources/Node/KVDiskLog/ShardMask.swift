@@ -15,11 +15,17 @@ package struct ShardMask: Sendable, Hashable {
     /// Adds a shard, or all shards if it is unknown.
     @inline(always)
     mutating func insert(_ shard: Int?) {
-        guard let shard else { return self = .all }
+        guard let shard else {
+            self = .all
+            return
+        }
         if shard & 128 == 0 { low |= Self.bit(shard) } else { high |= Self.bit(shard) }
     }
 
-    mutating func formUnion(_ other: ShardMask) { (low, high) = (low | other.low, high | other.high) }
+    mutating func formUnion(_ other: ShardMask) {
+        low |= other.low
+        high |= other.high
+    }
 
     @inline(always)
     private static func bit(_ shard: Int) -> UInt128 { 1 &<< UInt128(UInt64(shard & 127)) }
@@ -44,6 +50,7 @@ extension ShardMask {
     init?(text: Substring) {
         let halves = text.split(separator: ":").compactMap { UInt128($0, radix: 16) }
         guard halves.count == 2 else { return nil }
-        (high, low) = (halves[0], halves[1])
+        high = halves[0]
+        low = halves[1]
     }
 }

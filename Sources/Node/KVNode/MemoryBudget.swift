@@ -61,7 +61,8 @@ package final class MemoryBudget: Sendable {
     /// The current size of the working memory. Records can eat into the reserve, because a replica must store every
     /// write that its primary has accepted.
     package var workingBytes: Int {
-        let (limit, reserve) = (pool.limitBytes, reserveBytes.load(ordering: .relaxed))
+        let limit = pool.limitBytes
+        let reserve = reserveBytes.load(ordering: .relaxed)
         return limit == 0 ? Self.unlimitedBytes : max(reserve / 2, reserve + limit - pool.allocatedBytes)
     }
 

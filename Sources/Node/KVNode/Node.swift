@@ -367,7 +367,8 @@ package final class Node: Sendable {
     package static let loadSampleMilliseconds = 5000
 
     package func sampleLoad() {
-        let (totals, now) = (requestTotals, environment.now)
+        let totals = requestTotals
+        let now = environment.now
         info.load.withLock { $0.add(totals, memoryBytes: pool.allocatedBytes, now: now) }
     }
 

@@ -37,9 +37,15 @@ final class NodeContext: Sendable {
         environment: any NodeEnvironment,
         report: @escaping @Sendable (ReplicationEvent) -> Void
     ) {
-        (self.name, self.process, self.cluster) = (name, process, cluster)
-        (self.settings, self.times, self.ablations) = (NodeSettings(settings), times, ablations)
-        (self.pool, budget, self.log) = (pool, MemoryBudget(pool: pool), log)
+        self.name = name
+        self.process = process
+        self.cluster = cluster
+        self.settings = NodeSettings(settings)
+        self.times = times
+        self.ablations = ablations
+        self.pool = pool
+        budget = MemoryBudget(pool: pool)
+        self.log = log
         secret = ClusterSecret(cluster.secret)
         callers = Callers(cluster: cluster.name)
         self.environment = environment

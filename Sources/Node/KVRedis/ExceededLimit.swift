@@ -18,7 +18,10 @@ package struct ExceededLimit: Error, Equatable {
     package let bound: UInt32
     package let kind: Kind
 
-    package init(_ kind: Kind, _ bound: Int = 0) { (self.kind, self.bound) = (kind, UInt32(clamping: bound)) }
+    package init(_ kind: Kind, _ bound: Int = 0) {
+        self.kind = kind
+        self.bound = UInt32(clamping: bound)
+    }
 
     /// A page of a large collection is missing or malformed. A command may notice that after its first change, so this
     /// error must fail as much as a limit does.

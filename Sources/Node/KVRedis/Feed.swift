@@ -31,12 +31,17 @@ package struct Feed: Sendable {
     private let tag: [UInt8]
 
     package init(_ kind: Kind, in partition: RedisPartition, name: [UInt8]) {
-        (self.kind, database, self.name, tag) = (kind, partition.database, name, partition.tag)
+        self.kind = kind
+        database = partition.database
+        self.name = name
+        tag = partition.tag
     }
 
     /// A feed of a whole database.
     package init(_ kind: Kind, database: Int, isSharded: Bool, name: [UInt8]) {
-        (self.kind, self.database, self.name) = (kind, database, name)
+        self.kind = kind
+        self.database = database
+        self.name = name
         tag = Array((isSharded ? "{db\(database).*}" : "{db\(database)}").utf8)
     }
 
@@ -45,7 +50,10 @@ package struct Feed: Sendable {
         guard let (database, _, end) = Self.tag(of: key), key.count >= end + 2, key[end] == UInt8(ascii: "!"),
             let kind = Kind(rawValue: Unicode.Scalar(key[end + 1])), isPrefix == (kind != .pushes)
         else { return nil }
-        (self.kind, self.database, name, tag) = (kind, database, Array(key[(end + 2)...]), Array(key[..<end]))
+        self.kind = kind
+        self.database = database
+        name = Array(key[(end + 2)...])
+        tag = Array(key[..<end])
     }
 
     package var key: [UInt8] { tag + [UInt8(ascii: "!"), UInt8(ascii: kind.rawValue)] + name }

@@ -50,7 +50,8 @@ package struct Glob: Sendable {
             states.initialize(repeating: 0)
             states[0] = 1
             for byte in text {
-                var (carry, alive): (UInt64, UInt64) = (0, 0)
+                var carry: UInt64 = 0
+                var alive: UInt64 = 0
                 for word in states.indices {
                     let advancing = states[word] & steps[Int(byte) * loops.count + word]
                     states[word] = advancing << 1 | carry | states[word] & loops[word]
@@ -77,7 +78,8 @@ package struct Glob: Sendable {
         while var first = rest.popFirst(), first != UInt8(ascii: "]") {
             var last = first
             if first == UInt8(ascii: "\\"), let escaped = rest.popFirst() {
-                (first, last) = (escaped, escaped)
+                first = escaped
+                last = escaped
             } else if rest.count >= 2, rest.first == UInt8(ascii: "-") {
                 rest.removeFirst()
                 last = rest.removeFirst()

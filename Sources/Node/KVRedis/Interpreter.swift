@@ -53,7 +53,9 @@ package final class Interpreter {
         let start = reply.output.count
         let replyLimit = start + min(maxReplyBytes, .max - start)
         let usualLimit = start + min(maxReplyBytes / 4, Self.usualReplyBytes)
-        var (rest, executed, haveScriptsTakenLong) = (commands, 0, false)
+        var rest = commands
+        var executed = 0
+        var haveScriptsTakenLong = false
         while !rest.isEmpty {
             if !atomic, executed > 0,
                 executed == Self.maxCommands || reply.output.count >= usualLimit || budget.isLow || keyspace.isFull
@@ -181,7 +183,8 @@ package final class Interpreter {
     }
 
     private func count(_ commands: Bytes) throws(RunFailure) -> Int {
-        var (rest, count) = (commands, 0)
+        var rest = commands
+        var count = 0
         while !rest.isEmpty {
             _ = try takeCommand(from: &rest)
             count += 1

@@ -65,17 +65,31 @@ package struct StoredCollection {
         } else {
             items = []
         }
-        (self.type, self.key, self.record, self.budget, large) = (type, key, record, budget, nil)
+        self.type = type
+        self.key = key
+        self.record = record
+        self.budget = budget
+        large = nil
     }
 
     /// - Parameter head: the key's record.
     init(_ large: LargeCollection, key: Bytes, head: KeyspaceRecord, budget: WorkBudget) {
-        (type, items, self.key, record, self.budget, self.large) = (large.type, [], key, head, budget, large)
+        type = large.type
+        items = []
+        self.key = key
+        record = head
+        self.budget = budget
+        self.large = large
     }
 
     /// An empty collection that replaces the key's value and expiry when it is stored.
     init(_ type: ValueType, replacing key: Bytes, budget: WorkBudget) {
-        (self.type, items, self.key, record, self.budget, large) = (type, [], key, nil, budget, nil)
+        self.type = type
+        items = []
+        self.key = key
+        record = nil
+        self.budget = budget
+        large = nil
     }
 
     var count: Int { large?.count ?? items.count }
@@ -168,7 +182,10 @@ package struct StoredCollection {
     /// Replaces the item of the same name, or else adds this one.
     mutating func put(_ item: Item) throws {
         if let large { return try large.put(item) }
-        if let position = try position(of: item.name) { return items[position] = item }
+        if let position = try position(of: item.name) {
+            items[position] = item
+            return
+        }
         positions?[Name(bytes: item.name)] = items.count
         items.append(item)
     }
@@ -220,11 +237,11 @@ package struct StoredCollection {
         maxBytes: Int,
         read: @escaping (_ name: Bytes) -> Bytes?
     ) -> [UInt8]? {
-        let (type, cache) = (
-            ValueType.split(head).type, PageCache(shape: .standard, maxValueBytes: .max, budget: nil, read: read)
-        )
+        let type = ValueType.split(head).type
+        let cache = PageCache(shape: .standard, maxValueBytes: .max, budget: nil, read: read)
         defer { extendLifetime(cache) }
-        var (whole, contentBytes) = (StoredCollection(type, replacing: key, budget: unusedBudget), 4)
+        var whole = StoredCollection(type, replacing: key, budget: unusedBudget)
+        var contentBytes = 4
         do {
             guard let id = TreeID(head: head) else { return nil }
             let large = try cache.collection(id, of: type, at: key)

@@ -22,7 +22,11 @@ package final class WorkBudget {
     /// Whether the Run has done so much work that it should end before its next command, unless it is atomic.
     var isLow: Bool { steps > Int(Self.usualNanoseconds / 10) }
 
-    package func reset() { (steps, nextReading, firstReading) = (0, Self.stepsPerReading, nil) }
+    package func reset() {
+        steps = 0
+        nextReading = Self.stepsPerReading
+        firstReading = nil
+    }
 
     func spend(_ count: Int) throws { if !allows(count) { throw ExceededLimit(.work) } }
 
@@ -36,6 +40,7 @@ package final class WorkBudget {
     private func readClock() {
         let now = clocks.cpuNanoseconds()
         steps = max(steps, (now - (firstReading ?? now)) / 10)
-        (nextReading, firstReading) = (steps + Self.stepsPerReading, firstReading ?? now)
+        nextReading = steps + Self.stepsPerReading
+        firstReading = firstReading ?? now
     }
 }

@@ -15,7 +15,10 @@ package struct Bookmarks: Sendable {
     package mutating func remove(_ key: [UInt8]) {
         guard let position = positions.removeValue(forKey: key) else { return }
         let last = keys.removeLast()
-        if position < keys.count { (keys[position], positions[last]) = (last, position) }
+        if position < keys.count {
+            keys[position] = last
+            positions[last] = position
+        }
         if keys.isEmpty { self = Bookmarks() }
     }
 }

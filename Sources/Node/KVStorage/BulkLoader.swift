@@ -75,7 +75,8 @@ package struct BulkLoader: ~Copyable {
         if uncheckedBytes >= Self.checkIntervalBytes { checkLimit() }
         if isOverLimit { return }
         if kind != .live { stores[index].raiseHorizon(to: version) }
-        let (fingerprint, hash) = (RoutingHash.fingerprint(key), keyHash(key))
+        let fingerprint = RoutingHash.fingerprint(key)
+        let hash = keyHash(key)
         let stripe = stores[index].stripe(hash)
         let entry = StoredRecordHeader(
             version: version,
@@ -108,7 +109,8 @@ package struct BulkLoader: ~Copyable {
         to version: Version,
         expiresAt: UInt64
     ) {
-        let (fingerprint, hash) = (RoutingHash.fingerprint(key), keyHash(key))
+        let fingerprint = RoutingHash.fingerprint(key)
+        let hash = keyHash(key)
         let stripe = stores[index].stripe(hash)
         empty(Self.bin(stripe, hash))
         stripe.renew(key, hash: hash, fingerprint: fingerprint, from: previous, to: version, expiresAt: expiresAt)
@@ -195,7 +197,8 @@ package struct BulkLoader: ~Copyable {
     }
 
     private mutating func merge(_ header: Header, key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer) {
-        let (stripe, hash) = (header.stripe, header.hash)
+        let stripe = header.stripe
+        let hash = header.hash
         if !header.entry.isLive {
             stripe.remove(key, hash: hash)
         } else if !stripe.overwrite(header.entry, key: key, hash: hash, fingerprint: header.fingerprint, value: value) {

@@ -43,8 +43,12 @@ struct DatabaseCounts {
     private static func database(of key: UnsafeRawBufferPointer) -> Int? {
         func digit(at index: Int) -> UInt8 { key[index] &- UInt8(ascii: "0") }
         guard key[1] == UInt8(ascii: "d"), key[2] == UInt8(ascii: "b"), digit(at: 3) < 10 else { return nil }
-        var (database, index) = (Int(digit(at: 3)), 4)
-        if database == 1, digit(at: 4) < databaseCount - 10 { (database, index) = (10 + Int(digit(at: 4)), 5) }
+        var database = Int(digit(at: 3))
+        var index = 4
+        if database == 1, digit(at: 4) < databaseCount - 10 {
+            database = 10 + Int(digit(at: 4))
+            index = 5
+        }
         if key[index] == UInt8(ascii: ".") {
             repeat { index += 1 } while index < key.count && digit(at: index) < 10
         }

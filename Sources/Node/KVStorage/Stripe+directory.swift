@@ -13,7 +13,8 @@ extension Stripe {
         while true {
             let reference = reference(hash)
             guard let segment = Segment(reference) else {
-                let (sizeCode, depth) = (reference.sizeCode, reference.depth)
+                let sizeCode = reference.sizeCode
+                let depth = reference.depth
                 let created = Segment(sizeCode: sizeCode, depth: depth, allocator: allocator, headroom: headroom)
                 guard let created else { return nil }
                 replace(reference, near: hash, with: created.reference)

@@ -82,10 +82,12 @@ extension Stripe {
         expiresAt: UInt64
     ) -> MergeOutcome {
         guard let slot = slot(key, hash: hash) else { return .superseded(.none) }
-        let (entry, old) = (slot.pointee.entry, slot.pointee.entry.header.pointee)
+        let entry = slot.pointee.entry
+        let old = slot.pointee.entry.header.pointee
         guard old.isLive, old.version == previous else { return .superseded(old.version) }
         var header = old
-        (header.version, header.deadline) = (version, expiresAt)
+        header.version = version
+        header.deadline = expiresAt
         entry.header.pointee = header
         countDeadline(of: entry, after: old)
         slot.pointee = Slot(entry, tag: slot.pointee.tag, time: SlotTime(header))

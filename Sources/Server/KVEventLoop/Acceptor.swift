@@ -71,7 +71,8 @@ struct Acceptor {
     /// Admits a connection. Near the connection limit it is admitted only provisionally ("on trial", see
     /// `ConnectionSlots`). At the limit it displaces the oldest such connection, or is refused.
     private mutating func admit(_ socket: Int32, of listener: Listener, _ sockets: inout ClientSockets) {
-        let (count, limit) = (gauges.connectionCount.load(ordering: .relaxed), sockets.slots.limit)
+        let count = gauges.connectionCount.load(ordering: .relaxed)
+        let limit = sockets.slots.limit
         if count < sockets.slots.unreserved {
             return welcome(socket, of: listener, to: pickLoop(), at: sockets.clock.passStart)
         }

@@ -539,7 +539,8 @@ struct ClientSockets: ~Copyable {
     ) -> Int {
         let tls = connection.pointee.tls!
         let isNew = !tls.session.isEstablished
-        let (socket, number) = (connection.pointee.socket, connection.pointee.protocolState.number)
+        let socket = connection.pointee.socket
+        let number = connection.pointee.protocolState.number
         let buffer = tls.readBuffer(in: workspace, for: room.count)
         let count = linux_receive(socket, buffer.baseAddress, buffer.count)
         guard count > 0 else { return count }

@@ -145,7 +145,8 @@ struct Connection: ~Copyable {
     /// Records that the handler will answer some of the frames in `bytes` later.
     /// - Parameter lateBytes: the size of the records that those requests keep in memory.
     mutating func owe(answers: Int, to bytes: UnsafeRawBufferPointer, lateBytes: Int) {
-        var (offset, waiting) = (0, (count: 0, bytes: 0))
+        var offset = 0
+        var waiting = (count: 0, bytes: 0)
         while offset + FrameHeader.byteCount <= bytes.count {
             let header = FrameHeader(reading: bytes.baseAddress! + offset)
             let size = FrameHeader.byteCount + Int(header.payloadLength)

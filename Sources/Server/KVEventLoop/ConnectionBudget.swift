@@ -58,7 +58,8 @@ struct ConnectionBudget {
 
     /// The error for a client that is evicted.
     func refusal(of connection: Connection.Pointer) -> RPCError {
-        let (held, limit) = (connection.pointee.chargedBytes, gauges.budgetBytes.load(ordering: .relaxed))
+        let held = connection.pointee.chargedBytes
+        let limit = gauges.budgetBytes.load(ordering: .relaxed)
         let message =
             "connection memory exhausted: this one holds \(held) bytes (limit \(limit) for all); "
             + "raise --max-connection-memory"

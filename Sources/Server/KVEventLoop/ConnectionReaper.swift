@@ -61,7 +61,8 @@ struct ConnectionReaper {
 
     /// Whether an unauthenticated client has timed out. The timeout is shorter near the connection limit.
     private func hasOverstayed(_ connection: Connection.Pointer, _ sockets: inout ClientSockets) -> Bool {
-        let (short, long) = (configuration.trialMilliseconds, configuration.prefaceTimeoutMilliseconds)
+        let short = configuration.trialMilliseconds
+        let long = configuration.prefaceTimeoutMilliseconds
         let waited = sockets.clock.passStart.milliseconds(since: connection.pointee.acceptedAt)
         if sockets.slots.isCrowded && waited >= short { return true }
         guard waited >= long else {

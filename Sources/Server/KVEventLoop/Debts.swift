@@ -15,7 +15,8 @@ struct Debts {
     /// - Parameter total: the combined size of the added requests.
     mutating func add(count added: Int, bytes total: Int) {
         let each = max(Self.leastBytes, total / added)
-        (count, bytes) = (count + added, bytes + added * each)
+        count += added
+        bytes += added * each
         guard each > Self.leastBytes else { return }
         let index = (large.lastIndex { $0 <= each } ?? -1) + 1
         large.insert(contentsOf: repeatElement(each, count: added), at: index)

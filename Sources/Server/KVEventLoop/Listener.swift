@@ -21,7 +21,8 @@ struct Listener: Sendable {
     /// Resolves the host, binds exactly that address and listens. Where a name has several addresses, an IPv4 one is
     /// preferred, because not every client has IPv6.
     init(_ configuration: ListenerConfiguration) throws(ServerError) {
-        let (host, port) = (configuration.host, configuration.port)
+        let host = configuration.host
+        let port = configuration.port
         var hints = addrinfo()
         hints.ai_socktype = Int32(SOCK_STREAM.rawValue)
         hints.ai_flags = AI_NUMERICSERV

@@ -8,7 +8,10 @@ struct LoopDrain {
     /// Whether some connections have not been sent GOAWAY yet.
     private var owesGoAway = false
 
-    mutating func begin() { (isActive, owesGoAway) = (true, true) }
+    mutating func begin() {
+        isActive = true
+        owesGoAway = true
+    }
 
     /// Schedules GOAWAY for a connection that arrives during the shutdown. `advance` sends it later, because a failed
     /// send frees the connection, which may still have an unhandled epoll event.

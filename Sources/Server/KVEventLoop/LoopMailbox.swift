@@ -73,7 +73,8 @@ final class LoopMailbox: Sendable, LateAnswers {
     /// drains the queue before it handles events, so the loop never sees an event of a connection it has not adopted.
     func handOver(_ connection: Connection.Pointer) {
         let handover = Handover(connection: connection)
-        let (socket, interest) = (connection.pointee.socket, connection.pointee.interest)
+        let socket = connection.pointee.socket
+        let interest = connection.pointee.interest
         handovers.withLock { $0.append(handover) }
         handoverCount.add(1, ordering: .releasing)
         epoll.add(socket, events: interest, token: UInt64(UInt(bitPattern: connection)))

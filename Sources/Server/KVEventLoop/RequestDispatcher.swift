@@ -52,7 +52,8 @@ struct RequestDispatcher: ~Copyable {
     {
         var now = followsOtherWork ? SteadyClock.stopwatch : sockets.clock.polledAt
         // However long other nodes have taken, clients get one turn.
-        var (isFirst, followsOtherWork) = (true, followsOtherWork)
+        var isFirst = true
+        var followsOtherWork = followsOtherWork
         sockets.scheduler.beginRound()
         while isFirst || now < end, sockets.scheduler.beginTurn(now: now, followsOtherWork: followsOtherWork) {
             while let (connection, shedding) = sockets.scheduler.beginConnection(now: now) {
@@ -70,7 +71,8 @@ struct RequestDispatcher: ~Copyable {
                 now = SteadyClock.stopwatch
             }
             sockets.scheduler.endTurn(now: now)
-            (isFirst, followsOtherWork) = (false, true)
+            isFirst = false
+            followsOtherWork = true
         }
         return now
     }
@@ -80,7 +82,8 @@ struct RequestDispatcher: ~Copyable {
         let waited = LoopTime(now).milliseconds(since: connection.pointee.schedule.waitingSince)
         if waited >= Scheduler.longWaitMilliseconds { handler.loopWasBusy(milliseconds: waited) }
         turn = sockets.scheduler.turn
-        let (batchCount, wasAnonymous) = (sockets.batch.count, connection.pointee.isAnonymous)
+        let batchCount = sockets.batch.count
+        let wasAnonymous = connection.pointee.isAnonymous
         handle(connection, events: sockets.takeEvents(of: connection), handler: handler)
         // A batch has no request that changes who the caller is.
         guard sockets.scheduler.current != nil, wasAnonymous || sockets.batch.count <= batchCount else { return }
@@ -276,7 +279,8 @@ struct RequestDispatcher: ~Copyable {
         _ handler: some RequestHandler
     ) {
         let now = sockets.clock.now
-        let (shedding, turn) = (connection.pointee.protocolState.shedding, turn)
+        let shedding = connection.pointee.protocolState.shedding
+        let turn = turn
         withUnsafeTemporaryAllocation(of: RequestFrame.self, capacity: ServerConnection.batchLimit) { requests in
             while !connection.pointee.isPaused && !connection.pointee.awaitsTurn {
                 let ready = requests[..<session.peekRequests(into: requests, now: now, turn: turn)]

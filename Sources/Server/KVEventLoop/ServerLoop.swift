@@ -102,7 +102,8 @@ struct ServerLoop: ~Copyable {
             }
             while let index = readyListeners.popLast() { acceptor?.accept(at: index, &dispatcher.sockets) }
             if eventCount > 1, extraPolls < Self.extraPollsMax, now < roundEnd, !hasTurns {
-                (extraPolls, pause) = (extraPolls + 1, 0)
+                extraPolls += 1
+                pause = 0
                 continue
             }
             extraPolls = 0
@@ -175,7 +176,10 @@ struct ServerLoop: ~Copyable {
         mailbox.clearWakeup()
         dispatcher.sockets.giveMemory()
         noticeHealth()
-        if awaitsTimer, gauges.hasTimer.load(ordering: .acquiring) { (awaitsTimer, timerDueAt) = (false, .zero) }
+        if awaitsTimer, gauges.hasTimer.load(ordering: .acquiring) {
+            awaitsTimer = false
+            timerDueAt = .zero
+        }
     }
 
     private mutating func runTimer() {

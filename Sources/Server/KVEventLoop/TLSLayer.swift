@@ -73,14 +73,16 @@ final class TLSLayer {
         _ receive: (UnsafeMutableRawBufferPointer) -> Int
     ) throws(TLSError) -> Int {
         var count = try session.decrypt(arrived, into: room, answer: workspace.output)
-        var (hasMore, work) = (isFull, session.work)
+        var hasMore = isFull
+        var work = session.work
         while hasMore && work < Self.maxRecords && session.isEstablished && !session.isClosed {
             let buffer = readBuffer(in: workspace, for: room.count - count)
             let received = buffer.count < Self.aheadBytes ? 0 : receive(buffer)
             guard received > 0 else { break }
             let more = UnsafeRawBufferPointer(rebasing: buffer[..<received])
             count += try session.decrypt(more, into: .init(rebasing: room[count...]), answer: workspace.output)
-            (hasMore, work) = (received == buffer.count, work + session.work)
+            hasMore = received == buffer.count
+            work += session.work
         }
         return count
     }

@@ -54,7 +54,8 @@ extension HTTP2Connection {
             var error = RPCError(header: header, payload: payload)
             // A gRPC client cannot follow a redirect to another node, so report routing errors as `notReady`.
             if error.reason == .notHosted || error.reason == .wrongView {
-                (error.code, error.reason) = (.unavailable, .notReady)
+                error.code = .unavailable
+                error.reason = .notReady
             }
             fail(call, error)
         }

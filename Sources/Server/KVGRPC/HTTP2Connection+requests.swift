@@ -58,7 +58,8 @@ extension HTTP2Connection {
         case 12 where Self.equal(name, "content-type"): call.isGRPC = Self.isGRPC(value)
         case 12 where Self.equal(name, "grpc-timeout"):
             if let milliseconds = GRPCTimeout.milliseconds(value) {
-                (call.deadline, call.hasOwnDeadline) = (now + milliseconds, true)
+                call.deadline = now + milliseconds
+                call.hasOwnDeadline = true
             }
         case 13 where authenticator != nil && Self.equal(name, "authorization"): call.token = Self.token(value)
         case 13 where Self.equal(name, "grpc-encoding"): call.isGzip = Self.equal(value, "gzip")

@@ -7,7 +7,8 @@ extension HTTP2Connection {
     /// Adds a message to a call's response, and ends the call if `isLast` is true.
     func respond(_ call: Call, _ message: UnsafeRawBufferPointer, isLast: Bool) {
         guard call.ending == nil else { return }
-        let (held, count) = (call.heldBytes, call.output.count)
+        let held = call.heldBytes
+        let count = call.output.count
         if isLast {
             call.ending = .ok
             call.input.clear()

@@ -140,7 +140,8 @@ final class HTTP2Connection: PortSession {
             if isMidway, !call.hasMoved || isSlow && call.wasMidway && call.endpoint != .reflection {
                 reset(call, NGHTTP2_CANCEL)
             }
-            (call.hasMoved, call.wasMidway) = (false, isMidway)
+            call.hasMoved = false
+            call.wasMidway = isMidway
         }
         // Round up to a multiple of the period, so that all connections are checked together. The next check is at
         // least three quarters of a period away.

@@ -4,8 +4,10 @@
 struct HeaderBlockMeter {
     private static let prefaceBytes = 24
     /// The two parts of a frame header: 4 bytes of length and type, and 5 bytes of flags and stream id.
-    private static let (startBytes, restBytes) = (4, 5)
-    private static let (headers, continuation): (Int, Int) = (1, 9)
+    private static let startBytes = 4
+    private static let restBytes = 5
+    private static let headers: Int = 1
+    private static let continuation: Int = 9
 
     /// The number of bytes to skip before the next frame begins.
     private var skippedBytes = prefaceBytes
@@ -20,7 +22,8 @@ struct HeaderBlockMeter {
             start = (start.bits << 8 | Int(bytes[place]), start.count + 1)
             place += 1
             guard start.count == Self.startBytes else { continue }
-            let (length, type) = (start.bits >> 8, start.bits & 0xFF)
+            let length = start.bits >> 8
+            let type = start.bits & 0xFF
             start = (0, 0)
             place += Self.restBytes + length
             if type == Self.headers { blockBytes = length } else if type == Self.continuation { blockBytes += length }

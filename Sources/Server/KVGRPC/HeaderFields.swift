@@ -37,7 +37,8 @@ func withFields<Result>(
     return text.withUnsafeMutableBufferPointer { text in
         var start = text.baseAddress!
         let fields = pairs.map { pair in
-            let (name, value) = (start, start + pair.name.utf8.count)
+            let name = start
+            let value = start + pair.name.utf8.count
             start = value + pair.value.utf8.count
             return nghttp2_nv(
                 name: name,

@@ -87,7 +87,8 @@ final class Calls {
     func peek(connection: UInt64) -> RequestFrame? {
         while let id = ready.first, calls[id] == nil { ready.removeFirst() }
         guard let id = ready.first, let call = calls[id] else { return nil }
-        let (payload, timeout) = (call.payload.stableBytes, call.timeoutMilliseconds)
+        let payload = call.payload.stableBytes
+        let timeout = call.timeoutMilliseconds
         return RequestFrame(routing: call.method, id: id, payload, connection: connection, timeout: timeout)
     }
 

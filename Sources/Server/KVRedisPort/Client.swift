@@ -79,7 +79,9 @@ final class Client {
 
     /// Returns to the settings of a new connection.
     func reset() {
-        (database, resp3, name) = (0, false, [])
+        database = 0
+        resp3 = false
+        name = []
         present(nil)
     }
 

@@ -45,7 +45,8 @@ final class CommandQueue {
     }
 
     func removeFirst(bytes removed: Int) {
-        (start, neededBytes) = (start + removed, 1)
+        start += removed
+        neededBytes = 1
         if let since = bytesSinceRefusal, count <= since { bytesSinceRefusal = nil }
         guard count == 0 else { return }
         // Parse an empty command, because the parser frees the memory of a long command only when it parses a short
@@ -57,7 +58,8 @@ final class CommandQueue {
 
     /// Rewrites the inline (plain text) commands at the front as RESP arrays, up to one `Pipeline` batch of them.
     private func translateInline() -> CommandParser.Result {
-        var (arrays, length) = ([UInt8](), 0)
+        var arrays = [UInt8]()
+        var length = 0
         for _ in 0..<Pipeline.maxCommands where length < count && bytes[length] != UInt8(ascii: "*") {
             let unsearched = bytes[length...].prefix(InlineCommand.maxBytes).dropFirst(length > 0 ? 0 : neededBytes - 1)
             guard let end = unsearched.firstIndex(of: UInt8(ascii: "\n")) else { break }
@@ -72,7 +74,8 @@ final class CommandQueue {
             return count < InlineCommand.maxBytes
                 ? .incomplete(needed: count + 1) : .malformed("too big inline request")
         }
-        (start, neededBytes) = (start + length, 1)
+        start += length
+        neededBytes = 1
         if start < arrays.count { move(to: arrays.count) }
         start -= arrays.count
         (buffer.base + start).copyMemory(from: arrays, byteCount: arrays.count)

@@ -19,7 +19,8 @@ struct ConnectionCommands {
             throw ErrorReply("ERR Protocol version is not an integer or out of range")
         }
         guard version == 2 || version == 3 else { throw ErrorReply("NOPROTO unsupported protocol version") }
-        var (options, name) = (arguments.dropFirst(2), client.name)
+        var options = arguments.dropFirst(2)
+        var name = client.name
         while let option = options.popFirst() {
             switch option {
             case "auth" where options.count >= 2:
@@ -30,7 +31,8 @@ struct ConnectionCommands {
             }
         }
         try client.requireToken()
-        (client.resp3, client.name) = (version == 3, name)
+        client.resp3 = version == 3
+        client.name = name
         let greeting: Reply = [
             "server": "redis", "version": .text(Introspection.redisVersion), "proto": .integer(version),
             "id": .integer(Int(client.number)), "mode": "standalone", "role": "master", "modules": [],

@@ -84,7 +84,8 @@ final class Database {
         _ body: @escaping (Item, _ done: @escaping () -> Void) -> Void,
         then next: @escaping () -> Void
     ) {
-        var (waiting, unfinished) = (items[...], items.count)
+        var waiting = items[...]
+        var unfinished = items.count
         func startOne() {
             guard let item = waiting.popFirst() else { return }
             body(item) {
@@ -103,7 +104,9 @@ final class Database {
     func run(_ commands: [Command], options: RunRequest = RunRequest(), then next: @escaping (MutationResponse) -> Void)
     {
         var request = options
-        (request.database, request.resp3, request.atomic) = (number, client.resp3, true)
+        request.database = number
+        request.resp3 = client.resp3
+        request.atomic = true
         request.readOnly = !commands.contains(where: \.info.writes)
         func submit(_ resolved: [Command]) {
             request.commands = Command.encode(each: resolved.lazy.map(\.words))
@@ -127,7 +130,8 @@ final class Database {
     func run(_ command: Command, then next: @escaping (inout ReplyReader) -> Void) {
         run([command]) { [self] response in
             response.value.withUnsafeBytes { reply in
-                var (reader, probe) = (ReplyReader(reply), ReplyReader(reply))
+                var reader = ReplyReader(reply)
+                var probe = ReplyReader(reply)
                 if case .error(let text) = probe.next() { fail(ErrorReply(text.text)) } else { next(&reader) }
             }
         }
@@ -135,7 +139,8 @@ final class Database {
 
     /// Runs a command of the client, and replies.
     func execute(_ command: Command) {
-        let (name, keys) = (command.info.name, Array(command.words.dropFirst()))
+        let name = command.info.name
+        let keys = Array(command.words.dropFirst())
         switch name {
         case "mget": getValues(of: keys)
         case "del", "unlink", "exists": sum(name, over: keys, then: client.reply.integer)
@@ -189,7 +194,8 @@ final class Database {
     /// separate partition, which a command that runs in the partition of its keys cannot access.
     private func resolveScripts(in commands: [Command], then next: @escaping ([Command]) -> Void) {
         let cache = client.port.scripts
-        var (resolved, misses) = (commands, [(index: Int, key: ScriptCache.Key)]())
+        var resolved = commands
+        var misses = [(index: Int, key: ScriptCache.Key)]()
         for (index, command) in commands.enumerated() {
             guard let sha = command.scriptSHA else { continue }
             let key = ScriptCache.Key(database: number, sha: sha)

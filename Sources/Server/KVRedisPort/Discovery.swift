@@ -39,7 +39,8 @@ final class Discovery: Sendable {
 
     private static let databaseNames = (0..<RedisPartition.databaseCount).map { "db\($0)" }
     private static let standardNames = databaseNames + ["mymaster"]
-    private static let (maxAliases, maxAliasBytes) = (64, 256)
+    private static let maxAliases = 64
+    private static let maxAliasBytes = 256
     private static let lastSlot = RedisPartition.slotCount - 1
 
     private let topologyOfKey: @Sendable ([UInt8]) -> RedisTopology
@@ -167,9 +168,8 @@ final class Discovery: Sendable {
         func line(_ server: Server, role: String, master: String = "-", slots: String = "") -> String {
             let isLost = topology.lost.contains(server.name)
             let flags = (server.name == topology.node ? "myself," : "") + role + (isLost ? ",fail" : "")
-            let (address, link) = (
-                "\(server.address.host):\(server.address.port)", isLost ? "disconnected" : "connected"
-            )
+            let address = "\(server.address.host):\(server.address.port)"
+            let link = isLost ? "disconnected" : "connected"
             return "\(server.id) \(address)@0 \(flags) \(master) 0 0 \(topology.view) \(link)\(slots)\n"
         }
         var replicas = Array(members.dropFirst())

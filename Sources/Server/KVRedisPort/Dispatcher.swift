@@ -64,7 +64,8 @@ final class Dispatcher {
     }
 
     private func execute(_ info: CommandInfo, _ arguments: Arguments, isInTransaction: Bool = false) {
-        let (connection, reply) = (ConnectionCommands(client), client.reply)
+        let connection = ConnectionCommands(client)
+        let reply = client.reply
         do throws(ErrorReply) {
             switch info.session {
             case .auth: try connection.auth(arguments)

@@ -12,7 +12,10 @@ struct ErrorReply: Error {
     /// The port's own limit that the command has exceeded. The node counts the limits that it enforces.
     private(set) var limit: ExceededLimit.Kind?
 
-    init(_ text: String, limit: ExceededLimit.Kind? = nil) { (self.text, self.limit) = (text, limit) }
+    init(_ text: String, limit: ExceededLimit.Kind? = nil) {
+        self.text = text
+        self.limit = limit
+    }
     init(_ limit: ExceededLimit) { self.init("ERR \(limit.message)", limit: limit.kind) }
 
     /// - Parameter mayHaveWritten: whether the failed command was a write.
@@ -20,9 +23,12 @@ struct ErrorReply: Error {
         let code: String
         switch (error.code, error.reason) {
         case (_, .indeterminate), (.unknown, _), (.deadlineExceeded, _), (.cancelled, _), (.internal, _):
-            (code, isOutage, isInDoubt) = (mayHaveWritten ? "INDETERMINATE" : "TRYAGAIN", true, mayHaveWritten)
+            code = mayHaveWritten ? "INDETERMINATE" : "TRYAGAIN"
+            isOutage = true
+            isInDoubt = mayHaveWritten
         case (.unavailable, _), (_, .overloaded), (_, .notHosted), (_, .wrongView), (_, .tooOld):
-            (code, isOutage) = ("TRYAGAIN", true)
+            code = "TRYAGAIN"
+            isOutage = true
         case (_, .memoryFull): code = "OOM"
         case (.permissionDenied, _): code = "NOPERM"
         case (.unauthenticated, _): code = "NOAUTH"

@@ -33,7 +33,8 @@ final class FeedReader {
         of client: Client,
         _ completion: @escaping (Result<FeedReader, RPCError>) -> Void
     ) {
-        let (database, layouts) = (source.database, client.port.layouts)
+        let database = source.database
+        let layouts = client.port.layouts
         func begin() {
             let reader = FeedReader(source, for: topic, of: client)
             client.calls.send(reader.watch) { result in
@@ -74,7 +75,8 @@ final class FeedReader {
             switch result {
             case .success(let answer): deliver(answer)
             case .failure(let error):
-                let (reply, now) = (ErrorReply(error, mayHaveWritten: false), SteadyClock().now)
+                let reply = ErrorReply(error, mayHaveWritten: false)
+                let now = SteadyClock().now
                 let since = failingSince ?? now
                 failingSince = since
                 reply.isOutage && now < since + Self.maxOutageMilliseconds ? poll(isDelayed: true) : end(reply)
@@ -84,7 +86,8 @@ final class FeedReader {
 
     private func deliver(_ answer: WatchResponse) {
         if answer.beginAgain { return end(Self.gap) }
-        (watch.cursor, failingSince) = (answer.cursor, nil)
+        watch.cursor = answer.cursor
+        failingSince = nil
         var changes = answer.changes
         if !answer.isExistingComplete || !unordered.isEmpty {
             for change in exchange(&changes, with: []) where unordered.updateValue(change, forKey: change.key) == nil {

@@ -6,7 +6,8 @@ enum InlineCommand {
 
     /// Returns nil if a quote is not closed, or is closed in the middle of a word.
     static func words(of line: Slice<Bytes>) -> [[UInt8]]? {
-        var (rest, words) = (line.drop(while: isSpace), [[UInt8]]())
+        var rest = line.drop(while: isSpace)
+        var words = [[UInt8]]()
         while !rest.isEmpty {
             var word: [UInt8] = []
             while let byte = rest.popFirst(), !isSpace(byte) {

@@ -54,7 +54,8 @@ final class Pipeline {
         }
         if isolatedCount > 0 { isolatedCount -= 1 }
         pack(batch, partition: partition)
-        (self.batch, isReady) = (batch, true)
+        self.batch = batch
+        isReady = true
         return true
     }
 
@@ -101,7 +102,10 @@ final class Pipeline {
     private func fail(_ batch: Batch, _ error: RPCError) {
         if error.reason == .shardedDatabase { return client.port.layouts.markSharded(client.database) }
         // The batch was refused before anything ran. Retry its commands one by one, as only one may be at fault.
-        if batch.count > 1, !ErrorReply(error, mayHaveWritten: true).isOutage { return isolatedCount = batch.count }
+        if batch.count > 1, !ErrorReply(error, mayHaveWritten: true).isOutage {
+            isolatedCount = batch.count
+            return
+        }
         removeCommands(batch.count) {
             client.fail(ErrorReply(error, mayHaveWritten: CommandTable.find(name: $0[0])?.writes == true))
         }

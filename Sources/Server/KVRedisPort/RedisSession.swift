@@ -49,7 +49,8 @@ final class RedisSession: PortSession {
     // MARK: Commands
 
     func receive(_ bytes: Bytes, now: MonotonicTime) {
-        (receivedBytes, hasMoved) = (receivedBytes + bytes.count, true)
+        receivedBytes += bytes.count
+        hasMoved = true
         if !hasInputEnded { client.queue.append(bytes) }
     }
 

@@ -19,7 +19,9 @@ struct Scans {
 
     func scan(_ arguments: Arguments) throws(ErrorReply) {
         guard let cursor = UInt64(arguments[1].word), cursor < 1 << 53 else { throw ErrorReply("ERR invalid cursor") }
-        var (pattern, count, type) = (Glob?.none, 10, String?.none)
+        var pattern = Glob?.none
+        var count = 10
+        var type = String?.none
         var options = arguments.dropFirst(2)
         while let option = options.popFirst() {
             guard let value = options.popFirst() else { throw .syntax }
@@ -33,7 +35,8 @@ struct Scans {
             default: throw .syntax
             }
         }
-        var (found, pagesLeft) = ([[UInt8]](), Self.maxPagesPerScan)
+        var found = [[UInt8]]()
+        var pagesLeft = Self.maxPagesPerScan
         readKeys(matching: pattern, from: cursor, pageBytes: 64 * count) { page, readOn in
             found += page.keys
             pagesLeft -= 1

@@ -39,8 +39,11 @@ final class Transaction {
     init(_ client: Client) { self.client = client }
 
     func reset() {
-        (isOpen, queue, watches) = (false, Queue(database: 0), Watches())
-        (heldBytes, encodedBytes) = (0, 0)
+        isOpen = false
+        queue = Queue(database: 0)
+        watches = Watches()
+        heldBytes = 0
+        encodedBytes = 0
     }
 
     private func charge(_ command: Command) throws(ErrorReply) {
@@ -54,7 +57,8 @@ final class Transaction {
                 limit: .request
             )
         }
-        (heldBytes, encodedBytes) = (heldBytes + command.heldBytes, encoded + extra)
+        heldBytes += command.heldBytes
+        encodedBytes = encoded + extra
     }
 
     // MARK: WATCH
@@ -86,7 +90,8 @@ final class Transaction {
 
     func begin() throws(ErrorReply) {
         if isOpen { throw ErrorReply("ERR MULTI calls can not be nested") }
-        (isOpen, queue) = (true, Queue(database: client.database))
+        isOpen = true
+        queue = Queue(database: client.database)
         client.reply.ok()
     }
 
@@ -123,7 +128,8 @@ final class Transaction {
     ///   synchronously.
     func commit(executingLocally execute: @escaping (CommandInfo, Arguments) -> Void) throws(ErrorReply) {
         guard isOpen else { throw ErrorReply("ERR EXEC without MULTI") }
-        let (queue, watches) = (queue, watches)
+        let queue = queue
+        let watches = watches
         client.collectedBytes = heldBytes
         reset()
         if queue.hasRejectedCommand { throw ErrorReply("EXECABORT Transaction discarded because of previous errors.") }

@@ -59,7 +59,8 @@ final class Channel {
         clear()
         // Try the first read without polling. On a shared core the worker often runs as soon as it is woken, so its
         // reply may already be in the pipe.
-        var (length, isFirstRead) = (8, true)
+        var length = 8
+        var isFirstRead = true
         while buffer.count < length {
             try wait(for: POLLIN, on: input, polls: !Swift.exchange(&isFirstRead, with: false))
             let room = max(length - buffer.count, 16 << 10)

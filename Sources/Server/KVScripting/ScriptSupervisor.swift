@@ -142,7 +142,8 @@ package final class ScriptSupervisor: Sendable {
     }
 
     private func start() throws(StartFailure) -> Worker {
-        var (child, cpuClock) = (sandbox_child(), clockid_t())
+        var child = sandbox_child()
+        var cpuClock = clockid_t()
         let failure = sandbox_spawn(ScriptWorker.command, "\(memoryBytes)", &child)
         guard failure == 0 else { throw StartFailure(reason: String(cString: strerror(failure))) }
         state.withLock { $0.statistics.workers += 1 }

@@ -26,7 +26,10 @@ package final class ScriptWorkers: ScriptRunner {
 
     package init(_ supervisor: ScriptSupervisor) { self.supervisor = supervisor }
 
-    package func beginRun() { (nanosecondsInRun, cpuTimeBeforeRun) = (0, nil) }
+    package func beginRun() {
+        nanosecondsInRun = 0
+        cpuTimeBeforeRun = nil
+    }
 
     package func run(_ call: ScriptCall, in keyspace: any Keyspace, reply: ReplyWriter) throws(RunFailure) {
         let limit: ExceededLimit? = try withWorker(for: call.source) { channel throws(ExchangeFailure) in

@@ -70,7 +70,8 @@ struct DataDirectory: Sendable {
     func run(_ node: Node) async {
         let threads = NIOThreadPool(numberOfThreads: 2)
         threads.start()
-        let (flushes, checkpoints) = (Wakeup(), Wakeup())
+        let flushes = Wakeup()
+        let checkpoints = Wakeup()
         node.onWaitingForDisk { flushes.ring() }
         await withTaskGroup(of: Void.self) { group in
             group.addTask { await Self.work(on: threads, wokenBy: flushes) { node.flushLog() } }

@@ -24,9 +24,15 @@ final class MapFollower: Sendable {
     init(path: String?, _ logger: Logger) {
         var file = path.map(ShardMapFile.init(path:))
         switch file?.poll(now: SteadyClock.wall.milliseconds) {
-        case nil: (initialMap, initialError) = (nil, nil)
-        case .changed(let map, _): (initialMap, initialError) = (map, nil)
-        case .refused(let error): (initialMap, initialError) = (nil, error.summary)
+        case nil:
+            initialMap = nil
+            initialError = nil
+        case .changed(let map, _):
+            initialMap = map
+            initialError = nil
+        case .refused(let error):
+            initialMap = nil
+            initialError = error.summary
         case .unchanged, .restored: preconditionFailure("the first read of a shard map yields a map or an error")
         }
         self.file = Mutex(file)

@@ -48,7 +48,8 @@ private struct NodeAsRedisHost: RedisHost {
     func noteExceeded(_ limit: ExceededLimit.Kind) { node.redis.noteExceeded(limit) }
 
     func topology(of key: [UInt8]) -> RedisTopology {
-        let (members, addresses) = (node.members(of: shard(of: key)), node.redisAddresses)
+        let members = node.members(of: shard(of: key))
+        let addresses = node.redisAddresses
         return RedisTopology(
             node: node.name,
             view: members.view,

@@ -185,7 +185,8 @@ struct Startup {
         if let known = record.identity { return try known.unlocked(by: configuration.fileSecret) }
         let policy = record.isPlanned ? record.policy : nil
         let planned = policy.map { KeyRouting(shardCount: $0.shardCount, hashTags: true) }
-        let (routing, secret) = (planned ?? mapFollower.initialMap?.routing, configuration.fileSecret)
+        let routing = planned ?? mapFollower.initialMap?.routing
+        let secret = configuration.fileSecret
         return try await membership.identity(routing: routing, fileSecret: secret).unlocked(by: secret)
     }
 
@@ -194,9 +195,12 @@ struct Startup {
     private func addresses(
         in record: ClusterRecord
     ) throws(StartFailure) -> (advertised: NodeAddress, listen: NodeAddress) {
-        let (node, zone, file) = (configuration.node, configuration.zone, mapFollower.initialMap)
+        let node = configuration.node
+        let zone = configuration.zone
+        let file = mapFollower.initialMap
         let isOneMachine = membership.registry.store is DirectoryRegistry
-        let (filed, inForce) = (file?.nodes[node], record.map?.nodes[node])
+        let filed = file?.nodes[node]
+        let inForce = record.map?.nodes[node]
         guard record.isPlanned else {
             if let address = filed ?? inForce { return (address, address) }
             throw StartFailure(

@@ -37,19 +37,24 @@ extension CallID {
     /// - Parameter text: a NUL-terminated string. The result is nil unless it has 32 hexadecimal digits, bare or
     ///   grouped as in a UUID.
     package init?(requestID text: UnsafePointer<CChar>) {
-        var (id, digitCount, next) = (UInt128(0), 0, text)
+        var id = UInt128(0)
+        var digitCount = 0
+        var next = text
         while next.pointee != 0, digitCount < 32 {
             let character = UInt8(truncatingIfNeeded: next.pointee)
-            let (decimal, letter) = (character &- UInt8(ascii: "0"), (character | 0x20) &- UInt8(ascii: "a"))
+            let decimal = character &- UInt8(ascii: "0")
+            let letter = (character | 0x20) &- UInt8(ascii: "a")
             if decimal < 10 || letter < 6 {
-                (id, digitCount) = (id << 4 | UInt128(decimal < 10 ? decimal : letter + 10), digitCount + 1)
+                id = id << 4 | UInt128(decimal < 10 ? decimal : letter + 10)
+                digitCount += 1
             } else if character != UInt8(ascii: "-") || next - text > 23 {
                 return nil
             }
             next += 1
         }
         guard digitCount == 32, next.pointee == 0 else { return nil }
-        let (high, low) = (UInt64(id >> 64), UInt64(truncatingIfNeeded: id))
+        let high = UInt64(id >> 64)
+        let low = UInt64(truncatingIfNeeded: id)
         // Some UUID generators vary only one half of the id, so derive the client number from both halves.
         self.init(client: max(1, low ^ high &* 0x9E37_79B9_7F4A_7C15), number: high, firstOpen: 0, began: high >> 16)
     }

@@ -34,7 +34,8 @@ package struct FileSnapshot: Sendable {
         defer { close(descriptor) }
         // If the file changes while it is read, the content may be inconsistent. Try up to three times.
         var attempt = 0
-        var (content, identity) = ([UInt8](), Identity?.none)
+        var content = [UInt8]()
+        var identity = Identity?.none
         repeat {
             identity = Self.identity(descriptor: descriptor)
             guard identity != nil else { throw ShardMapError(place: path, message: "not a regular file") }

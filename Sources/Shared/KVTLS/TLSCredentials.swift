@@ -103,7 +103,8 @@ package final class TLSCredentials: Sendable {
             let trusting = try TLSContext(trusted, role: .client)
             var server = TLSSession(try TLSContext(files, role: .server(needsCertificate: true)))
             var client = TLSSession(trusting, expectedName: node)
-            let (request, answer) = (CipherBuffer(), CipherBuffer())
+            let request = CipherBuffer()
+            let answer = CipherBuffer()
             let room = UnsafeMutableRawBufferPointer.allocate(byteCount: 1 << 20, alignment: 8)
             defer { room.deallocate() }
             try client.start(answer: request)

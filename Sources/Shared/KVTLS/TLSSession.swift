@@ -138,7 +138,8 @@ package struct TLSSession: ~Copyable {
 
     /// Decrypts all complete records of the input, and returns the number of plaintext bytes.
     private mutating func read(into room: UnsafeMutableRawBufferPointer) throws(TLSError) -> Int {
-        var (count, emptyRecords) = (0, 0)
+        var count = 0
+        var emptyRecords = 0
         while !isClosed && (!exchange.pointee.input.isEmpty || SSL_pending(session) > 0) {
             let read = SSL_read(session, room.baseAddress! + count, Int32(clamping: room.count - count))
             if read > 0 {

@@ -20,12 +20,16 @@ package struct RedisPartition: Sendable, Hashable {
     }
 
     /// The only partition of an ordinary database.
-    package init(whole database: Int) { (self.database, number) = (database, 0) }
+    package init(whole database: Int) {
+        self.database = database
+        number = 0
+    }
 
     /// A partition of a sharded database.
     /// - Parameter slot: nil for commands without keys.
     package init(sharded database: Int, slot: Int?) {
-        (self.database, number) = (database, 1 + (slot ?? Self.slotCount))
+        self.database = database
+        number = 1 + (slot ?? Self.slotCount)
     }
 
     package var isSharded: Bool { number > 0 }

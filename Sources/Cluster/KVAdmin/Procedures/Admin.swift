@@ -74,7 +74,8 @@ package struct Admin {
     /// Asks whether a node may stop now.
     /// - Parameter wait: how long to wait for a yes while no shard copy makes progress.
     package func verdict(onStopping name: String, wait: Duration) async throws(AdminFailure) -> StopVerdict {
-        var (timeout, hasTold) = (ProgressTimeout(wait), false)
+        var timeout = ProgressTimeout(wait)
+        var hasTold = false
         while true {
             let status = try await nodes.chosenStatus()
             guard status.map.nodes[name] != nil else {

@@ -50,7 +50,8 @@ package struct MapChange {
         var map = try Self.map(in: await admin.call(request))
         try published(map)
         guard wait > .zero else { return map }
-        var (timeout, faults) = (ProgressTimeout(wait), LastingFaults())
+        var timeout = ProgressTimeout(wait)
+        var faults = LastingFaults()
         var lastInForce = ContinuousClock.now
         while true {
             let status = try await admin.nodes.status(of: nil)

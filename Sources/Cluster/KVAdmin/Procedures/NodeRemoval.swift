@@ -40,7 +40,8 @@ package struct NodeRemoval {
         var addition = request
         addition.remove = []
         try await admin.call(addition)
-        let (deadline, new) = (ContinuousClock.now + wait, request.add)
+        let deadline = ContinuousClock.now + wait
+        let new = request.add
         var hasTold = false
         while try await !Set(admin.plan(without: names).nodes).isSuperset(of: new) {
             guard .now < deadline else {
@@ -69,7 +70,9 @@ package struct NodeRemoval {
     }
 
     private func waitUntilGone() async throws(AdminFailure) {
-        var (timeout, stall, told) = (ProgressTimeout(wait), ProgressTimeout(Self.obstacleTime), [String]())
+        var timeout = ProgressTimeout(wait)
+        var stall = ProgressTimeout(Self.obstacleTime)
+        var told = [String]()
         while case (let plan, let removal) = try await look(), plan.awaitedNodes == 0 {
             guard removal.isInForce else { throw AdminFailure("another command has cancelled the removal") }
             let silent = names.filter { plan.silent.contains($0) || !plan.nodes.contains($0) }
@@ -85,7 +88,8 @@ package struct NodeRemoval {
             }
             if removal.lastCopies.isEmpty, !names.contains(where: plan.nodes.contains) { return }
             let progress = CopyProgress(epoch: plan.mapEpoch, served: plan.servingReplicas, bytes: plan.copiedBytes)
-            let (left, isOver) = (removal.replicasLeft, timeout.isOver(progress: progress))
+            let left = removal.replicasLeft
+            let isOver = timeout.isOver(progress: progress)
             // Show the planner's notes only if progress stalls. Until then they describe transient states.
             let notes = stall.isOver(progress: progress) || isOver ? plan.notes : []
             let lines = ["\(left) replica\(left == 1 ? " is" : "s are") left on \(names.listed)"] + notes

@@ -12,7 +12,10 @@ struct ProgressTimeout {
     /// Returns whether the timeout has expired. A copy that fails and starts again makes no progress until it gets
     /// further than before.
     mutating func isOver(progress: CopyProgress, now: ContinuousClock.Instant = .now) -> Bool {
-        if best.map(progress.isBeyond) ?? true { (best, since) = (progress, now) }
+        if best.map(progress.isBeyond) ?? true {
+            best = progress
+            since = now
+        }
         return now >= since + duration || Task.isCancelled
     }
 }

@@ -151,7 +151,8 @@ package struct Recovery {
     /// - Parameter applied: gets each shard as soon as its report has ended.
     package func acknowledge(applied: (Int) -> Void) async throws(AdminFailure) {
         let views = status.newestViews
-        var (open, latest) = (Set(reportedLosses.map(\.shard)).sorted(), status)
+        var open = Set(reportedLosses.map(\.shard)).sorted()
+        var latest = status
         let deadline = ContinuousClock.now + Self.acknowledgementTimeout
         while !open.isEmpty {
             guard .now < deadline else {

@@ -39,11 +39,13 @@ package struct ClusterRecord: Sendable {
             switch parts.first {
             case "cluster": identity = try registry.value(of: entry) as ClusterIdentity
             case ClusterPolicy.key:
-                (policy, policyRevision) = (try registry.value(of: entry) as ClusterPolicy, entry.revision)
+                policy = try registry.value(of: entry) as ClusterPolicy
+                policyRevision = entry.revision
             case ClusterSettings.key: settings = (try registry.value(of: entry), entry.revision)
             case SettingsChange.initialKey: initialSettings = (try registry.value(of: entry), entry.revision)
             case "map":
-                (map, mapEntry) = (try? ShardMap(json: entry.value), entry)
+                map = try? ShardMap(json: entry.value)
+                mapEntry = entry
                 if map == nil { throw registry.unreadable(entry, "it is not a shard map") }
             case "node" where parts.count == 2:
                 let registration: NodeRegistration = try registry.value(of: entry)

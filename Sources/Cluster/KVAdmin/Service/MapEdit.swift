@@ -69,7 +69,8 @@ struct MapEdit {
         guard let address = NodeAddress(parsing: change.address) ?? map.nodes[name] else {
             throw ShardMapError(place: "nodes", message: "\(name) is new: add --address HOST:PORT")
         }
-        let (isListed, hasShards) = (map.nodes[name] == address, !map.shards(of: name).isEmpty)
+        let isListed = map.nodes[name] == address
+        let hasShards = !map.shards(of: name).isEmpty
         let isOldEmpty = old.map { map.shards(of: $0).isEmpty } ?? true
         let zone = change.zone.isEmpty ? map.zones[name] : change.zone
         if isListed, hasShards, isOldEmpty, zone == map.zones[name] { return map }

@@ -145,7 +145,9 @@ extension PolicyReport {
     init(_ policy: ClusterPolicy) {
         self.init()
         guard policy.isPlanned else { return }
-        (isPlanned, shards, replicas) = (true, policy.shardCount, policy.replicas)
+        isPlanned = true
+        shards = policy.shardCount
+        replicas = policy.replicas
         minMembers = min(replicas, policy.minMembers ?? (replicas >= 3 ? 2 : 1))
         replaceAfterMilliseconds = policy.replaceAfterMilliseconds
         pausedMilliseconds = WallTime(milliseconds: policy.pausedUntilMilliseconds).milliseconds(

@@ -31,7 +31,8 @@ package final class AuditLog: Sendable {
     }
 
     /// The maximum number of log lines per period for each kind of event, and for identical events.
-    package static let (linesPerKind, linesPerEvent) = (60, 5)
+    package static let linesPerKind = 60
+    package static let linesPerEvent = 5
 
     private struct State {
         var pending: [Event] = []

@@ -16,7 +16,8 @@ package struct Grant: Sendable, Hashable {
         }
         name = first.name
         permissions = credentials.reduce([]) { $0.union($1.permissions) }
-        (readPrefixes, writePrefixes) = (prefixes(for: .read), prefixes(for: .write))
+        readPrefixes = prefixes(for: .read)
+        writePrefixes = prefixes(for: .write)
     }
 }
 
@@ -26,12 +27,14 @@ package struct KeyPrefix: Sendable, Hashable, CustomStringConvertible {
 
     /// Parses a percent-encoded prefix. Returns nil if the text is empty, or has a `%` without two hexadecimal digits.
     package init?(_ text: some StringProtocol) {
-        var (bytes, rest) = ([UInt8](), Array(text.utf8)[...])
+        var bytes = [UInt8]()
+        var rest = Array(text.utf8)[...]
         while var byte = rest.popFirst() {
             if byte == UInt8(ascii: "%") {
                 let digits = rest.prefix(2).compactMap { Character(UnicodeScalar($0)).hexDigitValue }
                 guard digits.count == 2 else { return nil }
-                (byte, rest) = (UInt8(digits[0] << 4 | digits[1]), rest.dropFirst(2))
+                byte = UInt8(digits[0] << 4 | digits[1])
+                rest = rest.dropFirst(2)
             }
             bytes.append(byte)
         }

@@ -65,7 +65,9 @@ package struct ClusterSettings: Sendable, Hashable {
 
     /// The reason why these settings are invalid, or nil if they are valid.
     package var fault: String? {
-        let (key, value, largest) = (limits.maxKeyBytes, limits.maxValueBytes, Limits.largestPayloadBytes)
+        let key = limits.maxKeyBytes
+        let value = limits.maxValueBytes
+        let largest = Limits.largestPayloadBytes
         if key < 1 { return "--max-key-bytes must be above 0" }
         if value < 1 { return "--max-value-bytes must be above 0" }
         guard key > largest || value > largest || limits.maxPayloadBytes > largest else { return nil }

@@ -83,7 +83,8 @@ extension RegistryObject {
     }
 
     package func encode(to encoder: any Encoder) throws {
-        var (writer, container) = (RegistryWriter(), encoder.container(keyedBy: FieldName.self))
+        var writer = RegistryWriter()
+        var container = encoder.container(keyedBy: FieldName.self)
         write(to: &writer)
         for (name, value) in unknownFields.values { writer.put(name, value) }
         for (name, value) in writer.fields { try container.encode(value, forKey: FieldName(stringValue: name)) }

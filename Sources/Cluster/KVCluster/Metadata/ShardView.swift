@@ -179,8 +179,12 @@ package struct ShardView: Sendable, Hashable {
     ///   - leavesGap: whether another copy may have later records.
     package func restarted(by member: Replica, at position: Version, leavesGap: Bool) -> ShardView {
         var next = self
-        (next.number, next.members, next.joining) = (member.joined, [member], [])
-        (next.streamStart, next.base, next.hasEarlierStream) = (member.joined, position, true)
+        next.number = member.joined
+        next.members = [member]
+        next.joining = []
+        next.streamStart = member.joined
+        next.base = position
+        next.hasEarlierStream = true
         if leavesGap {
             // Drop the gaps that begin at or after `position`, because the new gap covers them.
             let earlier = gaps.filter { $0.position < position }.suffix(Self.maxGaps - 1)
@@ -223,7 +227,8 @@ package struct ShardView: Sendable, Hashable {
 
     /// Records that this view's opening entry is committed, so that its members' disks have all earlier entries (R18).
     package mutating func noteCommit() {
-        (copies, needsPause) = (flushes, false)
+        copies = flushes
+        needsPause = false
         for index in former.indices { former[index].floor = nil }
     }
 
@@ -249,7 +254,8 @@ extension ShardView: RegistryValue {
         needsPause = try fields.takeIfPresent("needsPause") ?? false
         streamStart = try fields.take("streamStart")
         if let position: UInt64 = try fields.takeIfPresent("restartedAt") {
-            (base, hasEarlierStream) = (Version(rawValue: position), true)
+            base = Version(rawValue: position)
+            hasEarlierStream = true
         }
         gaps = try fields.takeIfPresent("gaps") ?? []
         loss = try fields.takeIfPresent("loss")

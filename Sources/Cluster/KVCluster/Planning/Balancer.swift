@@ -63,7 +63,8 @@ struct Balancer {
     /// Lets a node take or give one replica. Returns false if it cannot, or must wait for a shard that is moving.
     private mutating func step(_ node: Int, _ direction: Direction) -> Bool {
         func isOtherEnd(_ balancer: Balancer, _ other: Int) -> Bool {
-            let (load, range) = (balancer.placement.loads[other], balancer.shares.range(of: other))
+            let load = balancer.placement.loads[other]
+            let range = balancer.shares.range(of: other)
             return direction == .taking ? load > range.lowerBound : load < range.upperBound
         }
         if let chain = chain(from: node, direction, to: isOtherEnd) { return apply(chain) }
@@ -152,7 +153,8 @@ struct Balancer {
 
     /// The mean surplus of a node and of those nearest to it, which would fill an arc that begins there.
     private func surplus(around node: Int) -> Double {
-        var (near, next) = ([node], 0)
+        var near = [node]
+        var next = 0
         while next < near.count, near.count < Self.neighborhood {
             for shift in shifts(of: near[next], .taking)
             where !near.contains(shift.giver) && placement.mayExchange(node, shift.giver) {

@@ -124,14 +124,16 @@ struct Placement {
         let ring = Ring(shardCount: lists.count)
         self.ring = ring
         isMovable = Array(repeating: true, count: lists.count)
-        let (staying, most) = (nodes.map { !$0.isLeaving }, replicas.max() ?? 0)
+        let staying = nodes.map { !$0.isLeaving }
+        let most = replicas.max() ?? 0
         zones = Groups(nodes.map(\.zone), staying: staying, mostReplicas: most)
         hosts = Groups(nodes.map(\.host), staying: staying, mostReplicas: most)
         let zoneCount = Set(nodes.map(\.zone)).count
         isTight = zones.limit(replicas: most) == 1 && replicas.allSatisfy { $0 == zoneCount }
         var held = [[Int]](repeating: [], count: nodes.count)
         for shard in ring.shards { for node in lists[shard] { held[node].append(shard) } }
-        (self.held, loads) = (held, held.map(\.count))
+        self.held = held
+        loads = held.map(\.count)
         meanShardBytes = self.shardBytes.reduce(0, +) / max(1, lists.count)
         meanLoad = replicas.reduce(0, +) / max(1, nodes.count(where: \.isTarget))
         moveNumbers = Array(repeating: 0, count: lists.count)
@@ -161,7 +163,8 @@ struct Placement {
             (zones.numbers[$0], hosts.numbers[$0], $0) < (zones.numbers[$1], hosts.numbers[$1], $1)
         }
         let slots = (0..<(replicas.max() ?? 0)).flatMap { turn in ring.shards.filter { replicas[$0] > turn } }
-        var (start, sum) = (0, Shares.roundingError)
+        var start = 0
+        var sum = Shares.roundingError
         for node in order {
             sum += shares[node]
             let end = min(slots.count, Int(sum))
@@ -209,7 +212,8 @@ struct Placement {
     mutating func fits(_ node: Int, _ shard: Int, for old: Int?, _ spread: Spread, fill: Int = Planner.Fill.limit)
         -> Bool
     {
-        let (list, replicas) = (lists[shard], replicas[shard])
+        let list = lists[shard]
+        let replicas = replicas[shard]
         if spread != .none, !zones.admit(node, to: list, for: old, replicas: replicas) { return false }
         if spread == .zonesAndHosts, !hosts.admit(node, to: list, for: old, replicas: replicas) { return false }
         if list.contains(node) { return false }
@@ -263,7 +267,8 @@ struct Placement {
     // MARK: Zones and hosts
 
     private func isCrowded(_ shard: Int, _ groups: Groups) -> Bool {
-        let (list, limit) = (lists[shard], groups.limit(replicas: replicas[shard]))
+        let list = lists[shard]
+        let limit = groups.limit(replicas: replicas[shard])
         return limit < list.count && list.contains { groups.count(like: $0, in: list) > limit }
     }
 

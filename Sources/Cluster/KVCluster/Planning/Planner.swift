@@ -178,13 +178,16 @@ private struct Round {
             }
         }
         var nodes = zip(names, conditions).map { name, condition in
-            let (host, isLeaving) = (input.address(of: name).host, input.policy.removed.contains(name))
+            let host = input.address(of: name).host
+            let isLeaving = input.policy.removed.contains(name)
             let memory = input.memory?[name]
             let isAvailable = !isLeaving && (input.memory == nil || memory != nil)
             var node = Placement.Node(zone: input.zone(of: name) ?? host, host: host)
             node.isTarget = isAvailable && (condition.isSteady || input.map == nil && condition.answers)
-            (node.isReserve, node.isLeaving) = (isAvailable && condition.canJoin, isLeaving)
-            (node.usedBytes, node.limitBytes) = (memory?.usedBytes ?? 0, memory?.limitBytes ?? 0)
+            node.isReserve = isAvailable && condition.canJoin
+            node.isLeaving = isLeaving
+            node.usedBytes = memory?.usedBytes ?? 0
+            node.limitBytes = memory?.limitBytes ?? 0
             node.outgoingBytes = memory?.excessBytes ?? 0
             return node
         }
@@ -213,8 +216,12 @@ private struct Round {
             return list.count == members[shard].count && list.allSatisfy(live[shard].contains)
         }
         placement.movesEachShardOnce = input.map != nil
-        (self.names, self.conditions, self.members, self.live) = (names, conditions, members, live)
-        (self.isDead, self.incoming) = (isDead, incoming)
+        self.names = names
+        self.conditions = conditions
+        self.members = members
+        self.live = live
+        self.isDead = isDead
+        self.incoming = incoming
     }
 
     // MARK: The steps
@@ -283,7 +290,8 @@ private struct Round {
     /// - Returns: the shards for which no node was found.
     private mutating func repair(isBraking: Bool) -> [Int] {
         let replicas = input.policy.replicas
-        var (stuck, untouched): ([Int], [Int]) = ([], [])
+        var stuck: [Int] = []
+        var untouched: [Int] = []
         for shard in byUrgency {
             let list = placement.lists[shard]
             var dead = list.filter { isDead[$0] || isGivingUp($0) && !members[shard].contains($0) }
@@ -350,12 +358,14 @@ private struct Round {
     /// many of one shard. It also drops replicas beyond the policy's count.
     /// - Returns: the shards for which no node was found.
     private mutating func emptyAndSpread() -> [Int] {
-        var (stuck, waiting): ([Int], [Int]) = ([], [])
+        var stuck: [Int] = []
+        var waiting: [Int] = []
         let leavers = placement.original.map { list in
             list.first { placement.nodes[$0].isLeaving || conditions[$0] == .diskFailed }
         }
         for shard in placement.ring.shards(keepingTogether: { leavers[$0] != nil }) {
-            let (list, leaving) = (placement.original[shard], leavers[shard])
+            let list = placement.original[shard]
+            let leaving = leavers[shard]
             guard !list.isEmpty, list == placement.lists[shard] else { continue }
             let isTooLong = list.count > input.policy.replicas
             if !placement.isMovable[shard] {

@@ -14,9 +14,12 @@ package struct Removal: Sendable {
     package init(of names: [String], _ planner: Planner) throws(ShardMapError) {
         guard let map = planner.map else { return }
         func canHold(_ name: String) -> Bool { planner.conditions[name]?.canJoin == true }
-        var (listed, blockers, isMember) = (Set<Int>(), Set<String>(), false)
+        var listed = Set<Int>()
+        var blockers = Set<String>()
+        var isMember = false
         for shard in map.shards {
-            let (owners, view) = (map.members(of: shard), planner.views[shard - 1])
+            let owners = map.members(of: shard)
+            let view = planner.views[shard - 1]
             let members = view?.members.map(\.node) ?? []
             replicaCount += names.count { owners.contains($0) || members.contains($0) }
             if owners.contains(where: names.contains) { listed.insert(shard) }

@@ -17,7 +17,8 @@ extension ShardMap {
         try requireNode(old)
         let grown = try with(new, at: address, zone: zone)
         let names = grown.nodeNames
-        let (giver, taker) = (names.firstIndex(of: old)!, names.firstIndex(of: new)!)
+        let giver = names.firstIndex(of: old)!
+        let taker = names.firstIndex(of: new)!
         var placement = grown.placement(leaving: [old], joining: new)
         for shard in shards(of: old) { placement.move(shard - 1, from: giver, to: taker) }
         let exchanged = placement.lists
@@ -147,7 +148,8 @@ extension ShardMap {
         guard nodes[new] == nil else {
             throw ShardMapError(place: "nodes", message: "\(new) already exists: a new node needs a new name")
         }
-        var (nodes, zones) = (nodes, zones)
+        var nodes = nodes
+        var zones = zones
         nodes[new] = address
         zones[new] = zone
         return try ShardMap(after: self, minMembers: minMembers, nodes: nodes, zones: zones, lists: lists)

@@ -20,7 +20,8 @@ package struct ShardMapReport: Sendable {
     /// One line: `5 nodes, 10 shards, 3 replicas each`, and any warnings.
     package var summary: String {
         var parts = [Self.count(names.count, "node"), Self.count(map.numShards, "shard")]
-        let (least, most) = (replicas.min() ?? 0, replicas.max() ?? 0)
+        let least = replicas.min() ?? 0
+        let most = replicas.max() ?? 0
         parts.append(least == most ? Self.count(least, "replica") + " each" : "\(least)…\(most) replicas")
         if let epoch = map.epoch { parts.append("epoch \(epoch)") }
         let orphans = replicas.count { $0 == 0 }

@@ -16,7 +16,8 @@ struct Shares {
     private let leeways: [Double]
 
     init(_ placement: Placement) {
-        let (targets, zones) = (placement.targets, placement.zones.numbers)
+        let targets = placement.targets
+        let zones = placement.zones.numbers
         exact = placement.nodes.indices.map { placement.nodes[$0].isTarget ? 0 : Double(placement.loads[$0]) }
         // A change that is evened out over n arcs copies about n / 4 shares. The tolerance keeps it near its cause.
         let zoneSizes = targets.reduce(into: [:]) { $0[zones[$1], default: 0] += 1 }
@@ -39,7 +40,8 @@ struct Shares {
     func acceptedRange(of node: Int) -> ClosedRange<Int> { range(of: node, margin: leeways[node]) }
 
     private func range(of node: Int, margin: Double) -> ClosedRange<Int> {
-        let (share, leeway) = (exact[node], leeways[node])
+        let share = exact[node]
+        let leeway = leeways[node]
         let least = max(1, share * (1 - leeway * Self.tolerance.below) - margin).rounded(.up)
         let most = share * (1 + leeway * Self.tolerance.above) + margin
         return Int(min(least, share + Self.roundingError))...Int(max(most, (share - Self.roundingError).rounded(.up)))

@@ -59,7 +59,8 @@ package struct Shedding: Equatable {
     @inline(__always)
     package func refuses(_ request: RequestFrame) -> Bool {
         // A timeout of 0 means no timeout. The subtraction wraps it around, so that such a request is never shed.
-        let (timeout, method) = (request.timeoutMilliseconds &- 1, request.method)
+        let timeout = request.timeoutMilliseconds &- 1
+        let method = request.method
         guard timeout < timeoutsOfSimple, timeout < timeouts || method.isSimple else { return false }
         return method != .store && method != .authenticate && method != .introduce
     }

@@ -325,7 +325,8 @@ package struct ServerConnection: ~Copyable {
         phase = .skipping(bytesLeft: Int(header.payloadLength))
         switch FrameType(rawValue: header.type) {
         case .request:
-            let (name, size) = (Method(rawValue: header.code).name, "\(header.payloadLength) bytes")
+            let name = Method(rawValue: header.code).name
+            let size = "\(header.payloadLength) bytes"
             var error =
                 header.payloadLength > limitBytes
                 ? RPCError(.resourceExhausted, "request too large: \(size) (limit \(limitBytes))", reason: .tooLarge)

@@ -7,7 +7,8 @@ package struct Turn {
     private let clock: @Sendable () -> StopwatchTime
 
     package init(until end: StopwatchTime, by clock: @escaping @Sendable () -> StopwatchTime) {
-        (self.end, self.clock) = (end, clock)
+        self.end = end
+        self.clock = clock
     }
 
     package static var endless: Turn { Turn(until: StopwatchTime(nanoseconds: .max)) { .zero } }

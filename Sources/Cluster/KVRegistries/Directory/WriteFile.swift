@@ -16,7 +16,8 @@ struct WriteName: Hashable, Comparable, CustomStringConvertible {
         guard parts.count == 2, let revision = UInt64(parts[0]), let mark = UInt32(parts[1], radix: 16) else {
             return nil
         }
-        (self.revision, self.mark) = (revision, mark)
+        self.revision = revision
+        self.mark = mark
     }
 
     var description: String { "\(revision)-\(String(mark, radix: 16))" }

@@ -126,16 +126,20 @@ extension WriteLog {
     /// keeps the revision of `name`, so that no revision is reused.
     /// - Returns: false if another process has written meanwhile.
     private mutating func recover(_ name: WriteName) throws(RegistryError) -> Bool {
-        (table, newest, room) = (RegistryTable(), nil, 0)
+        table = RegistryTable()
+        newest = nil
+        room = 0
         let candidates = try writes.names().compactMap { WriteName($0) }.filter { $0.revision < name.revision }
         for candidate in candidates.sorted().reversed() where try load(candidate) {
             // Another process may have compacted the log, and removed the files.
             guard try readHead() == name else { break }
             table.apply(RegistrySnapshot(entries: [], revision: name.revision))
-            (newest, room) = (name, 0)
+            newest = name
+            room = 0
             return true
         }
-        (table, newest) = (RegistryTable(), nil)
+        table = RegistryTable()
+        newest = nil
         if try readHead() != name { return false }
         throw RegistryError(
             .unusable,

@@ -78,7 +78,8 @@ struct EtcdCall {
         guard let term, !isLate, members[member].wasAway || members[member].term.map({ term > $0 }) ?? true else {
             return []
         }
-        (members[member].term, members[member].wasAway) = (term, false)
+        members[member].term = term
+        members[member].wasAway = false
         return send(to: member)
     }
 
@@ -91,9 +92,12 @@ struct EtcdCall {
             error.isInDoubt = isInDoubt || openCount > 0
             return [.fail(error, isAway: false)]
         case .unsent(let message): members[member].failure = message
-        case .lost(let message): (members[member].failure, isInDoubt) = (message, true)
+        case .lost(let message):
+            members[member].failure = message
+            isInDoubt = true
         case .interrupted(let message):
-            (members[member].failure, isInDoubt) = (message, true)
+            members[member].failure = message
+            isInDoubt = true
             members[member].term = nil
         }
         if let next = untried.popFirst() { return send(to: next) }

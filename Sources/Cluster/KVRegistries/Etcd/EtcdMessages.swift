@@ -62,7 +62,9 @@ struct EtcdMessages {
 
     func range(since revision: UInt64) -> String {
         var keys = allKeys
-        (keys.minModRevision, keys.sortOrder, keys.sortTarget) = (String(revision + 1), "ASCEND", "MOD")
+        keys.minModRevision = String(revision + 1)
+        keys.sortOrder = "ASCEND"
+        keys.sortTarget = "MOD"
         return Self.json(keys)
     }
 

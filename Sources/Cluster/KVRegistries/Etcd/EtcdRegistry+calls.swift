@@ -73,7 +73,8 @@ extension EtcdRegistry {
                     }
                 case .succeed(let member, let answer, let wasRepeated):
                     state.withLock { state in
-                        (state.member, state.term) = (member, answer.term)
+                        state.member = member
+                        state.term = answer.term
                         state.noteAnswer(after: .now - sentAt[member]!)
                     }
                     return (answer, wasRepeated)
@@ -92,7 +93,8 @@ extension EtcdRegistry {
     }
 
     static func reply(to post: HTTPPost, timeout: Duration) async -> EtcdCall.Reply {
-        let (endpoint, path) = (post.endpoint, post.path)
+        let endpoint = post.endpoint
+        let path = post.path
         var content = ByteBuffer()
         let status: UInt
         do {

@@ -91,7 +91,8 @@ package final class EtcdRegistry: Registry {
             if let failure = last.failure { throw failure }
             return
         }
-        let (began, newest) = (ContinuousClock.now, state.withLock { $0.newest })
+        let began = ContinuousClock.now
+        let newest = state.withLock { $0.newest }
         do throws(RegistryError) {
             let answer = try await call("/v3/kv/txn", messages.trialWrite(reading: newest?.key)).answer
             let found = answer.responses?.first?.responseRange.map(messages.entries) ?? []
@@ -134,7 +135,10 @@ package final class EtcdRegistry: Registry {
         let entries = messages.entries(answer)
         let keptCount = entries.count { entry in known[entry.key].map { entry.revision >= $0 } ?? false }
         let isOutdated = keptCount < known.count
-        state.withLock { ($0.isOutdated, $0.needsFullRead) = (isOutdated, isOutdated || $0.needsFullRead) }
+        state.withLock {
+            $0.isOutdated = isOutdated
+            $0.needsFullRead = isOutdated || $0.needsFullRead
+        }
         if isOutdated { throw wentBack }
         take(entries, completeAt: answer.revision)
         state.withLock { $0.needsFullRead = $0.isOutdated }

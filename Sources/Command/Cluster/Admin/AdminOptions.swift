@@ -88,6 +88,7 @@ extension CommandFailure {
     init(wrapping error: any Error) {
         self = error as? CommandFailure ?? CommandFailure("\(error)")
         guard let failure = error as? AdminFailure else { return }
-        (isTransient, isUnavailable) = (failure.isTransient, failure.isUnanswered)
+        isTransient = failure.isTransient
+        isUnavailable = failure.isUnanswered
     }
 }

@@ -29,7 +29,8 @@ struct ConnectedNodes: NodeAccess {
     /// off from the registry is skipped.
     func sendToAny<Request: RequestMessage>(_ request: Request) async throws(AdminFailure) -> Request.Response {
         let map = try await shardMap()
-        let (client, probeTimeout) = (client, options.plainTimeout)
+        let client = client
+        let probeTimeout = options.plainTimeout
         var result = Result<Request.Response, AdminFailure>.failure(AdminFailure("the shard map has no nodes"))
         await withTaskGroup(of: Result<String, AdminFailure>.self) { probes in
             for name in chosenNode.map({ [$0] }) ?? map.nodeNames {
@@ -50,7 +51,8 @@ struct ConnectedNodes: NodeAccess {
                 case .success(let name):
                     hasAnswer = true
                     do throws(AdminFailure) {
-                        return result = .success(try await send(request, to: name, timeout: options.readTimeout))
+                        result = .success(try await send(request, to: name, timeout: options.readTimeout))
+                        return
                     } catch {
                         result = .failure(error)
                         if !error.isTransient { return }

@@ -41,7 +41,8 @@ struct MapTransfer {
 
     /// Returns a line such as `1 of 2 shards copied, 0.5 GiB of 1.5 GiB`.
     func progress(_ status: ClusterStatus) -> String {
-        var (count, bytes): (Int, UInt64) = (0, 0)
+        var count: Int = 0
+        var bytes: UInt64 = 0
         for copy in copies {
             let answer = status.nodes.first { $0.name == copy.node }.flatMap { try? $0.answer.get() }
             guard let shard = answer?.shards.first(where: { $0.shard == copy.shard }) else { continue }

@@ -41,8 +41,12 @@ struct PlanCommand: AsyncParsableCommand {
         let moves: [Move]
 
         init(_ plan: GetPlanResponse) {
-            (planned, nodes, silent, notes) = (plan.isPlanned, plan.nodes, plan.silent, plan.notes)
-            (awaitedNodes, copyingReplicas) = (plan.awaitedNodes, plan.copyingReplicas)
+            planned = plan.isPlanned
+            nodes = plan.nodes
+            silent = plan.silent
+            notes = plan.notes
+            awaitedNodes = plan.awaitedNodes
+            copyingReplicas = plan.copyingReplicas
             moves = plan.moves.map {
                 Move(
                     shard: $0.shard,

@@ -160,8 +160,12 @@ struct PolicyDocument: Encodable {
     init(_ policy: PolicyReport) {
         mode = policy.isPlanned ? "planned" : "file"
         guard policy.isPlanned else { return }
-        (shards, replicas, minMembers, removed) = (policy.shards, policy.replicas, policy.minMembers, policy.removed)
-        (replaceAfterMs, pausedMs) = (policy.replaceAfterMilliseconds, policy.pausedMilliseconds)
+        shards = policy.shards
+        replicas = policy.replicas
+        minMembers = policy.minMembers
+        removed = policy.removed
+        replaceAfterMs = policy.replaceAfterMilliseconds
+        pausedMs = policy.pausedMilliseconds
     }
 }
 

@@ -11,7 +11,9 @@ struct BackupSchedule: Codable, Equatable {
     static let directory = "/var/lib/shardkv-backups"
 
     private static let tokenName = "scheduled-backups"
-    private static let (script, timer, token) = ("backup.sh", "backup.timer", "backup.token")
+    private static let script = "backup.sh"
+    private static let timer = "backup.timer"
+    private static let token = "backup.token"
 
     var everyMinutes = 24 * 60
     var keep = 7

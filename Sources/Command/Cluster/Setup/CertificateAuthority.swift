@@ -24,7 +24,8 @@ struct CertificateAuthority {
 
     /// - Parameter creates: whether to create the CA if it does not exist.
     init(_ name: String, in folder: PrivateFolder, creates: Bool = false) throws(CommandFailure) {
-        let (pem, keyFile) = ("\(name).pem", "\(name).key")
+        let pem = "\(name).pem"
+        let keyFile = "\(name).key"
         if creates, !folder.has(pem) {
             let text = try Self.sign(
                 Self.key(keyFile, in: folder),
@@ -103,7 +104,8 @@ struct CertificateAuthority {
     {
         guard let new = X509_new() else { throw failure }
         defer { withExtendedLifetime((key, issuer)) { X509_free(new) } }
-        let (signer, commonName) = (issuer?.certificate.pointer ?? new, String(subject.prefix(64)))
+        let signer = issuer?.certificate.pointer ?? new
+        let commonName = String(subject.prefix(64))
         guard X509_set_version(new, 2) == 1, X509_set_pubkey(new, key.pointer) == 1,
             ASN1_INTEGER_set_uint64(X509_get_serialNumber(new), .random(in: 1 ... .max)) == 1,
             // Backdate the certificate by a day, for hosts whose clocks are behind, as with one that is in local time.

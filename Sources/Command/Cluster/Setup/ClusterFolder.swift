@@ -171,7 +171,8 @@ final class ClusterFolder {
         days: Int,
         renews: Bool
     ) throws {
-        let (pem, key) = ("\(file).pem", "\(file).key")
+        let pem = "\(file).pem"
+        let key = "\(file).key"
         if inventory.rotation != nil, folder.has(pem),
             try !CertificateAuthority(authority, in: own).hasIssued(file, in: folder)
         {

@@ -64,7 +64,10 @@ struct Inventory: Codable, Equatable {
         guard places.count >= memberCount else {
             throw CommandFailure("name at least \(memberCount) hosts, one for each member of etcd")
         }
-        (self.shards, self.sharedNames, hosts, lastNode) = (shards, sharedNames, [], 0)
+        self.shards = shards
+        self.sharedNames = sharedNames
+        hosts = []
+        lastNode = 0
         for place in places { try add(place) }
         let ranks = places.indices.map { index in places[..<index].count { $0.zone == places[index].zone } }
         let chosen = places.indices.sorted { (ranks[$0], $0) < (ranks[$1], $1) }.prefix(memberCount)
@@ -116,7 +119,8 @@ struct Inventory: Codable, Equatable {
         place.zone = place.zone ?? old.zone
         let member = old.member.map { _ in hosts.compactMap(\.member).max()! + 1 }
         if place.address == old.address {
-            (hosts[index].zone, hosts[index].member) = (place.zone, member)
+            hosts[index].zone = place.zone
+            hosts[index].member = member
         } else {
             try add(place)
             hosts[hosts.count - 1].member = member
@@ -138,7 +142,9 @@ struct Inventory: Codable, Equatable {
             number += 1
             hosts[index].member = number
         }
-        (startedMembers, lastFounder, hasNewEtcd) = (number, number, true)
+        startedMembers = number
+        lastFounder = number
+        hasNewEtcd = true
     }
 
     mutating func remove(_ name: String) throws(CommandFailure) {

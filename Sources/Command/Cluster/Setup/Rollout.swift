@@ -247,7 +247,8 @@ struct Rollout {
         while true {
             var reason = ""
             do { if try await attempt() { return } } catch { reason = " (\(error))" }
-            let (waited, message) = (ContinuousClock.now - start, "waiting for \(subject)\(reason): \(advice)")
+            let waited = ContinuousClock.now - start
+            let message = "waiting for \(subject)\(reason): \(advice)"
             if waited >= timeout { throw CommandFailure("gave up \(message); then install again") }
             if waited >= .seconds(20), !exchange(&hasAdvised, with: true) { StandardStream.note("still \(message)") }
             try await Task.sleep(for: .milliseconds(500))

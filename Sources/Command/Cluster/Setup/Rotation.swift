@@ -43,7 +43,8 @@ struct Rotation: Codable, Equatable {
                 "stage \(stage.rawValue) of the rotation is not on all hosts yet: run shardkv setup install first"
             )
         }
-        (stage, isInstalled) = (next, false)
+        stage = next
+        isInstalled = false
     }
 
     /// Writes the CAs and the secret of this stage into `operator/`.

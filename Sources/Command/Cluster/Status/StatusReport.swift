@@ -26,7 +26,8 @@ struct StatusReport {
     /// The report in three paragraphs: `ready` or the problems, with the fault tolerance; a table of the nodes; and
     /// details.
     var text: String {
-        let (headline, details) = (headline, details)
+        let headline = headline
+        let details = details
         let table = table(rows: Screen.rows - Screen.height(of: headline + details) - 2)
         let paragraphs = [headline, table, details].filter { !$0.isEmpty }
         return paragraphs.map { $0.joined(separator: "\n") + "\n" }.joined(separator: "\n")

@@ -56,7 +56,8 @@ struct TopReport: Encodable {
     init(_ answers: [Answer], rows: Int) {
         let tops = answers.compactMap { try? $0.result.get() }
         let rate = tops.sum(\.requestsPerSecond)
-        (requestsPerSecond, recordBytes) = (rate, Int(clamping: tops.sum(\.recordBytes)))
+        requestsPerSecond = rate
+        recordBytes = Int(clamping: tops.sum(\.recordBytes))
         keys = Dictionary(grouping: tops.flatMap(\.keys), by: \.hash).values.map { parts in
             let sum = parts.sum(\.requestsPerSecond)
             return Key(

@@ -17,7 +17,8 @@ enum ProcessTree {
     @discardableResult
     static func signalAll(_ number: Int32) -> [pid_t] {
         var children = childrenByParent()
-        var (pending, reached) = (children.removeValue(forKey: getpid()) ?? [], [pid_t]())
+        var pending = children.removeValue(forKey: getpid()) ?? []
+        var reached = [pid_t]()
         while let process = pending.popLast() {
             if kill(process, number) == 0 { reached.append(process) }
             pending += children.removeValue(forKey: process) ?? []

@@ -23,10 +23,12 @@ struct LineSplitter {
     mutating func append(_ bytes: some Collection<UInt8>) {
         if start == buffer.count {
             buffer.removeAll(keepingCapacity: buffer.capacity <= 1 << 20)
-            (start, scanned) = (0, 0)
+            start = 0
+            scanned = 0
         } else if start > 1 << 16, start > buffer.count / 2 {
             buffer.removeFirst(start)
-            (start, scanned) = (0, scanned - start)
+            scanned -= start
+            start = 0
         }
         buffer.append(contentsOf: bytes)
     }
@@ -34,14 +36,19 @@ struct LineSplitter {
     /// The next whole line, or nil if more bytes are needed.
     mutating func next() -> Line? {
         if let newline = buffer[scanned...].firstIndex(of: UInt8(ascii: "\n")) {
-            defer { (start, scanned, isDiscarding) = (newline + 1, newline + 1, false) }
+            defer {
+                start = newline + 1
+                scanned = newline + 1
+                isDiscarding = false
+            }
             return line(upTo: newline)
         }
         scanned = buffer.count
         if buffer.count - start > maxLineBytes + 1 {
             isDiscarding = true
             buffer = []
-            (start, scanned) = (0, 0)
+            start = 0
+            scanned = 0
         }
         return nil
     }
@@ -49,7 +56,11 @@ struct LineSplitter {
     /// Returns the unterminated last line at the end of the stream, if there is one.
     mutating func finish() -> Line? {
         guard start < buffer.count || isDiscarding else { return nil }
-        defer { (start, scanned, isDiscarding) = (buffer.count, buffer.count, false) }
+        defer {
+            start = buffer.count
+            scanned = buffer.count
+            isDiscarding = false
+        }
         return line(upTo: buffer.count)
     }
 

@@ -56,7 +56,8 @@ struct ShellWords {
         default: throw unknown(command)
         }
         if command != "add", take("if") { operation.condition = try test() }
-        (operation.returnsValue, operation.returnsVersion) = (returnsValue, false)
+        operation.returnsValue = returnsValue
+        operation.returnsVersion = false
         return operation
     }
 
@@ -73,7 +74,8 @@ struct ShellWords {
     private mutating func increment() throws(ShellSyntaxError) -> KeyOperation {
         let key = try next()
         let amount: Int64 = (try? number()) ?? 1
-        var (ttl, limit): (Duration?, Int64?) = (nil, nil)
+        var ttl: Duration? = nil
+        var limit: Int64? = nil
         while true {
             if take("ttl") {
                 ttl = try self.ttl()

@@ -57,7 +57,8 @@ final class StressRun<Target: StressTarget>: Sendable {
                 for index in buckets.indices where buckets[index].bucket.take(now: elapsed) {
                     await acquireSlot()
                     let keyIndex = keys.indices.randomElement(using: &generator)!
-                    let (key, operation) = (keys[keyIndex], buckets[index].operation)
+                    let key = keys[keyIndex]
+                    let operation = buckets[index].operation
                     requests.addTask {
                         // The run may have ended while this request waited for a slot or a thread.
                         if self.isRunning(until: end) {

@@ -42,11 +42,15 @@ final class AccessControl: Authenticator {
 
     init(rules: AccessRules?, callers: Callers, node: String, meter: RequestMeter, trustsNonMembers: Bool) {
         self.rules = rules
-        (self.callers, unrestricted) = (callers, callers.unrestricted)
+        self.callers = callers
+        unrestricted = callers.unrestricted
         self.node = node
         self.meter = meter
         self.trustsNonMembers = trustsNonMembers
-        if let rules { (revision, list) = (rules.revision, rules.current) }
+        if let rules {
+            revision = rules.revision
+            list = rules.current
+        }
     }
 
     // MARK: Callers
@@ -87,13 +91,17 @@ final class AccessControl: Authenticator {
         throw audited(RPCError(.unauthenticated, credentials(connection).missingProof(at: node)), on: connection)
     }
 
-    func forget(_ connection: UInt64) { (entries[connection], latest) = (nil, nil) }
+    func forget(_ connection: UInt64) {
+        entries[connection] = nil
+        latest = nil
+    }
 
     /// Applies a changed access list to the open connections.
     /// - Returns: whether the access list has changed.
     func followRules() -> Bool {
         guard let rules, revision != rules.revision else { return false }
-        (revision, list) = (rules.revision, rules.current)
+        revision = rules.revision
+        list = rules.current
         for connection in Array(entries.keys) { update(connection) { _ in } }
         return true
     }
@@ -111,7 +119,8 @@ final class AccessControl: Authenticator {
     /// Sets a request's caller, and decides whether the request may run.
     @inline(__always)
     func identify(_ frame: RequestFrame) -> (request: NodeRequest, verdict: Verdict) {
-        var (request, verdict) = (NodeRequest(frame, from: unrestricted), Verdict.allowed)
+        var request = NodeRequest(frame, from: unrestricted)
+        var verdict = Verdict.allowed
         // Without an ACL, only the methods between nodes are restricted.
         if rules != nil || frame.method.isForMembers {
             (request.caller, verdict) = callerAndVerdict(on: frame.method, of: frame.connection)
@@ -129,7 +138,8 @@ final class AccessControl: Authenticator {
         }
         guard let caller = lastForwarded else { return request }
         var inner = request.with(payload: envelope.request)
-        (inner.caller, inner.hasNodeCall) = (caller, envelope.hasNodeCall)
+        inner.caller = caller
+        inner.hasNodeCall = envelope.hasNodeCall
         return inner
     }
 
@@ -167,7 +177,8 @@ final class AccessControl: Authenticator {
     /// Decodes a request that is not on the hot path, if its caller has all permissions for it. An administrative call
     /// goes to the audit log.
     func admit(_ frame: NodeRequest, decode: () throws(RPCError) -> ColdRequest) throws(RPCError) -> ColdRequest {
-        let (method, connection) = (frame.method, frame.connection)
+        let method = frame.method
+        let connection = frame.connection
         switch verdict(on: method, of: connection) {
         case .denied: throw denial(of: method, on: connection)
         case .limited:

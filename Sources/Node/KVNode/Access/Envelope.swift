@@ -66,7 +66,8 @@ extension Enveloped: RequestMessage {
     init(decoding bytes: UnsafeRawBufferPointer) throws(RPCError) {
         guard let envelope = Envelope(bytes) else { throw RPCError(.invalidArgument, "the payload is not an envelope") }
         request = try Request(decoding: envelope.request)
-        (encodedGrant, hasNodeCall) = (Array(envelope.encodedGrant), envelope.hasNodeCall)
+        encodedGrant = Array(envelope.encodedGrant)
+        hasNodeCall = envelope.hasNodeCall
     }
 }
 

@@ -30,7 +30,9 @@ struct ClockVote: Sendable {
     private(set) var hasMajority = false
 
     init(node: String, own: ClockOffset, lifetime: UInt64) {
-        (self.node, self.own, self.lifetime) = (node, own, lifetime)
+        self.node = node
+        self.own = own
+        self.lifetime = lifetime
     }
 
     /// The best guess: this node's clock, unless the agreed time rules that out.
@@ -65,9 +67,8 @@ struct ClockVote: Sendable {
         }
         guard let voters else { return }
         let needed = (clocks.count + voters.count { answers[$0] == nil }) / 2 + 1
-        let (lower, upper) = (
-            clocks.map { $0.bounds.lowerBound }.sorted(), clocks.map { $0.bounds.upperBound }.sorted()
-        )
+        let lower = clocks.map { $0.bounds.lowerBound }.sorted()
+        let upper = clocks.map { $0.bounds.upperBound }.sorted()
         hasMajority = zip(upper, lower.dropFirst(needed - 1)).contains { $1 - $0 <= Self.tolerance }
         if hasMajority {
             agreed = lower[(clocks.count - 1) / 2]...upper[clocks.count / 2]

@@ -24,7 +24,8 @@ final class ClusterClock: Sendable {
 
     init(node: String, times: ReplicationTimes, passed: ClockOffset?, environment: any NodeEnvironment) {
         let own = environment.wall.offset(at: environment.now)
-        (self.environment, self.passed) = (environment, passed)
+        self.environment = environment
+        self.passed = passed
         state = Mutex(State(vote: ClockVote(node: node, own: own, lifetime: times.isolation)))
         estimate = Atomic(own)
         earliestOffset = Atomic(own)
@@ -67,7 +68,8 @@ final class ClusterClock: Sendable {
 
     private func count(after change: (inout State, MonotonicTime) -> Void) {
         state.withLock { state in
-            let (now, wall) = (environment.now, environment.wall)
+            let now = environment.now
+            let wall = environment.wall
             change(&state, now)
             state.vote.count(own: wall.offset(at: now), voters: state.voters, now: now)
             lead.store(state.vote.estimate - wall.offset(at: now), ordering: .relaxed)

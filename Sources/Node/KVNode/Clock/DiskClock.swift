@@ -25,8 +25,10 @@ final class DiskClock: Sendable {
             func offset(_ reading: UInt64) -> ClockOffset? {
                 reading == 0 ? nil : WallTime(milliseconds: reading).offset(at: now)
             }
-            (absolute, relative) = (offset(note[0]), offset(note[1]))
-            (jump, isUniform) = (Int64(min(note[2], TimeToLive.latest)), note[3] != 0)
+            absolute = offset(note[0])
+            relative = offset(note[1])
+            jump = Int64(min(note[2], TimeToLive.latest))
+            isUniform = note[3] != 0
         }
     }
 
@@ -91,7 +93,10 @@ final class DiskClock: Sendable {
     ///   - absolute: the offset by which the absolute deadlines from the disk were converted, or nil if it had none.
     ///   - relative: the offset of the relative deadlines. It is nil only if there are none, and the time is agreed.
     func start(absolute: ClockOffset?, relative: ClockOffset?) {
-        state.withLock { ($0.used, $0.relative) = (absolute.map { $0...$0 }, relative) }
+        state.withLock {
+            $0.used = absolute.map { $0...$0 }
+            $0.relative = relative
+        }
     }
 
     /// Sets a started clock to the agreed time if that is known, and renews the note when it is due.
@@ -121,11 +126,14 @@ final class DiskClock: Sendable {
             state.relative = nil
         }
         let explained = min(agreed - (state.agreed ?? agreed), ClockVote.drift(since: state.agreedAt, until: now))
-        (state.agreed, state.agreedAt, state.drift) = (agreed, now, max(0, state.drift + explained))
+        state.agreed = agreed
+        state.agreedAt = now
+        state.drift = max(0, state.drift + explained)
     }
 
     private func renewNote(_ state: inout State, now: MonotonicTime) {
-        var (jump, isUniform) = (inherited.jump, inherited.isUniform)
+        var jump = inherited.jump
+        var isUniform = inherited.isUniform
         if let agreed = state.agreed, let used = state.used {
             isUniform = state.isUniform
             jump = isUniform ? 0 : max(0, agreed - used.lowerBound - state.drift)
@@ -153,7 +161,8 @@ final class DiskClock: Sendable {
         state.withLock { state in
             guard let used = state.usedByCheckpoint else { return }
             state.drift = max(0, state.drift - (used.lowerBound - (state.used ?? used).lowerBound))
-            (state.used, state.relative) = (used, nil)
+            state.used = used
+            state.relative = nil
         }
     }
 }

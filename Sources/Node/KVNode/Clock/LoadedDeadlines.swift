@@ -85,7 +85,8 @@ final class LoadedDeadlines: Sendable {
     func update(in replicas: LocalReplicas, isNeeded: Bool = false) {
         guard let disk = node.log?.clock else { return }
         let beginsCorrection = state.withLock { state in
-            let (vote, now) = (node.clock.vote, node.environment.now)
+            let vote = node.clock.vote
+            let now = node.environment.now
             if state.isConverted {
                 disk.follow(vote.agreed, now: now)
             } else if isNeeded || vote.agreed != nil {
@@ -107,10 +108,12 @@ final class LoadedDeadlines: Sendable {
         if let last = inherited?.absolute {
             offset = vote.agreed == nil ? last : max(last, offset - jump)
         }
-        let (relative, isProvisional) = (inherited?.relative, vote.agreed == nil)
+        let relative = inherited?.relative
+        let isProvisional = vote.agreed == nil
         for index in state.stores.indices
         where isProvisional || relative != nil || abs(offset) > Self.roundingMilliseconds {
-            var (cursor, provisional) = (ScanCursor?.some(.start), Provisional(offset: offset + jump))
+            var cursor = ScanCursor?.some(.start)
+            var provisional = Provisional(offset: offset + jump)
             while let start = cursor {
                 cursor = change(state.stores[index].store, from: start) { old in
                     if let relative, DiskClock.isRelative(old.expiresAt) { return Self.shift(old, by: -relative) }

@@ -121,7 +121,11 @@ final class ContentsAnswer: LongAnswer {
         if request.maxPageBytes == 0 { throw .shardTooLarge(request.shard, limit: maxBytes) }
         if isRetry { throw RPCError(.internal, "a record of shard \(request.shard) is larger than a response can be") }
         output.truncate(to: start!)
-        (isRetry, start, cursor, bytesLeft, stepsLeft) = (true, nil, first, 1, 4)
+        isRetry = true
+        start = nil
+        cursor = first
+        bytesLeft = 1
+        stepsLeft = 4
     }
 
     private func finish(now: MonotonicTime, _ output: OutputBuffer) throws(RPCError) {

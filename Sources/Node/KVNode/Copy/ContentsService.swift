@@ -12,13 +12,17 @@ struct ContentsService {
     private let router: RequestRouter
     private var node: Node { loop.node }
 
-    init(_ loop: LoopContext, router: RequestRouter) { (self.loop, self.router) = (loop, router) }
+    init(_ loop: LoopContext, router: RequestRouter) {
+        self.loop = loop
+        self.router = router
+    }
 
     /// Returns the object that writes the page in steps, or nil if the response is in `output` or will be sent later.
     func contents(_ request: GetShardContentsRequest, _ frame: NodeRequest, now: MonotonicTime, _ output: OutputBuffer)
         throws(RPCError) -> ContentsAnswer?
     {
-        let (shard, maxBytes) = (request.shard, ContentsAnswer.maxBytes(for: request, loop))
+        let shard = request.shard
+        let maxBytes = ContentsAnswer.maxBytes(for: request, loop)
         func refusal(_ refusal: Refusal) -> RPCError { refusal.error(method: .getShardContents, node: node) }
         guard node.isShard(shard) else {
             guard frame.isRouted else { throw refusal(.notHosted(shard: shard)) }

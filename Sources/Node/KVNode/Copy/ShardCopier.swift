@@ -41,7 +41,11 @@ struct ShardCopier: Sendable {
         copies: Copies,
         urgency: @escaping Urgency
     ) {
-        (self.replica, self.source, self.view, self.id, self.copies) = (replica, source, view, id, copies)
+        self.replica = replica
+        self.source = source
+        self.view = view
+        self.id = id
+        self.copies = copies
         self.urgency = urgency
     }
 
@@ -170,7 +174,8 @@ struct ShardCopier: Sendable {
             }
             guard isMerged else { throw .replicaEnded }
         }
-        let (context, pool) = (node.streamContext, node.pool)
+        let context = node.streamContext
+        let pool = node.pool
         for value in page.values {
             // Let the copy exceed the memory limit by 12.5 %. The source may be slightly over its own limit, and a full
             // shard could otherwise never be copied (R13).

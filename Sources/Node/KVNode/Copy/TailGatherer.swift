@@ -21,7 +21,9 @@ struct TailGatherer: Sendable {
         view: UInt64,
         step: @escaping @Sendable (ReplicationInput) -> Void
     ) {
-        (self.replica, self.source, self.view) = (replica, source, view)
+        self.replica = replica
+        self.source = source
+        self.view = view
         self.step = step
     }
 

@@ -69,7 +69,8 @@ final class AsideWriter: Sendable {
     private let work = Mutex(Work())
 
     init(_ node: NodeContext, replicas: LocalReplicas, folder: (any AsideFolder)?) {
-        (self.node, self.replicas) = (node, replicas)
+        self.node = node
+        self.replicas = replicas
         self.folder = node.log == nil ? nil : folder
     }
 
@@ -93,7 +94,8 @@ final class AsideWriter: Sendable {
         let now = node.environment.now
         if now >= work.withLock({ $0.listAt }), let names = try? folder.names() {
             work.withLock {
-                ($0.names, $0.listAt) = (names.compactMap(AsideName.init), now + Self.listMilliseconds)
+                $0.names = names.compactMap(AsideName.init)
+                $0.listAt = now + Self.listMilliseconds
             }
         }
         guard let name = work.withLock({ now >= $0.failure?.retryAt ?? .zero ? $0.queue.first : nil }) else {
@@ -109,7 +111,11 @@ final class AsideWriter: Sendable {
             let path = "\(folder.path)/\(name.text)"
             node.report(.setAside(shard: name.shard, records: store.statistics.liveCount, path: path))
         }
-        work.withLock { ($0.queue, $0.failure, $0.listAt) = (Array($0.queue.dropFirst()), nil, .zero) }
+        work.withLock {
+            $0.queue = Array($0.queue.dropFirst())
+            $0.failure = nil
+            $0.listAt = .zero
+        }
         return name.shard
     }
 

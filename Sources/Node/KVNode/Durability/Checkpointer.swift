@@ -54,7 +54,10 @@ final class Checkpointer: Sendable {
     /// Returns nil if the node has no disk.
     init?(_ node: NodeContext, replicas: LocalReplicas, membership: MembershipDriver) {
         guard let log = node.log else { return nil }
-        (self.node, self.log, self.replicas, self.membership) = (node, log, replicas, membership)
+        self.node = node
+        self.log = log
+        self.replicas = replicas
+        self.membership = membership
     }
 
     var slices: CheckpointSlices { sliceTimes.withLock { $0 } }
@@ -120,7 +123,8 @@ final class Checkpointer: Sendable {
     /// Saves each shard's number of records whenever memory use has changed by a sixteenth, so that a restart can
     /// allocate its hash tables at the right size.
     private func noteRecordCounts() {
-        let (bytes, noted) = (node.pool.allocatedBytes, countedAtBytes.load(ordering: .relaxed))
+        let bytes = node.pool.allocatedBytes
+        let noted = countedAtBytes.load(ordering: .relaxed)
         guard abs(bytes - noted) > noted / 16 else { return }
         countedAtBytes.store(bytes, ordering: .relaxed)
         log.records.setNote(NodeNote.recordCounts, to: NodeNote.bytes(statistics.map { UInt64($0.liveCount) }))
@@ -142,7 +146,8 @@ final class Checkpointer: Sendable {
         guard let store = run.store else { return false }
         let provisional = replicas.deadlines.provisional(in: run.shard)
         let next = replicas.withStores { () -> ScanCursor? in
-            let (start, work) = (node.environment.stopwatch, node.environment.workNanoseconds)
+            let start = node.environment.stopwatch
+            let work = node.environment.workNanoseconds
             defer {
                 sliceTimes.withLock {
                     $0.note(

@@ -25,7 +25,10 @@ package struct FoundRecords: Sendable {
             position = known.isMixed ? known : CopyPosition(version: max(known.version, version))
         }
 
-        mutating func note(_ next: CopyPosition) { (position, newest) = (next, max(newest, next.version)) }
+        mutating func note(_ next: CopyPosition) {
+            position = next
+            newest = max(newest, next.version)
+        }
     }
 
     /// The loaded copies, by shard. A copy may have a position and no records.

@@ -21,8 +21,11 @@ final class NodeDisk: Sendable {
     private let verdict: Mutex<DiskVerdict>
 
     init(_ node: NodeContext, replicas: LocalReplicas, membership: MembershipDriver, checkpointer: Checkpointer?) {
-        (self.node, log, self.replicas) = (node, node.log, replicas)
-        (self.membership, self.checkpointer) = (membership, checkpointer)
+        self.node = node
+        log = node.log
+        self.replicas = replicas
+        self.membership = membership
+        self.checkpointer = checkpointer
         verdict = Mutex(DiskVerdict(times: node.times))
     }
 
@@ -45,7 +48,8 @@ final class NodeDisk: Sendable {
     /// Tells the coordinator when the disk fails or recovers (R17). Call it on every tick.
     func checkHealth() {
         guard let log else { return }
-        let (isHealthy, unfinished) = (log.records.state == .healthy, log.unfinishedFlush)
+        let isHealthy = log.records.state == .healthy
+        let unfinished = log.unfinishedFlush
         let condition = verdict.withLock { verdict in
             verdict.tick(isHealthy: isHealthy, unfinishedFlush: unfinished)
             return verdict.condition

@@ -43,7 +43,10 @@ final class MembershipDriver: Sendable {
         intactSince: UInt64?,
         now: MonotonicTime
     ) {
-        (self.node, self.replicas, self.copies, self.aside) = (node, replicas, copies, aside)
+        self.node = node
+        self.replicas = replicas
+        self.copies = copies
+        self.aside = aside
         gate = RegistryGate(node, copy: registry)
         coordinator = Mutex(
             ReplicationCoordinator(
@@ -184,7 +187,8 @@ final class MembershipDriver: Sendable {
     // MARK: Actions
 
     private func outcome(of input: ReplicationInput) -> Outcome {
-        let (now, wall) = (node.environment.now, node.clock.wall)
+        let now = node.environment.now
+        let wall = node.clock.wall
         let (outcome, requests) = coordinator.withLock { coordinator in
             var outcome = Outcome()
             var requests: [ReplicationAction] = []
@@ -208,7 +212,8 @@ final class MembershipDriver: Sendable {
             for shard in shards { replicas.table.gate(shard).pointee.readsUntil.store(until, ordering: .relaxed) }
         case .answerHeartbeat(var response):
             response.wallMilliseconds = node.environment.wall.milliseconds
-            (response.hasRoom, response.callsCrowded) = (node.hasRoom, node.budget.hasCrowdedCalls)
+            response.hasRoom = node.hasRoom
+            response.callsCrowded = node.budget.hasCrowdedCalls
             response.flushMilliseconds = Int(clamping: node.log?.flushMilliseconds(now: node.environment.now) ?? 0)
             outcome.heartbeat = response
         case .answerPositions(let response): outcome.positions = response

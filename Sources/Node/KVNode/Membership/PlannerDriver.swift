@@ -13,7 +13,9 @@ struct PlannerDriver: Sendable {
     private let reporter: StatusReporter
 
     init(_ node: NodeContext, membership: MembershipDriver, reporter: StatusReporter) {
-        (self.node, self.membership, self.reporter) = (node, membership, reporter)
+        self.node = node
+        self.membership = membership
+        self.reporter = reporter
     }
 
     func planIfDue() {

@@ -58,7 +58,8 @@ final class DraftKeyspace: Keyspace {
         budget.reset()
         let offset = settings.clock.earliest(at: draft.now).milliseconds &- draft.now.milliseconds
         if Int64(bitPattern: offset &- wallOffset).magnitude > 1 { wallOffset = offset }
-        let (limits, now) = (settings.cluster.limits, Int64(clamping: draft.now.milliseconds &+ wallOffset))
+        let limits = settings.cluster.limits
+        let now = Int64(clamping: draft.now.milliseconds &+ wallOffset)
         state.initialize(
             to: State(
                 draft: draft,
@@ -256,7 +257,9 @@ private struct RunMemory: ~Copyable {
 
     mutating func reset() {
         while !moreBlocks.isEmpty { moreBlocks.removeLast().deallocate() }
-        (next, freeBytes, extraBytes) = (firstBlock, Self.blockBytes, 0)
+        next = firstBlock
+        freeBytes = Self.blockBytes
+        extraBytes = 0
     }
 
     @inline(__always)
@@ -268,7 +271,10 @@ private struct RunMemory: ~Copyable {
             moreBlocks.append(next)
             extraBytes += freeBytes
         }
-        defer { (next, freeBytes) = (next + bytes, freeBytes - bytes) }
+        defer {
+            next += bytes
+            freeBytes -= bytes
+        }
         return next.bindMemory(to: Element.self, capacity: count)
     }
 

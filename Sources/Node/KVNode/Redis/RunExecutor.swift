@@ -50,7 +50,8 @@ final class RunExecutor {
     @exclusivity(unchecked) private var location: Location
 
     init(_ support: RedisSupport, _ table: ShardTable) {
-        (self.support, self.table) = (support, table)
+        self.support = support
+        self.table = table
         scripts = support.makeScriptRunner()
         let clocks = support.clocks
         interpreter = Interpreter(scripts: scripts, shape: support.shape, clocks: clocks)
@@ -74,7 +75,8 @@ final class RunExecutor {
         if partition != location.partition {
             location = partition.isSharded ? Location(partition, table.settings) : wholeDatabases[partition.database]
         }
-        (current, self.caller) = (request, caller)
+        current = request
+        self.caller = caller
     }
 
     // MARK: The current Run
@@ -154,7 +156,8 @@ final class RunExecutor {
         let database = location.partition.database
         let aclPrefix = RecordSpace.key.prefix(in: RedisPartition(whole: database))
         guard caller!.mayUse(.empty, in: aclPrefix, writing: false) else { return }
-        let (count, reply) = (store.keyCount(ofDatabase: database), ReplyWriter(replies, resp3: false))
+        let count = store.keyCount(ofDatabase: database)
+        let reply = ReplyWriter(replies, resp3: false)
         reply.integer(count.keys)
         reply.integer(count.expiring)
     }

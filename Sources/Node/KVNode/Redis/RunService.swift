@@ -16,8 +16,13 @@ final class RunService {
     private let access: AccessControl
 
     init(_ loop: LoopContext, executor: RunExecutor, writes: WriteService, router: RequestRouter) {
-        (self.loop, runs, self.writes, self.router) = (loop, executor, writes, router)
-        (frames, responder, access) = (loop.frames, loop.responder, loop.access)
+        self.loop = loop
+        runs = executor
+        self.writes = writes
+        self.router = router
+        frames = loop.frames
+        responder = loop.responder
+        access = loop.access
     }
 
     @inline(never)
@@ -41,7 +46,9 @@ final class RunService {
     }
 
     private func readRun(of shard: Int, _ options: WriteOptions, _ exchange: Exchange) -> Refusal? {
-        let (request, now, start) = (exchange.request.pointee, exchange.now, exchange.output.count)
+        let request = exchange.request.pointee
+        let now = exchange.now
+        let start = exchange.output.count
         var hold: Hold?
         let refusal = loop.withStream(shard) { stream -> Refusal? in
             do throws(Refusal) {
@@ -82,7 +89,8 @@ final class RunService {
 
     @inline(never)
     private func auditDenial(of key: [UInt8], _ exchange: Exchange) {
-        let (request, key) = (exchange.request.pointee, String(decoding: key, as: UTF8.self))
+        let request = exchange.request.pointee
+        let key = String(decoding: key, as: UTF8.self)
         let text = "\(request.caller.name.debugDescription) may not use the key \(key.debugDescription)"
         access.audit(.denied, request, text)
         responder.meter.fail(.run, .permissionDenied)

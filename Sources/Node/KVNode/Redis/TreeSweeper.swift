@@ -24,7 +24,9 @@ final class TreeSweeper {
         private var leastAllocatedBytes = Int.max
 
         init(collections: Int, checked: Version, now: MonotonicTime) {
-            (end, allowedGrowth, self.checked) = (now + UInt64(collections), collections << 10, checked)
+            end = now + UInt64(collections)
+            allowedGrowth = collections << 10
+            self.checked = checked
         }
 
         /// - Parameters:
@@ -63,7 +65,10 @@ final class TreeSweeper {
     private var passes: [Pass] = []
     private var pauses: [Int: Pause] = [:]
 
-    init(_ loop: LoopContext) { (self.loop, shape) = (loop, loop.node.redis.shape) }
+    init(_ loop: LoopContext) {
+        self.loop = loop
+        shape = loop.node.redis.shape
+    }
 
     /// Begins a pass over a shard's collections, if it has any and one is due.
     func notice(_ stream: borrowing ShardStream, now: MonotonicTime) {
@@ -71,7 +76,9 @@ final class TreeSweeper {
         guard stream.role.isPrimary, let count = stream.store?.bookmarks.withLock({ $0.keys.count }), count > 0,
             !passes.contains(where: { $0.shard == shard })
         else { return }
-        let (newest, allocated, limit) = (stream.last, loop.pool.allocatedBytes, loop.pool.limitBytes)
+        let newest = stream.last
+        let allocated = loop.pool.allocatedBytes
+        let limit = loop.pool.limitBytes
         let isShort = stream.role.isFull || limit > 0 && allocated > limit - limit / 4
         let isDue = pauses[shard]?.isOver(now: now, newest: newest, allocatedBytes: allocated, isShortOfMemory: isShort)
         if isDue ?? true { passes.append(Pass(shard: shard, start: newest, remaining: count)) }
@@ -122,7 +129,9 @@ final class TreeSweeper {
             pass.steps += 1
             // A collection's next step must see the writes of this one.
             if needsMore, pass.steps < Self.maxStepsInARow { break }
-            (pass.remaining, pass.steps, pass.repeats) = (pass.remaining - 1, 0, pass.repeats || needsMore)
+            pass.remaining -= 1
+            pass.steps = 0
+            pass.repeats = pass.repeats || needsMore
             if needsMore { break }
         }
         return records
@@ -139,9 +148,8 @@ final class TreeSweeper {
             store.bookmarks.withLock { $0.remove(key) }
             return false
         }
-        let (keyPrefix, treePrefix) = (
-            RecordSpace.key.prefix(in: root.partition), RecordSpace.tree.prefix(in: root.partition)
-        )
+        let keyPrefix = RecordSpace.key.prefix(in: root.partition)
+        let treePrefix = RecordSpace.tree.prefix(in: root.partition)
         return TreeCollector.step(root.id, shape: shape, maxValueBytes: settings.cluster.storedLimits.maxValueBytes) {
             value(of: ($1 == .key ? keyPrefix : treePrefix) + $0)
         } write: { name, value in

@@ -128,7 +128,9 @@ struct RebuildPlan {
                 return !suspects.contains { $0.node == old.replica.node } && view.member(old.replica.node) == nil
             }
             next.former = earlier + dropped.filter { new in !earlier.contains { $0.replica.node == new.replica.node } }
-            (next.members, next.joining, next.copies) = (suspects, [], 0)
+            next.members = suspects
+            next.joining = []
+            next.copies = 0
             for index in next.former.indices { next.former[index].floor = nil }
             for index in suspects.indices where !isWitness(suspects[index].node) { next.members[index].disk = nil }
         }
@@ -144,7 +146,10 @@ struct RebuildPlan {
         var entries = Array(others.values)
         for (node, var registration) in registrations {
             // Without an incarnation of its own, the entry stands for a new process.
-            if !isWitness(node) { (registration.incarnation, registration.disk) = (nil, nil) }
+            if !isWitness(node) {
+                registration.incarnation = nil
+                registration.disk = nil
+            }
             entries.append(RegistryEntry(key: "node/\(node)", value: registration.json, revision: 0))
         }
         for (shard, known) in views {

@@ -21,7 +21,8 @@ final class RegistryGate: Sendable {
 
     /// - Parameter copy: the copy that was recovered from the log.
     init(_ node: NodeContext, copy: RegistryCopy) {
-        (log, ablations) = (node.log, node.ablations)
+        log = node.log
+        ablations = node.ablations
         state = Mutex(State(copy: copy, awaitsRebuild: RegistryGeneration.of(copy.entries) < copy.generation ?? 0))
     }
 

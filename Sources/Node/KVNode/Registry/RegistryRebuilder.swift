@@ -22,7 +22,9 @@ final class RegistryRebuilder: Sendable {
     private let location: String
 
     init(_ node: NodeContext, membership: MembershipDriver, location: String) {
-        (self.node, self.membership, self.location) = (node, membership, location)
+        self.node = node
+        self.membership = membership
+        self.location = location
     }
 
     // MARK: Each node
@@ -37,7 +39,8 @@ final class RegistryRebuilder: Sendable {
         node.environment.inspectRegistry { [self] entries in
             var report = report(of: copy)
             if let standing = try? copy.standing(of: entries.get()) {
-                (report.findsRegistrySound, report.findsRegistryStale) = (standing == .sound, standing == .stale)
+                report.findsRegistrySound = standing == .sound
+                report.findsRegistryStale = standing == .stale
             }
             completion(.success(report))
         }
@@ -120,7 +123,8 @@ final class RegistryRebuilder: Sendable {
         for name in names {
             let take: @Sendable (Result<GetRegistryCopyResponse, RPCError>) -> Void = { result in
                 guard let answers = survey.take((name, result)) else { return }
-                var (reports, failure) = (Reports(), String?.none)
+                var reports = Reports()
+                var failure = String?.none
                 for answer in answers {
                     switch answer.result {
                     case .success(let report): reports[answer.node] = report

@@ -20,7 +20,10 @@ final class BatchDecoder {
     private let access: AccessControl
 
     init(_ loop: LoopContext) {
-        (table, pool, settings, routing) = (loop.table, loop.pool, loop.settings, loop.routing)
+        table = loop.table
+        pool = loop.pool
+        settings = loop.settings
+        routing = loop.routing
         access = loop.access
     }
 

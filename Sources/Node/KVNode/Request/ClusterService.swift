@@ -55,7 +55,10 @@ struct ClusterService {
             let message = "the proof of membership is wrong: the nodes' cluster secrets differ"
             throw loop.access.audited(RPCError(.unauthenticated, message), on: connection)
         }
-        loop.access.update(connection) { ($0.isMember, $0.memberAccount) = (true, request.account) }
+        loop.access.update(connection) {
+            $0.isMember = true
+            $0.memberAccount = request.account
+        }
         return IntroduceResponse(proof: node.proofs.secret.proof(of: claim, by: .server))
     }
 

@@ -219,7 +219,8 @@ final class Forwarder: Sendable {
         let wall = clock.wall.milliseconds
         return series.withLock { series in
             if let refusal {
-                let (time, floor) = (refusal.serverTimeMilliseconds, refusal.callFloorMilliseconds)
+                let time = refusal.serverTimeMilliseconds
+                let floor = refusal.callFloorMilliseconds
                 series[shard, default: CallSeries()].adjust(serverTime: time, floor: floor, now: wall)
             }
             return series[shard, default: CallSeries()].begin(client: client, now: wall)

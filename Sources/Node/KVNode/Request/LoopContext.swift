@@ -39,7 +39,10 @@ final class LoopContext {
 
     init(_ node: Node, answers: any LateAnswers, rules: AccessRules?) {
         self.node = node
-        (table, pool, settings, routing) = (node.table, node.pool, node.settings, node.cluster.routing)
+        table = node.table
+        pool = node.pool
+        settings = node.settings
+        routing = node.cluster.routing
         (index, inbox) = node.replicas.inboxes.add(answers)
         loopBit = LoopSignals.bit(ofLoop: index)
         responder = Responder(node, answers: answers, client: node.context.secretNumber(for: "calls of loop \(index)"))

@@ -43,13 +43,19 @@ package final class NodeHandler: RequestHandler {
     private let lease: UInt64
 
     init(node: Node, answers: any LateAnswers, rules: AccessRules?) {
-        (self.node, lease, lastPassAt) = (node, node.times.lease, node.environment.now)
+        self.node = node
+        lease = node.times.lease
+        lastPassAt = node.environment.now
         loop = LoopContext(node, answers: answers, rules: rules)
-        (access, responder, meter, needsTokens) = (loop.access, loop.responder, loop.responder.meter, loop.needsTokens)
+        access = loop.access
+        responder = loop.responder
+        meter = loop.responder.meter
+        needsTokens = loop.needsTokens
         waiting = LazyWaitingRoom(loop)
         router = RequestRouter(loop, waiting: waiting)
         decoder = BatchDecoder(loop)
-        (commands, decodedRequests) = (decoder.decoded, decoder.decodedRequests)
+        commands = decoder.decoded
+        decodedRequests = decoder.decodedRequests
         reads = ReadService(loop, router: router)
         writes = WriteService(loop, router: router)
         receipts = ReceiptService(loop)
@@ -127,7 +133,8 @@ package final class NodeHandler: RequestHandler {
     /// that the error message is built while no lock is held.
     @inline(__always)
     private func dispatch(_ index: Int, _ exchange: Exchange) {
-        let (start, before) = (responder.batchStart, exchange.output.count)
+        let start = responder.batchStart
+        let before = exchange.output.count
         let refusal: Refusal?
         switch commands[index] {
         case .get(let get, let target): refusal = reads.read(get, at: target, exchange)

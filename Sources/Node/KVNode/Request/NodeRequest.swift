@@ -20,8 +20,12 @@ struct NodeRequest {
 
     @inline(__always)
     init(_ frame: RequestFrame, from caller: Caller) {
-        (method, isRouted, requestID) = (frame.method, frame.isRouted, frame.requestID)
-        (timeoutMilliseconds, payload, connection) = (frame.timeoutMilliseconds, frame.payload, frame.connection)
+        method = frame.method
+        isRouted = frame.isRouted
+        requestID = frame.requestID
+        timeoutMilliseconds = frame.timeoutMilliseconds
+        payload = frame.payload
+        connection = frame.connection
         self.caller = caller
     }
 

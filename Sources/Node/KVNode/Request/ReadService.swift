@@ -16,8 +16,10 @@ final class ReadService {
     private let responder: Responder
 
     init(_ loop: LoopContext, router: RequestRouter) {
-        (self.loop, self.router) = (loop, router)
-        (frames, responder) = (loop.frames, loop.responder)
+        self.loop = loop
+        self.router = router
+        frames = loop.frames
+        responder = loop.responder
     }
 
     /// Answers a Get. The fast path locks only the key's stripe, a part of the shard's hash table. It applies if the
@@ -87,7 +89,8 @@ final class ReadService {
         _ exchange: Exchange
     ) -> Reading {
         guard let stripe = stream.store?.stripe(place.hash) else { return .refused(.notHosted(shard: stream.shard)) }
-        let (key, now) = (get.key, exchange.now)
+        let key = get.key
+        let now = exchange.now
         let hasLease = loop.table.hasLease(stream.shard, now: now)
         let isExpired = stream.value(of: key, place, now: now).isExpired && stream.keeps(.primaryExpires)
         var needed = Version.none

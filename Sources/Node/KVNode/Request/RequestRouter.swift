@@ -13,7 +13,11 @@ final class RequestRouter {
     /// The liveness flags of the connections that have had a request forwarded.
     private var waitingConnections: [UInt64: ConnectionLiveness] = [:]
 
-    init(_ loop: LoopContext, waiting: LazyWaitingRoom) { (self.loop, node, self.waiting) = (loop, loop.node, waiting) }
+    init(_ loop: LoopContext, waiting: LazyWaitingRoom) {
+        self.loop = loop
+        node = loop.node
+        self.waiting = waiting
+    }
 
     /// Answers a request with the error for `refusal`. A request for another node's shard is forwarded instead, if it
     /// allows that (`isRouted`).
@@ -44,7 +48,8 @@ final class RequestRouter {
     @inline(never)
     func forward(_ request: NodeRequest, of shard: Int, answerBytes: Int = 0, now: MonotonicTime) -> Refusal? {
         guard node.directory.view(of: shard)?.members.isEmpty != true else { return .notHosted(shard: shard) }
-        let (bytes, forwarder) = (request.payload.count + answerBytes, node.forwarder)
+        let bytes = request.payload.count + answerBytes
+        let forwarder = node.forwarder
         guard forwarder.hasRoom(for: bytes, of: request.caller) else { return .overloaded }
         func origin() -> Forwarder.Origin {
             loop.responder.expectLate(bytes: answerBytes)

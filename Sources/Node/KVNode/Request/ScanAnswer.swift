@@ -51,7 +51,8 @@ final class ScanAnswer: LongAnswer {
     /// An upper bound on an item's encoding overhead, in addition to its key and value.
     private static let itemBytes = 48
     /// A page ends after this many steps or milliseconds, even if it is empty.
-    private static let (maxSteps, maxMilliseconds) = (256, UInt64(50))
+    private static let maxSteps = 256
+    private static let maxMilliseconds = UInt64(50)
 
     private let loop: LoopContext
     private let service: ScanService
@@ -112,7 +113,8 @@ final class ScanAnswer: LongAnswer {
             loop.withStream(place.shard, { $0.generation == place.generation && $0.isReadable(newest) }),
             let next = service.scanPlace(ScanToken(shard: place.shard + 1), now: now)
         else { return false }
-        (place, newest) = (next, .none)
+        place = next
+        newest = .none
         return true
     }
 
@@ -124,7 +126,8 @@ final class ScanAnswer: LongAnswer {
         }
         // If the first records overflow the response, try again with a single record.
         for maxBytes in [request.maxPageBytes - bytes, 1] {
-            var (part, added) = (ScanResponse(), 0)
+            var part = ScanResponse()
+            var added = 0
             func take(_ record: RecordView) -> Bool {
                 guard record.key.begins(with: request.prefix) else { return false }
                 // Count omitted records too: a key's absence must not be revealed before its deletion is committed.
@@ -148,7 +151,8 @@ final class ScanAnswer: LongAnswer {
             }
             // Protobuf merges the repeated fields of concatenated messages, so the part can simply be appended.
             if !part.items.isEmpty { part.append(to: output) }
-            (place.cursor, bytes) = (next, bytes + added)
+            place.cursor = next
+            bytes += added
             break
         }
         return true
@@ -170,8 +174,12 @@ final class ScanAnswer: LongAnswer {
     private func finish(now: MonotonicTime, _ output: OutputBuffer) {
         var next = place.shard < lastShard ? ScanToken(shard: place.shard + 1) : nil
         if let cursor = place.cursor {
-            var (process, store) = (loop.node.process, place.generation)
-            if numeric != nil { (process, store) = (NumericCursor.identity(process: process, generation: store), 0) }
+            var process = loop.node.process
+            var store = place.generation
+            if numeric != nil {
+                process = NumericCursor.identity(process: process, generation: store)
+                store = 0
+            }
             let page = PageToken(incarnation: process, store: store, cursor: cursor)
             next = ScanToken(shard: place.shard, page: page)
         }

@@ -10,7 +10,10 @@ struct ScanService {
     private let router: RequestRouter
     private var node: Node { loop.node }
 
-    init(_ loop: LoopContext, router: RequestRouter) { (self.loop, self.router) = (loop, router) }
+    init(_ loop: LoopContext, router: RequestRouter) {
+        self.loop = loop
+        self.router = router
+    }
 
     /// Returns the object that writes the page in steps, or nil if the request was forwarded.
     func scan(_ request: ScanRequest, _ frame: NodeRequest, now: MonotonicTime) throws(RPCError) -> ScanAnswer? {

@@ -79,7 +79,8 @@ package final class NodeSettings: Sendable {
     }
 
     private func publish(_ value: ClusterSettings) {
-        let (limits, stored) = (value.limits, value.storedLimits)
+        let limits = value.limits
+        let stored = value.storedLimits
         storedKeyBytes.store(stored.maxKeyBytes, ordering: .relaxed)
         storedValueBytes.store(stored.maxValueBytes, ordering: .relaxed)
         maxKeyBytes.store(limits.maxKeyBytes, ordering: .relaxed)

@@ -108,7 +108,9 @@ final class LocalReplicas: Sendable {
     /// Gives the shard a new stream over `store`, and returns the data of the previous replica, if there was one.
     private func replace(_ shard: Int, with store: ShardStore?, from copy: KeptCopy? = nil) -> KeptCopy? {
         withStream(shard) { stream in
-            let (gate, generation, loops) = (stream.gate, stream.generation + 1, stream.loops)
+            let gate = stream.gate
+            let generation = stream.generation + 1
+            let loops = stream.loops
             var old: KeptCopy?
             if let store = stream.store, let state = stream.copyState {
                 old = KeptCopy(store: store, position: state.position, newest: state.newest, mark: stream.markAtEnd)

@@ -20,7 +20,11 @@ final class LoopMaintenance {
     private var sweepDueAt = MonotonicTime.zero
     private var trimAt = MonotonicTime.zero
 
-    init(_ loop: LoopContext) { (self.loop, node, trees) = (loop, loop.node, TreeSweeper(loop)) }
+    init(_ loop: LoopContext) {
+        self.loop = loop
+        node = loop.node
+        trees = TreeSweeper(loop)
+    }
 
     /// Does one slice of work, and returns the milliseconds until the next one is due.
     func maintain(now: MonotonicTime) -> Int {
@@ -57,7 +61,8 @@ final class LoopMaintenance {
         loop.withStream(shard) { stream in
             let isCrowded = node.budget.hasCrowdedTombstones
             let mayExpire = stream.maySweep
-            var (keys, bytes) = ([[UInt8]](), 0)
+            var keys = [[UInt8]]()
+            var bytes = 0
             let result = stream.store?.sweep(
                 now: now.milliseconds,
                 tombstoneRetentionMilliseconds: isCrowded ? 0 : Sweeper.tombstoneRetentionMilliseconds,

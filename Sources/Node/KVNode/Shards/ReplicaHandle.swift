@@ -15,7 +15,9 @@ struct ReplicaHandle: Sendable {
     let generation: UInt64
 
     init(_ shard: Int, in replicas: LocalReplicas, of node: NodeContext) {
-        (self.node, self.replicas, self.shard) = (node, replicas, shard)
+        self.node = node
+        self.replicas = replicas
+        self.shard = shard
         generation = replicas.generation(of: shard)
     }
 

@@ -31,7 +31,10 @@ final class ReadinessProbe: Sendable {
     private let membership: MembershipDriver
     private let history = Mutex(History())
 
-    init(_ node: NodeContext, membership: MembershipDriver) { (self.node, self.membership) = (node, membership) }
+    init(_ node: NodeContext, membership: MembershipDriver) {
+        self.node = node
+        self.membership = membership
+    }
 
     /// Whether `check` may have a new result since the last call. It is false while a ready node's cluster is calm.
     func mayHaveChanged() -> Bool {

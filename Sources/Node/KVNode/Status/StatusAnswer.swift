@@ -9,7 +9,8 @@ import Synchronization
 final class StatusAnswer: LongAnswer {
     /// The estimated costs, in nanoseconds, of checking whether this node has a shard, and of reporting a shard
     /// (excluding its digest).
-    private static let (lookCost, reportCost) = (100, 2000)
+    private static let lookCost = 100
+    private static let reportCost = 2000
 
     private let loop: LoopContext
     private let requestID: UInt32

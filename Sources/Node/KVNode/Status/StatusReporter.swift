@@ -45,8 +45,14 @@ final class StatusReporter: Sendable {
         damage: DamageWatch,
         aside: AsideWriter
     ) {
-        (self.node, self.info, self.replicas, self.membership) = (node, info, replicas, membership)
-        (self.copies, self.disk, self.aside, self.redis) = (copies, disk, aside, redis)
+        self.node = node
+        self.info = info
+        self.replicas = replicas
+        self.membership = membership
+        self.copies = copies
+        self.disk = disk
+        self.aside = aside
+        self.redis = redis
         self.damage = damage
         probe = ReadinessProbe(node, membership: membership)
     }
@@ -79,7 +85,8 @@ final class StatusReporter: Sendable {
                 guard let store = replicas.table.store(status.shards[index].shard)?.takeUnretainedValue() else {
                     return 0
                 }
-                var (root, budget) = (RootDigest(), Int.max / 2)
+                var root = RootDigest()
+                var budget = Int.max / 2
                 _ = root.add(store, budget: &budget)
                 return root.value
             }
@@ -105,9 +112,12 @@ final class StatusReporter: Sendable {
             peers: membership.read { $0.peers }
         )
         status.connections = statusInputs.connections
-        (status.isPlanned, status.hasDisk, status.etcdMembers) = (isPlanned, node.log != nil, statusInputs.etcdMembers)
+        status.isPlanned = isPlanned
+        status.hasDisk = node.log != nil
+        status.etcdMembers = statusInputs.etcdMembers
         status.settings = node.settings.report
-        (status.memoryParts, status.memoryBudgetBytes) = (node.budget.parts, node.budget.totalBytes)
+        status.memoryParts = node.budget.parts
+        status.memoryBudgetBytes = node.budget.totalBytes
         return status
     }
 

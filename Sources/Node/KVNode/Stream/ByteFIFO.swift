@@ -48,7 +48,8 @@ struct ByteFIFO: ~Copyable {
     mutating func trim() {
         guard isEmpty else { return }
         free(memory)
-        (memory, capacity) = (nil, 0)
+        memory = nil
+        capacity = 0
     }
 
     @inline(never)

@@ -73,8 +73,10 @@ struct KeptResponse: BitwiseCopyable {
         StreamEntry.Reference.forEach(in: result.references) { _ in loanCount += 1 }
         let head = Block(lane: lane, loanCount: loanCount, responseBytes: result.response.count)
         let block = allocate(head.bytes, counting: &bytes).initializeMemory(as: Block.self, to: head)
-        (size, words.0) = (Self.large, UInt64(UInt(bitPattern: block)))
-        var (next, isWhole) = (UnsafeMutableRawPointer(block + 1), true)
+        size = Self.large
+        words.0 = UInt64(UInt(bitPattern: block))
+        var next = UnsafeMutableRawPointer(block + 1)
+        var isWhole = true
         StreamEntry.Reference.forEach(in: result.references) { reference in
             let hash = store?.pool.hash(reference.key) ?? 0
             if store?.liveRecord(reference.key, hash: hash)?.version != reference.version { isWhole = false }

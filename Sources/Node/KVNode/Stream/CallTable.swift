@@ -51,7 +51,8 @@ struct CallTable: ~Copyable {
         /// The index of the first outcome whose number is at least `number`.
         @inline(__always)
         func index(of number: UInt64) -> Int {
-            var (low, high) = (first, end)
+            var low = first
+            var high = end
             if low == high || outcomes.unsafelyUnwrapped[high - 1].number < number { return high }
             while low < high {
                 let middle = (low + high) / 2
@@ -162,7 +163,8 @@ struct CallTable: ~Copyable {
         let client = close(call, below: min(call.firstOpen, call.number))
         guard call.number >= client.pointee.firstOpen else { return }
         if client.pointee.end == client.pointee.capacity { makeRoom(client) }
-        let (outcomes, end) = (client.pointee.outcomes.unsafelyUnwrapped, client.pointee.end)
+        let outcomes = client.pointee.outcomes.unsafelyUnwrapped
+        let end = client.pointee.end
         let index = client.pointee.index(of: call.number)
         if index == end || outcomes[index].number != call.number {
             if index < end {
@@ -198,7 +200,8 @@ struct CallTable: ~Copyable {
         guard case .some(let client) = slot(of: call.client, call.owner), let outcomes = client.pointee.outcomes else {
             return
         }
-        let (index, end) = (client.pointee.index(of: call.number), client.pointee.end)
+        let index = client.pointee.index(of: call.number)
+        let end = client.pointee.end
         guard index < end, outcomes[index].number == call.number else { return }
         outcomes[index].response.release(&shared, counting: &responseBytes)
         (outcomes + index).moveInitialize(from: outcomes + index + 1, count: end - index - 1)
@@ -285,16 +288,15 @@ struct CallTable: ~Copyable {
             call.owner = client.owner
             if isInPart(call) { bytes.append(bytesOf: Line(call: call)) }
             for outcome in client.open {
-                (call.number, call.began, call.lane) = (
-                    outcome.number, outcome.began, outcome.response.laneIfLarge ?? 0
-                )
+                call.number = outcome.number
+                call.began = outcome.began
+                call.lane = outcome.response.laneIfLarge ?? 0
                 guard isInPart(call) else { continue }
                 var line = Line(call: call, digest: outcome.digest, version: outcome.version, responseBytes: .max)
                 let result = outcome.response.portable(in: store)
                 if let result {
-                    (line.referenceBytes, line.responseBytes) = (
-                        UInt32(result.references.count), UInt32(result.response.count)
-                    )
+                    line.referenceBytes = UInt32(result.references.count)
+                    line.responseBytes = UInt32(result.response.count)
                 }
                 bytes.append(bytesOf: line)
                 if let result { bytes += result.references + result.response }
@@ -313,7 +315,8 @@ struct CallTable: ~Copyable {
         while offset < part.count {
             guard part.count - offset >= MemoryLayout<Line>.size else { return false }
             let line = part.loadUnaligned(fromByteOffset: offset, as: Line.self)
-            let (start, isForgotten) = (offset + MemoryLayout<Line>.size, line.responseBytes == .max)
+            let start = offset + MemoryLayout<Line>.size
+            let isForgotten = line.responseBytes == .max
             let middle = start + Int(line.referenceBytes)
             offset = middle + (isForgotten ? 0 : Int(line.responseBytes))
             guard !line.call.isNone, offset <= part.count else { return false }
@@ -345,7 +348,8 @@ struct CallTable: ~Copyable {
         if 2 * clientCount >= slots.count { rehash(adding: 1) }
         let client = slot(of: call.client, call.owner).unsafelyUnwrapped
         if client.pointee.id == 0 {
-            (client.pointee.id, client.pointee.owner) = (call.client, call.owner)
+            client.pointee.id = call.client
+            client.pointee.owner = call.owner
             clientCount += 1
         }
         // A client that began before the cluster had tokens belongs to the first caller that continues it.
@@ -393,15 +397,18 @@ struct CallTable: ~Copyable {
     }
 
     private mutating func makeRoom(_ client: UnsafeMutablePointer<Client>) {
-        let (open, stride) = (client.pointee.open, MemoryLayout<Outcome>.stride)
+        let open = client.pointee.open
+        let stride = MemoryLayout<Outcome>.stride
         if let outcomes = client.pointee.outcomes { memmove(outcomes, open.baseAddress!, open.count * stride) }
-        (client.pointee.first, client.pointee.end) = (0, open.count)
+        client.pointee.first = 0
+        client.pointee.end = open.count
         if 2 * open.count >= client.pointee.capacity { resize(client) }
     }
 
     /// Gives the client room for four times its open calls.
     private mutating func resize(_ client: UnsafeMutablePointer<Client>) {
-        let (open, stride) = (client.pointee.open, MemoryLayout<Outcome>.stride)
+        let open = client.pointee.open
+        let stride = MemoryLayout<Outcome>.stride
         let capacity = max(1, 4 * open.count)
         let memory = allocate(capacity * stride, counting: &tableBytes)
         if let old = client.pointee.outcomes {
@@ -409,6 +416,8 @@ struct CallTable: ~Copyable {
             deallocate(old, client.pointee.capacity * stride, counting: &tableBytes)
         }
         client.pointee.outcomes = memory.bindMemory(to: Outcome.self, capacity: capacity)
-        (client.pointee.first, client.pointee.end, client.pointee.capacity) = (0, open.count, capacity)
+        client.pointee.first = 0
+        client.pointee.end = open.count
+        client.pointee.capacity = capacity
     }
 }

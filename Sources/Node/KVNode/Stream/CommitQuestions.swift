@@ -38,7 +38,8 @@ final class CommitQuestions: @unchecked Sendable {
     private func sendWaiting() {
         let due = waiting.filter { !asked.contains($0.node) }
         waiting.removeAll { !asked.contains($0.node) }
-        let (node, timeout) = (loop.node, UInt32(loop.node.times.silence))
+        let node = loop.node
+        let timeout = UInt32(loop.node.times.silence)
         for (primary, request) in due {
             asked.insert(primary)
             node.environment.send(request, to: primary, timeoutMilliseconds: timeout) { result in

@@ -35,7 +35,8 @@ final class FlushWatch {
     /// Returns nil on a node without a disk.
     init?(_ loop: LoopContext) {
         guard let log = loop.node.log else { return nil }
-        (self.loop, self.log) = (loop, log)
+        self.loop = loop
+        self.log = log
         isListed = Array(repeating: false, count: loop.node.shardCount + 1)
     }
 
@@ -67,7 +68,8 @@ final class FlushWatch {
         let succeeded = log.succeededFlush
         if succeeded > seen {
             let mustReport = unreported > seen
-            (seen, lateAt) = (succeeded, .max)
+            seen = succeeded
+            lateAt = .max
             for answer in answers where answer.flush <= succeeded {
                 answer.address.sendFromLoop(answer.response.flushed)
             }

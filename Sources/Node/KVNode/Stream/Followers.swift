@@ -41,7 +41,10 @@ struct Follower {
     /// The tail's position after `sent`.
     private var position = 0
 
-    init(node: String, isMember: Bool) { (self.node, self.isMember) = (node, isMember) }
+    init(node: String, isMember: Bool) {
+        self.node = node
+        self.isMember = isMember
+    }
 
     /// Appends a run with the next entries that fit into `maxBytes`. Only the first entry of a message may exceed it.
     mutating func appendRun(
@@ -83,11 +86,15 @@ struct Follower {
         guard run.round == round else { return false }
         if !isAnswered || answer.last < run.sent {
             RareBranch.followerAskedAgain.reach()
-            (state, round, sent) = (.unknown, round + 1, .none)
+            state = .unknown
+            round += 1
+            sent = .none
             return true
         }
         guard state == .asked else { return false }
-        (state, sent, position) = (.streaming, last, tail.position(after: last))
+        state = .streaming
+        sent = last
+        position = tail.position(after: last)
         return true
     }
 

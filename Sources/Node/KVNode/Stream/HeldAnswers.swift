@@ -127,7 +127,8 @@ struct HeldAnswers: ~Copyable {
         _ need: Hold.Need
     ) {
         var held = held
-        (held.frameBytes, held.requestBytes) = (frame.count, held.namedCall.isNone ? 0 : request.count)
+        held.frameBytes = frame.count
+        held.requestBytes = held.namedCall.isNone ? 0 : request.count
         held.keyBytes = UInt16(truncatingIfNeeded: min(key.count, RequestSamples.keyBytes))
         let queue = queue(shard, need)
         let capacity = queue.pointee.bytes.capacity

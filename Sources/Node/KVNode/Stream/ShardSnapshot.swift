@@ -70,7 +70,9 @@ final class ShardSnapshot {
         guard isAhead(hash), shows(record, now: now) else { return }
         guard settings.hasRoomForSnapshots else {
             count(bytes: -savedBytes)
-            (saved, cursor, hasOverflowed) = ([], nil, true)
+            saved = []
+            cursor = nil
+            hasOverflowed = true
             return
         }
         save(record, now: now)
@@ -87,7 +89,8 @@ final class ShardSnapshot {
 
     /// Returns the next page, which may be empty. Its size is at most `maxBytes`, unless it has only one value.
     func nextPage(maxBytes: Int, now: MonotonicTime) -> [ShardValue] {
-        (pageCount, readAt) = (pageCount + 1, now)
+        pageCount += 1
+        readAt = now
         let maxBytes = min(maxBytes, Self.maxPageBytes)
         if let start = cursor, savedBytes < maxBytes {
             cursor = store.scan(from: start, maxBytes: maxBytes - savedBytes, budget: Self.scanBudget) { record in
@@ -96,7 +99,8 @@ final class ShardSnapshot {
                 return true
             }
         }
-        var (values, bytes) = ([ShardValue](), 0)
+        var values = [ShardValue]()
+        var bytes = 0
         while var next = saved.last, bytes == 0 || bytes + next.bytes <= maxBytes {
             saved.removeLast()
             bytes += next.bytes

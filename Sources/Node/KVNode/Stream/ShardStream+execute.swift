@@ -73,7 +73,8 @@ extension ShardStream {
     {
         guard role.isPrimary, let store else { return .refused(.wrongView(shard: shard)) }
         if let early = admit(write, context, reply) { return early }
-        let (header, steps) = (nextHeader(call: write.call, flags: []), mutation.steps)
+        let header = nextHeader(call: write.call, flags: [])
+        let steps = mutation.steps
         return withUnsafeTemporaryAllocation(byteCount: Draft.scratchBytes(steps: steps + 1), alignment: 8) { scratch in
             var draft = Draft(
                 version: header.version,
@@ -103,7 +104,8 @@ extension ShardStream {
         _ reply: Reply?
     ) throws(Refusal) {
         let renews = !hasJoiningReplica || !keeps(.wholeRecords)
-        let (totals, isSingle) = (draft.totals(response, renews: renews), draft.count == 1)
+        let totals = draft.totals(response, renews: renews)
+        let isSingle = draft.count == 1
         if let refusal = refusal(of: totals, isSingle: isSingle) {
             // A change of deadline is normally replicated without the value (`renews`), but a joining replica may lack
             // the value and must be sent it. If the entry is too large only for that reason, report "not ready",

@@ -43,7 +43,8 @@ final class StreamSettings: Sendable {
         clock: ClusterClock,
         observer: (any StreamObserver)? = nil
     ) {
-        (self.observer, isObserved) = (observer, observer != nil)
+        self.observer = observer
+        isObserved = observer != nil
         self.pool = pool
         interests = Interests(pool: pool, budget: budget)
         self.log = log
@@ -243,7 +244,8 @@ struct ShardStream: ~Copyable {
     /// `completionIsFlushed`.
     mutating func complete() {
         guard !isExact else { return }
-        (phase, newestRecord) = (.flushing, last)
+        phase = .flushing
+        newestRecord = last
         log?.append(.isAt(last))
     }
 
@@ -255,7 +257,9 @@ struct ShardStream: ~Copyable {
     mutating func adoptView(_ next: ReplicaState, _ context: StreamContext) {
         precondition(next.view >= view, "views follow each other")
         let opensView = next.role.isPrimary && (next.view != view || !role.isPrimary)
-        (view, role, replicaState) = (next.view, next.role, next)
+        view = next.view
+        role = next.role
+        replicaState = next
         flushQuorum = next.flushes
         hasJoiningReplica = !next.redirect.joining.isEmpty
         hasEnoughMembers = next.tooFewMembers == nil || !keeps(.minMembers)
@@ -273,7 +277,10 @@ struct ShardStream: ~Copyable {
         }
         publishMarks()
         if role.isPrimary, wasBlocked { loops.notifySender() }
-        if !role.isPrimary { (followers, marksWanted) = (Followers(), .none) }
+        if !role.isPrimary {
+            followers = Followers()
+            marksWanted = .none
+        }
         if opensView { open(next, context) }
     }
 
@@ -285,7 +292,8 @@ struct ShardStream: ~Copyable {
         snapshots = []
         opening = .none
         tail.skip(to: Version(view: view, count: 0))
-        (phase, newestRecord) = (.exact, last)
+        phase = .exact
+        newestRecord = last
         log?.append(.isAt(last))
         commit = replicaState?.hasEarlierStream == true && keeps(.firstCommit) ? .none : last
     }
@@ -374,7 +382,8 @@ struct ShardStream: ~Copyable {
         // Log a multi-record entry atomically, except on a joining replica. That replica logs only the records that it
         // stores, because it may already have copied newer ones.
         let isLoggedTogether = (hasSeveralKeys || header.call.isNone) && isExact
-        var (isStored, hasRecords) = (true, false)
+        var isStored = true
+        var hasRecords = false
         entry.forEachRecord { record, _ in
             hasRecords = true
             if !put(

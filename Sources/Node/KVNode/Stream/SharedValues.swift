@@ -65,7 +65,10 @@ struct SharedValues: ~Copyable {
     mutating func willReplace(_ key: UnsafeRawBufferPointer, hash: UInt64, old: () -> UnsafeRawBufferPointer?) {
         guard count > 0, case let link = link(to: key, hash: hash), let value = link.pointee else { return }
         unlink(link)
-        guard let old = old() else { return value.pointee.place = .lost }
+        guard let old = old() else {
+            value.pointee.place = .lost
+            return
+        }
         let copy = UnsafeMutableRawBufferPointer(start: allocate(old.count, counting: &bytes), count: old.count)
         copy.copyMemory(from: old)
         value.pointee.place = .copy(copy)

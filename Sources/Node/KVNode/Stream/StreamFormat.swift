@@ -120,7 +120,8 @@ struct StreamEntry {
     var bytes: Int { Int(start.loadUnaligned(as: UInt32.self)) }
 
     var result: CallResult {
-        let (header, response) = (header, start + bytes - Int(header.resultBytes))
+        let header = header
+        let response = start + bytes - Int(header.resultBytes)
         return CallResult(
             response: UnsafeRawBufferPointer(start: response, count: Int(header.resultBytes)),
             references: .init(start: response - Int(header.referenceBytes), count: Int(header.referenceBytes))
@@ -138,7 +139,8 @@ struct StreamEntry {
             let text = offset + MemoryLayout<RecordHeader>.size
             guard text <= end else { return false }
             let header = start.loadUnaligned(fromByteOffset: offset, as: RecordHeader.self)
-            let (keyBytes, isLive) = (Int(header.keyBytes), header.valueBytes != RecordHeader.tombstone)
+            let keyBytes = Int(header.keyBytes)
+            let isLive = header.valueBytes != RecordHeader.tombstone
             let isRenewal = header.valueBytes == RecordHeader.renewal
             let valueBytes = isRenewal ? 8 : isLive ? Int(header.valueBytes) : 0
             guard keyBytes > 0, text + keyBytes + valueBytes <= end else { return false }

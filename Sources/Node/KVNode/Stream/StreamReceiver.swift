@@ -23,8 +23,11 @@ final class StreamReceiver {
     private let pool: MemoryPool
 
     init(_ loop: LoopContext, flushes: FlushWatch?) {
-        (self.loop, node, self.flushes) = (loop, loop.node, flushes)
-        (frames, pool) = (loop.frames, loop.pool)
+        self.loop = loop
+        node = loop.node
+        self.flushes = flushes
+        frames = loop.frames
+        pool = loop.pool
     }
 
     /// Applies a Store, and answers with each shard's newest applied and flushed versions.
@@ -32,7 +35,8 @@ final class StreamReceiver {
         let runs = store.runs
         guard checkAndPrefetch(runs) else { return .malformed }
         if !store.views.isEmpty { node.membership.take(views: store.views.map { $0.copied() }) }
-        let (shift, context) = (ClockShift(theirs: store.now, ours: exchange.now), StreamContext(now: exchange.now))
+        let shift = ClockShift(theirs: store.now, ours: exchange.now)
+        let context = StreamContext(now: exchange.now)
         var response = StoreResponse(positions: Swift.exchange(&spareBytes, with: []))
         var flush: UInt64 = 0
         EntryRun.forEach(in: runs) { run, entries in
@@ -53,7 +57,8 @@ final class StreamReceiver {
     /// Returns whether the Store's runs of entries are well formed. Also prefetches the records and the slots of the
     /// call table (the results kept for retries) that they will change.
     private func checkAndPrefetch(_ runs: UnsafeRawBufferPointer) -> Bool {
-        var (isValid, count) = (true, 0)
+        var isValid = true
+        var count = 0
         let capacity = Self.prefetchedCount
         typealias Found = (stripe: Stripe, hash: UInt64, shard: Int, client: UInt64)
         return withUnsafeTemporaryAllocation(of: Found.self, capacity: capacity) { found in
@@ -67,7 +72,10 @@ final class StreamReceiver {
                 count = 0
             }
             let isWhole = EntryRun.forEach(in: runs) { run, entries in
-                guard run.shard >= 1, run.shard <= loop.table.shardCount else { return isValid = false }
+                guard run.shard >= 1, run.shard <= loop.table.shardCount else {
+                    isValid = false
+                    return
+                }
                 let store = runs.count > 4 * StreamEntry.headerBytes ? loop.table.store(Int(run.shard)) : nil
                 // Prefetch only for the first entry's client: with many shards, most runs have just one entry.
                 var client =

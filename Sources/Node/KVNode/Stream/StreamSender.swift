@@ -217,7 +217,10 @@ final class StreamSender: @unchecked Sendable {
         links[link].entries.bytesInFlight -= bytes
         node.budget.streams.subtract(bytes, ordering: .relaxed)
         let positions = (try? result.get())?.positions ?? []
-        var (offset, isCurrent, hasFailed, hasStored) = (0, false, false, false)
+        var offset = 0
+        var isCurrent = false
+        var hasFailed = false
+        var hasStored = false
         for run in runs {
             var position = StreamPosition()
             if offset + MemoryLayout<StreamPosition>.size <= positions.count {
@@ -233,7 +236,10 @@ final class StreamSender: @unchecked Sendable {
         }
         dueAt = .zero
         guard hasFailed else {
-            if hasStored { (links[link].pause, links[link].failureCount) = (0, 0) }
+            if hasStored {
+                links[link].pause = 0
+                links[link].failureCount = 0
+            }
             if links[link].isOverdue, hasStored {
                 links[link].isOverdue = false
                 node.membership.step(.answered(node: links[link].node))
@@ -243,7 +249,10 @@ final class StreamSender: @unchecked Sendable {
         }
         let now = node.environment.now
         if now >= links[link].retryAt {
-            if now > links[link].failedAt + node.times.lease { (links[link].pause, links[link].failureCount) = (0, 0) }
+            if now > links[link].failedAt + node.times.lease {
+                links[link].pause = 0
+                links[link].failureCount = 0
+            }
             links[link].failedAt = now
             links[link].failureCount += 1
             links[link].retryAt = now + links[link].pause

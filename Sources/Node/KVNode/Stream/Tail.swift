@@ -58,13 +58,15 @@ struct Tail: ~Copyable {
     func entries(from position: Int = 0, maxBytes: Int) -> (bytes: UnsafeRawBufferPointer, last: Version, end: Int)? {
         let start = max(position, bytes.start)
         guard start < bytes.end else { return nil }
-        var (count, newest) = (bytes.end - start, last)
+        var count = bytes.end - start
+        var newest = last
         if count > maxBytes {
             count = 0
             while start + count < bytes.end {
                 let entry = entry(at: start + count)
                 if count > 0 && count + entry.bytes > maxBytes { break }
-                (count, newest) = (count + entry.bytes, entry.header.version)
+                count += entry.bytes
+                newest = entry.header.version
             }
         }
         return (UnsafeRawBufferPointer(start: bytes.address(of: start), count: count), newest, start + count)
@@ -72,11 +74,13 @@ struct Tail: ~Copyable {
 
     /// Whether the tail holds exactly the undelivered entries. It reads all of them.
     var isContiguous: Bool {
-        var (position, previous) = (bytes.start, delivered)
+        var position = bytes.start
+        var previous = delivered
         while position < bytes.end {
             let entry = entry(at: position)
             guard entry.header.previous == previous else { return false }
-            (position, previous) = (position + entry.bytes, entry.header.version)
+            position += entry.bytes
+            previous = entry.header.version
         }
         return previous == last
     }

@@ -217,7 +217,8 @@ final class Interests: @unchecked Sendable {
     /// Returns a shard's journal for a prefix, creating it on first use. The caller holds the shard's lock, and must
     /// drop the returned copy before unlocking.
     func journal(of interest: Interest, in stream: borrowing ShardStream) -> Journal {
-        let (index, start) = (stream.shard - interest.shards.lowerBound, stream.start)
+        let index = stream.shard - interest.shards.lowerBound
+        let start = stream.start
         let empty = Journal(generation: stream.generation, from: stream.lastChange)
         return state.withLock { state in
             if interest.isForgotten { return empty }

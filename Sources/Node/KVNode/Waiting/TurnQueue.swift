@@ -30,7 +30,8 @@ struct TurnQueue {
 
     /// Finds by binary search where a waiter is, or belongs.
     private func place(of waiter: Waiter) -> Int {
-        var (low, high) = (0, waiters.count)
+        var low = 0
+        var high = waiters.count
         while low < high {
             let middle = (low + high) / 2
             if waiters[middle].number < waiter.number { low = middle + 1 } else { high = middle }

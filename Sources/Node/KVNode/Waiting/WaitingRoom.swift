@@ -151,7 +151,8 @@ final class WaitingRoom {
     /// nobody waits for.
     func hasRoom(for connection: UInt64, of caller: Caller, now: MonotonicTime) -> Bool {
         var fits: Bool {
-            let (own, free) = (caller.usage.waiters.load(ordering: .relaxed), loop.node.budget.roomForWaiters)
+            let own = caller.usage.waiters.load(ordering: .relaxed)
+            let free = loop.node.budget.roomForWaiters
             let ofConnection = loop.access.isMember(connection) ? 0 : bytesByConnection[connection] ?? 0
             return ofConnection < Caller.Usage.room(ownBytes: own, freeBytes: free)
         }
@@ -297,7 +298,8 @@ final class WaitingRoom {
     private var searchAt: MonotonicTime { max(nextDueAt, searchedAt + UInt64(min(100, waiters.count / 100))) }
 
     private func findDueWaiters(now: MonotonicTime) {
-        (searchedAt, nextDueAt) = (now, .max)
+        searchedAt = now
+        nextDueAt = .max
         var due: [Waiter] = []
         for waiter in waiters.values {
             if waiter.dueAt <= now { due.append(waiter) } else { nextDueAt = min(nextDueAt, waiter.dueAt) }

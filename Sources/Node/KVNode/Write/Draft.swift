@@ -147,13 +147,16 @@ struct Draft {
     /// - Returns: the new item, and the version of the key's record, even if that is a tombstone or has expired.
     @inline(__always)
     mutating func add(_ key: UnsafeRawBufferPointer, at place: KeyPlace) -> (item: Item, recordVersion: Version) {
-        var (item, recordVersion) = (ItemState(key: key, place: place), Version.none)
+        var item = ItemState(key: key, place: place)
+        var recordVersion = Version.none
         if let record = store.stripe(place.hash).find(key, hash: place.hash) {
             recordVersion = record.version
             item.storedBytes = Self.recordOverhead + key.count + record.value.count
             if record.hasValue(at: now) {
-                (item.value, item.deadline) = (record.value, record.expiresAt)
-                (item.version, item.storedVersion) = (record.version, record.version)
+                item.value = record.value
+                item.deadline = record.expiresAt
+                item.version = record.version
+                item.storedVersion = record.version
             } else {
                 item.isWritten = record.kind == .live
             }
@@ -178,7 +181,8 @@ struct Draft {
 
     /// Puts the key's value into a result.
     mutating func returnValue(of item: Item, in response: Response) throws(Refusal) {
-        let (value, stored) = (item.value, item.state.pointee.storedVersion)
+        let value = item.value
+        let stored = item.state.pointee.storedVersion
         returnedBytes += value.count
         guard returnedBytes <= Self.maxReturnedBytes else { throw .longResult(bytes: returnedBytes) }
         response.value = value
@@ -199,14 +203,17 @@ struct Draft {
     /// - Parameter keepsDeadline: whether an existing value's expiry time is kept instead of `ttlMilliseconds`.
     func set(_ item: Item, to value: UnsafeRawBufferPointer, ttlMilliseconds: Int64, keepsDeadline: Bool = false) {
         if !keepsDeadline || !item.hasValue { renew(item, ttlMilliseconds: ttlMilliseconds) }
-        (item.state.pointee.value, item.state.pointee.storedVersion) = (value, .none)
-        (item.state.pointee.version, item.state.pointee.isWritten) = (version, true)
+        item.state.pointee.value = value
+        item.state.pointee.storedVersion = .none
+        item.state.pointee.version = version
+        item.state.pointee.isWritten = true
     }
 
     /// Sets a new time to live on the key's value.
     func renew(_ item: Item, ttlMilliseconds: Int64) {
         item.state.pointee.deadline = StreamEntry.Record.deadline(ttlMilliseconds: ttlMilliseconds, now: now)
-        (item.state.pointee.version, item.state.pointee.isWritten) = (version, true)
+        item.state.pointee.version = version
+        item.state.pointee.isWritten = true
     }
 
     /// Like `renew`, but keeps a later deadline. So an attempt that arrives after its retry was answered as a read,
@@ -269,7 +276,8 @@ struct Draft {
     /// it clears the referenced values in `response`.
     @inline(__always)
     func write(_ header: StreamEntry.Header, _ response: Response, renews: Bool, to start: UnsafeMutableRawPointer) {
-        var (header, end) = (header, StreamEntry.headerBytes)
+        var header = header
+        var end = StreamEntry.headerBytes
         for index in 0..<count where items[index].isWritten {
             let record = record(of: items[index], renews: renews)
             record.write(to: start + end)
@@ -282,7 +290,8 @@ struct Draft {
             returned[index].response.value = UnsafeRawBufferPointer(start: nil, count: 0)
         }
         let resultBytes = response.isEmpty ? 0 : response.pack(to: start + end)
-        (header.referenceBytes, header.resultBytes) = (UInt32(end - recordsEnd), UInt32(resultBytes))
+        header.referenceBytes = UInt32(end - recordsEnd)
+        header.resultBytes = UInt32(resultBytes)
         header.bytes = UInt32(end + resultBytes)
         start.storeBytes(of: header, as: StreamEntry.Header.self)
     }

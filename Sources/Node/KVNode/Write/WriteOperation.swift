@@ -26,7 +26,9 @@ struct WriteOptions {
 
     @inline(__always)
     init(view: UInt64, call: UnsafeMutablePointer<Kv__CallId>?, requestID: UnsafePointer<CChar>?) {
-        (self.view, callField, self.requestID) = (view, call, requestID?.pointee == 0 ? nil : requestID)
+        self.view = view
+        callField = call
+        self.requestID = requestID?.pointee == 0 ? nil : requestID
     }
 
     var hasRequestID: Bool { requestID != nil }
@@ -119,7 +121,8 @@ extension Draft {
         response.wasFound = item.hasValue
         if withValue { try returnValue(of: item, in: response) }
         if item.meets(condition) { return true }
-        (response.isConditionFailed, response.version) = (true, item.version)
+        response.isConditionFailed = true
+        response.version = item.version
         return false
     }
 }

@@ -19,8 +19,11 @@ final class WriteService {
     private let settings: NodeSettings
 
     init(_ loop: LoopContext, router: RequestRouter) {
-        (self.loop, self.router) = (loop, router)
-        (frames, responder, settings) = (loop.frames, loop.responder, loop.settings)
+        self.loop = loop
+        self.router = router
+        frames = loop.frames
+        responder = loop.responder
+        settings = loop.settings
     }
 
     /// Returns nil if the write was answered, held or forwarded. Otherwise the caller must answer with the refusal.
@@ -32,8 +35,10 @@ final class WriteService {
             isNamedHere: !options.hasID
         )
         if options.hasID { write.digest = RequestDigest(mutation, call: write.call) }
-        let (context, start) = (StreamContext(now: exchange.now), exchange.output.count)
-        var (hold, loggedBytes) = (Hold?.none, 0)
+        let context = StreamContext(now: exchange.now)
+        let start = exchange.output.count
+        var hold = Hold?.none
+        var loggedBytes = 0
         let execution = loop.withStream(shard) { stream -> ShardStream.Execution in
             write.heldBytes =
                 responder.heldBytes(of: shard, .write)
@@ -87,7 +92,9 @@ final class WriteService {
     /// Answers a Touch with slack like a read if it can (S6), and otherwise like any write.
     @inline(never)
     func touch(_ touch: TouchWrite, at place: KeyPlace, of shard: Int, _ exchange: Exchange) -> Refusal? {
-        let (mutation, request, start) = (Mutation.touch(touch), exchange.request.pointee, exchange.output.count)
+        let mutation = Mutation.touch(touch)
+        let request = exchange.request.pointee
+        let start = exchange.output.count
         let options = mutation.options
         var attempt = Write(call: request.owned(options.call), isNamedHere: !options.hasID)
         if options.hasID { attempt.digest = RequestDigest(mutation, call: attempt.call) }

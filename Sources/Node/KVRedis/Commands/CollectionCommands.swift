@@ -36,7 +36,8 @@ enum CollectionCommands {
         else { throw CommandError("ERR invalid cursor") }
         let collection = try call.collection(type)
         let options = collection.isEmpty ? ScanOptions() : try ScanOptions(call)
-        var (items, next) = (collection.items, UInt64(0))
+        var items = collection.items
+        var next = UInt64(0)
         if let large = collection.large {
             let maxBytes = call.keyspace.maxValueBytes / 8
             (items, next) = try large.scan(from: cursor, maxEntries: options.count, maxBytes: maxBytes)

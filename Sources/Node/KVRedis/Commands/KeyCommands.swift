@@ -64,7 +64,10 @@ enum KeyCommands {
     }
 
     static func expire(_ call: Call, _ format: TimeFormat) throws {
-        var (nx, xx, gt, lt) = (false, false, false, false)
+        var nx = false
+        var xx = false
+        var gt = false
+        var lt = false
         for index in 3..<call.count {
             switch call[index] {
             case "nx": nx = true

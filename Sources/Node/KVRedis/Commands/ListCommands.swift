@@ -71,7 +71,8 @@ enum ListCommands {
     }
 
     static func range(_ call: Call) throws {
-        let (start, stop) = (try call.integer(2), try call.integer(3))
+        let start = try call.integer(2)
+        let stop = try call.integer(3)
         let list = try call.collection(.list)
         let range = list.range(from: start, through: stop)
         call.reply.array(range.count)
@@ -79,7 +80,8 @@ enum ListCommands {
     }
 
     static func trim(_ call: Call) throws {
-        let (start, stop) = (try call.integer(2), try call.integer(3))
+        let start = try call.integer(2)
+        let stop = try call.integer(3)
         var list = try call.collection(.list)
         let kept = list.range(from: start, through: stop)
         call.reply.ok()
@@ -106,7 +108,8 @@ enum ListCommands {
         limit: Int,
         reversed: Bool = false
     ) throws -> [Int] {
-        var (ranks, rank) = ([Int](), reversed ? list.count - 1 : 0)
+        var ranks = [Int]()
+        var rank = reversed ? list.count - 1 : 0
         try list.visit(0..<list.count, reversed: reversed) { item in
             if item.name.equals(element) { ranks.append(rank) }
             rank += reversed ? -1 : 1

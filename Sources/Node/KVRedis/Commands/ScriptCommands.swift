@@ -29,7 +29,8 @@ enum ScriptCommands {
         // SCRIPT CACHE is ShardKV's own subcommand. The Redis port sends it to store the source of an EVAL in a sharded
         // database.
         case "load" where call.count == 3, "cache" where call.count == 3:
-            let (sha, deadline) = (call[2].sha1Hex, call[1].spells("load") ? 0 : call.keyspace.now + retention)
+            let sha = call[2].sha1Hex
+            let deadline = call[1].spells("load") ? 0 : call.keyspace.now + retention
             try sha.withUnsafeBytes { try keep(call[2], as: $0, until: deadline, call) }
             call.reply.bulk(sha)
         case "exists" where call.count > 2:

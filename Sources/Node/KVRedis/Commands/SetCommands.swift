@@ -20,7 +20,8 @@ enum SetCommands {
 
     static func move(_ call: Call) throws {
         guard call.find(call.key) != nil else { return call.reply.integer(0) }
-        var (source, destination) = (try call.collection(.set), try call.collection(.set, at: call[2]))
+        var source = try call.collection(.set)
+        var destination = try call.collection(.set, at: call[2])
         guard let rank = try source.rank(of: call[3]) else { return call.reply.integer(0) }
         call.reply.integer(1)
         if call.key.equals(call[2]) { return }
@@ -47,7 +48,8 @@ enum SetCommands {
         // A large set is ordered by hashes, so neighbors are a random sample too, and taking them changes few pages.
         let runLength = set.large == nil ? 1 : (remaining + 63) / 64
         while remaining > 0 {
-            let (start, length) = (Int.random(in: 0..<set.count, using: &generator), min(runLength, remaining))
+            let start = Int.random(in: 0..<set.count, using: &generator)
+            let length = min(runLength, remaining)
             let end = min(start + length, set.count)
             for range in [start..<end, 0..<start + length - end] {
                 try call.list(set, range) { call.reply.bulk($0.name) }

@@ -55,7 +55,8 @@ enum SetOperation {
         // Visit one source, and look its members up in the others. So a large source costs little beside a small one.
         let smallest = sources.indices.min { sources[$0].count < sources[$1].count } ?? 0
         let first = self == .intersection ? smallest : 0
-        var (others, members) = (sources, [StoredCollection.Item]())
+        var others = sources
+        var members = [StoredCollection.Item]()
         try sources[first].visit(0..<sources[first].count) { item in
             var sum = 0.0
             for index in others.indices {

@@ -6,7 +6,10 @@ enum SortedSetCommands {
 
     /// The options of ZADD.
     private struct AddOptions {
-        private(set) var (nx, xx, gt, lt) = (false, false, false, false)
+        private(set) var nx = false
+        private(set) var xx = false
+        private(set) var gt = false
+        private(set) var lt = false
         private(set) var countsChanges = false
         private(set) var increments: Bool
         /// The index of the first score among the arguments.
@@ -91,8 +94,11 @@ enum SortedSetCommands {
 
     /// - Parameter fixedAxis: nil for ZRANGE, whose options choose the axis and the direction.
     static func range(_ call: Call, by fixedAxis: Axis?, reversed: Bool = false) throws {
-        var (axis, isReversed, withScores) = (fixedAxis, reversed, false)
-        var (offset, limit) = (0, -1)
+        var axis = fixedAxis
+        var isReversed = reversed
+        var withScores = false
+        var offset = 0
+        var limit = -1
         var index = 4
         while index < call.count {
             switch call[index] {
@@ -101,7 +107,8 @@ enum SortedSetCommands {
             case "byscore" where axis == nil: axis = .score
             case "bylex" where axis == nil: axis = .name
             case "limit" where index + 2 < call.count:
-                (offset, limit) = (try call.integer(index + 1), try call.integer(index + 2))
+                offset = try call.integer(index + 1)
+                limit = try call.integer(index + 2)
                 index += 2
             default: throw CommandError.syntax
             }
@@ -143,7 +150,8 @@ enum SortedSetCommands {
         reversed: Bool = false
     ) throws -> (set: StoredCollection, range: Range<Int>) {
         if axis == .rank {
-            let (start, stop) = (try call.integer(2), try call.integer(3))
+            let start = try call.integer(2)
+            let stop = try call.integer(3)
             let set = try call.collection(.zset)
             let range = set.range(from: start, through: stop)
             return (set, reversed ? set.count - range.upperBound..<set.count - range.lowerBound : range)
@@ -151,7 +159,8 @@ enum SortedSetCommands {
         func bound(_ text: Bytes) throws -> SortedSetBound {
             try axis == .score ? SortedSetBound(score: text) : SortedSetBound(name: text)
         }
-        let (lower, upper) = (try bound(call[reversed ? 3 : 2]), try bound(call[reversed ? 2 : 3]))
+        let lower = try bound(call[reversed ? 3 : 2])
+        let upper = try bound(call[reversed ? 2 : 3])
         let set = try call.collection(.zset)
         return (set, try set.range(from: lower, to: upper))
     }

@@ -1,8 +1,11 @@
 enum StringCommands {
     /// The options of SET and GETEX.
     private struct Options {
-        private(set) var (nx, xx, get) = (false, false, false)
-        private(set) var (keepTTL, persist) = (false, false)
+        private(set) var nx = false
+        private(set) var xx = false
+        private(set) var get = false
+        private(set) var keepTTL = false
+        private(set) var persist = false
         private var expiry: (format: TimeFormat, index: Int)?
 
         init(_ call: Call, isSet: Bool) throws {
@@ -109,11 +112,13 @@ enum StringCommands {
     }
 
     static func getRange(_ call: Call) throws {
-        let (start, stop) = (try call.integer(2), try call.integer(3))
+        let start = try call.integer(2)
+        let stop = try call.integer(3)
         let value = try call.string()?.value ?? .empty
         // Unlike LRANGE, GETRANGE clamps a `stop` index that lies before the start of the string to 0.
         func position(_ index: Int) -> Int { index < 0 ? max(value.count + index, 0) : index }
-        let (first, last) = (position(start), min(position(stop), value.count - 1))
+        let first = position(start)
+        let last = min(position(stop), value.count - 1)
         let isEmpty = first > last || (start < 0 && stop < start)
         call.reply.bulk(isEmpty ? Bytes.empty : value.part(first..<last + 1))
     }

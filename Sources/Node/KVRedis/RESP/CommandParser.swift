@@ -65,7 +65,8 @@ package final class CommandParser {
     /// `progress` and the same input, extended by the new bytes.
     package func parse(_ input: Bytes, resuming progress: inout Progress) -> Result {
         let isResumed = progress.offset > 0
-        var (offset, count) = (progress.offset, progress.missingArguments)
+        var offset = progress.offset
+        var count = progress.missingArguments
         progress = Progress()
         if !isResumed {
             if let problem = Self.readHeader("*", from: input, at: &offset, into: &count) { return problem }
@@ -73,13 +74,15 @@ package final class CommandParser {
             count = max(count, 0)
         }
         for index in 0..<count {
-            var (start, length) = (offset, 0)
+            var start = offset
+            var length = 0
             var problem = Self.readHeader("$", from: input, at: &start, into: &length)
             guard (0...Self.maxArgumentBytes).contains(length) else { return .malformed("invalid bulk length") }
             let end = start + length
             if problem == nil, end + 2 > input.count { problem = .incomplete(needed: end + 2) }
             if let problem {
-                (progress.offset, progress.missingArguments) = (offset, count - index)
+                progress.offset = offset
+                progress.missingArguments = count - index
                 return problem
             }
             guard input.hasLineEnd(at: end) else { return .malformed("expected CRLF after a bulk string") }
@@ -110,13 +113,17 @@ package final class CommandParser {
         if input.count &- offset >= 8 {
             var word = UInt64(littleEndian: input.loadUnaligned(fromByteOffset: offset, as: UInt64.self))
             if word & 0xFF == kind.value, (word >> 8 & 0xFF) &- 0x31 < 9 {
-                var (value, end) = (UInt64(0), offset &+ 1)
+                var value = UInt64(0)
+                var end = offset &+ 1
                 word >>= 8
                 while case let digit = (word & 0xFF) &- 0x30, digit < 10 {
-                    (value, end, word) = (value &* 10 &+ digit, end &+ 1, word >> 8)
+                    value = value &* 10 &+ digit
+                    end &+= 1
+                    word >>= 8
                 }
                 if word & 0xFFFF == 0x0A0D {
-                    (offset, number) = (end &+ 2, Int(truncatingIfNeeded: value))
+                    offset = end &+ 2
+                    number = Int(truncatingIfNeeded: value)
                     return nil
                 }
             }
@@ -131,7 +138,8 @@ package final class CommandParser {
         guard input.hasLineEnd(at: end), let value = input.part(offset + 1..<end).integer else {
             return .malformed(kind == "*" ? "invalid multibulk length" : "invalid bulk length")
         }
-        (offset, number) = (end + 2, value)
+        offset = end + 2
+        number = value
         return nil
     }
 }

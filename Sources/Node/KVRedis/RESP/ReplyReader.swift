@@ -28,7 +28,8 @@ package struct ReplyReader {
         var end = offset + 1
         while end < input.count, input[end] != UInt8(ascii: "\r"), input[end] != UInt8(ascii: "\n") { end += 1 }
         guard input.hasLineEnd(at: end) else { return nil }
-        let (kind, line) = (Unicode.Scalar(input[offset]), input.part(offset + 1..<end))
+        let kind = Unicode.Scalar(input[offset])
+        let line = input.part(offset + 1..<end)
         offset = end + 2
         switch kind {
         case "+": return .status(line)

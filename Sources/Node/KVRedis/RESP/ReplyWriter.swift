@@ -83,8 +83,12 @@ extension Int {
 
     /// Writes the number without allocating, and returns its length in bytes.
     func writeDecimal(to start: UnsafeMutableRawPointer) -> Int {
-        var (length, rest) = (self < 0 ? 2 : 1, magnitude)
-        while rest >= 10 { (length, rest) = (length + 1, rest / 10) }
+        var length = self < 0 ? 2 : 1
+        var rest = magnitude
+        while rest >= 10 {
+            length += 1
+            rest /= 10
+        }
         start.storeBytes(of: UInt8(ascii: "-"), as: UInt8.self)
         var position = start + length
         rest = magnitude

@@ -37,7 +37,8 @@ struct BTree {
 
     /// Returns the number of entries below a key, and the key's value if it has one.
     func find(_ key: Bytes) throws -> (rank: Int, value: Bytes?) {
-        var (page, rank) = (try top(), 0)
+        var page = try top()
+        var rank = 0
         while page.height > 0 {
             let index = page.childIndex(for: key)
             rank += page.count(before: index)
@@ -66,7 +67,8 @@ struct BTree {
             }
             return true
         }
-        let (first, last) = (page.locate(range.lowerBound), page.locate(range.upperBound - 1))
+        let first = page.locate(range.lowerBound)
+        let last = page.locate(range.upperBound - 1)
         for step in 0...last.index - first.index {
             let index = reversed ? last.index - step : first.index + step
             let child = try child(index, of: page)
@@ -104,10 +106,12 @@ struct BTree {
         case .byKey: index = page.childIndex(for: entry.key)
         case .before(let rank):
             let found = page.locate(rank)
-            (index, placeInChild) = (found.index, .before(rank: found.rank))
+            index = found.index
+            placeInChild = .before(rank: found.rank)
         case .instead(let rank):
             let found = page.locate(rank)
-            (index, placeInChild) = (found.index, .instead(ofRank: found.rank))
+            index = found.index
+            placeInChild = .instead(ofRank: found.rank)
         }
         let child = try child(index, of: page)
         try put(entry, placeInChild, in: child)
@@ -130,7 +134,8 @@ struct BTree {
     /// Splits a changed page until its parts fit.
     private func split(_ page: Page, at index: Int, of parent: Page) throws {
         guard page.bytes > pageBytes, let middle = page.middle else { return }
-        let (entries, sibling) = (page.entries, try pages.add(height: page.height))
+        let entries = page.entries
+        let sibling = try pages.add(height: page.height)
         // A large item stays in its page when it gets a neighbor, so that its record need not be written again.
         let keepsRight = entries.count == 2 && page.isStored(entries[1])
         let (left, right) = keepsRight ? (sibling, page) : (page, sibling)
@@ -160,14 +165,18 @@ struct BTree {
     /// Builds a tree level by level, which is several times faster than inserting, and returns its top page's number.
     /// - Parameter entries: at least one, in order. Their bytes must be copies that the cache owns.
     static func build(from entries: [Entry], in pages: TreePages) throws -> Int {
-        var (level, height) = (entries, 0)
+        var level = entries
+        var height = 0
         let maxBytes = pages.cache.shape.pageBytes * 7 / 8
         repeat {
-            var (parents, start) = ([Entry](), 0)
+            var parents = [Entry]()
+            var start = 0
             while start < level.count {
-                var (end, bytes) = (start + 1, level[start].bytes)
+                var end = start + 1
+                var bytes = level[start].bytes
                 while end < level.count, bytes + level[end].bytes <= maxBytes || height > 0 && end == start + 1 {
-                    (end, bytes) = (end + 1, bytes + level[end].bytes)
+                    bytes += level[end].bytes
+                    end += 1
                 }
                 let page = try pages.add(height: height)
                 try pages.cache.noteChange(pages: 0, entries: end - start)
@@ -177,7 +186,8 @@ struct BTree {
                 parents.append(Entry(key: key, child: page.number, count: page.count))
                 start = end
             }
-            (level, height) = (parents, height + 1)
+            level = parents
+            height += 1
         } while level.count > 1
         return level[0].child
     }
@@ -204,7 +214,9 @@ struct BTree {
         try pages.willChange(page)
         if page.height == 0 { return page.remove(range) }
         let first = page.locate(range.lowerBound)
-        var (index, start, remaining) = (first.index, first.rank, range.count)
+        var index = first.index
+        var start = first.rank
+        var remaining = range.count
         while remaining > 0 {
             let entry = page.entries[index]
             let taken = min(remaining, entry.count - start)
@@ -217,7 +229,8 @@ struct BTree {
                 page.setCount(child.count, at: index)
                 index += 1
             }
-            (start, remaining) = (0, remaining - taken)
+            start = 0
+            remaining -= taken
         }
         if !page.entries.isEmpty { page.setKey(.empty, at: 0) }
         for shrunk in (first.index..<index).reversed() where shrunk < page.entries.count {
@@ -229,7 +242,8 @@ struct BTree {
     private func merge(_ index: Int, of parent: Page) throws {
         guard parent.entries.count > 1, try child(index, of: parent).bytes < pageBytes / 4 else { return }
         let first = min(index, parent.entries.count - 2)
-        let (left, right) = (try child(first, of: parent), try child(first + 1, of: parent))
+        let left = try child(first, of: parent)
+        let right = try child(first + 1, of: parent)
         guard left.number != right.number else { throw ExceededLimit.damagedTree }
         let separator = parent.entries[first + 1].key
         guard left.bytes + right.bytes + (left.height == 0 ? 0 : separator.count) <= pageBytes else { return }

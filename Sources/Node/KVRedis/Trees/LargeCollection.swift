@@ -23,16 +23,21 @@ final class LargeCollection {
     private let index: BTree
 
     init(_ pages: TreePages) throws {
-        let (type, tops) = (pages.root.type, pages.root.tops)
+        let type = pages.root.type
+        let tops = pages.root.tops
         guard tops.count == (type == .zset ? 2 : 1) else { throw ExceededLimit.damagedTree }
         let items = BTree(pages: pages, slot: 0)
         count = try items.count
-        (self.pages, self.type, self.items, index) = (pages, type, items, BTree(pages: pages, slot: tops.count - 1))
+        self.pages = pages
+        self.type = type
+        self.items = items
+        index = BTree(pages: pages, slot: tops.count - 1)
     }
 
     /// Fills a new root with pages for these items. There must be at least one, and only a list may have duplicates.
     static func build(from items: [Item], in pages: TreePages) throws {
-        let (type, cache) = (pages.root.type, pages.cache)
+        let type = pages.root.type
+        let cache = pages.cache
         guard items.count <= cache.shape.maxItems else { throw ExceededLimit(.collection, cache.shape.maxItems) }
         func addTree(_ makeEntry: (Item) throws -> BTree.Entry) throws {
             var entries = try items.map { item in
@@ -151,11 +156,15 @@ final class LargeCollection {
     func scan(from cursor: UInt64, maxEntries: Int, maxBytes: Int) throws -> (items: [Item], next: UInt64) {
         guard cursor < NameHash.end else { return ([], 0) }
         let start = try Self.withKey(cursor, bytes: NameHash.bytes, .empty, index.find).rank
-        var (found, lastHash, next) = ([Item](), UInt64?.none, UInt64(0))
-        var (entries, bytes) = (0, 0)
+        var found = [Item]()
+        var lastHash = UInt64?.none
+        var next = UInt64(0)
+        var entries = 0
+        var bytes = 0
         try index.visit(start..<index.count) { entry in
             let (hash, item) = try item(inIndex: entry)
-            (entries, bytes) = (entries + 1, bytes + 32 + item.name.count + item.value.count)
+            entries += 1
+            bytes += 32 + item.name.count + item.value.count
             if let lastHash, hash != lastHash, entries > maxEntries || bytes > maxBytes {
                 next = hash
                 return false
@@ -176,9 +185,12 @@ final class LargeCollection {
     func sweep(maxEntries: Int) throws {
         let end = min(pages.root.unswept, try index.count)
         let start = max(end - maxEntries, 0)
-        var (rank, bytes, stale) = (end, 0, [Int]())
+        var rank = end
+        var bytes = 0
+        var stale = [Int]()
         try index.visit(start..<end, reversed: true) { entry in
-            (rank, bytes) = (rank - 1, bytes + entry.key.count)
+            rank -= 1
+            bytes += entry.key.count
             if try isStale(item(inIndex: entry).item) { stale.append(rank) }
             return bytes < maxEntries * pages.cache.shape.pageBytes
         }

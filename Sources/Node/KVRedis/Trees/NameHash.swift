@@ -12,7 +12,8 @@ struct NameHash {
     private var v3: UInt64 = 0x7465_6462_7974_6573
 
     static func of(_ name: Bytes) -> UInt64 {
-        var (state, offset) = (NameHash(), 0)
+        var state = NameHash()
+        var offset = 0
         while offset + 8 <= name.count {
             state.absorb(name.loadUnaligned(fromByteOffset: offset, as: UInt64.self).littleEndian)
             offset += 8

@@ -32,27 +32,40 @@ final class Page {
     @exclusivity(unchecked) var isChanged = false
     @exclusivity(unchecked) var isDeleted = false
 
-    init(number: Int, height: Int) { (self.number, self.height, stored) = (number, height, .empty) }
+    init(number: Int, height: Int) {
+        self.number = number
+        self.height = height
+        stored = .empty
+    }
 
     init(number: Int, decoding record: Bytes) throws {
         var reader = PageReader(record)
-        let (height, entryCount) = (try reader.number(upTo: Self.maxHeight), try reader.number(upTo: Self.maxEntries))
-        var (entries, count, bytes) = ([Entry](), 0, 0)
+        let height = try reader.number(upTo: Self.maxHeight)
+        let entryCount = try reader.number(upTo: Self.maxEntries)
+        var entries = [Entry]()
+        var count = 0
+        var bytes = 0
         entries.reserveCapacity(entryCount + 1)
         for _ in 0..<entryCount {
             var entry = Entry(key: try reader.bytes())
             if height == 0 {
                 entry.value = try reader.bytes()
             } else {
-                (entry.child, entry.count) = (try reader.number(), try reader.number(upTo: Int(UInt32.max)))
+                entry.child = try reader.number()
+                entry.count = try reader.number(upTo: Int(UInt32.max))
                 guard entry.count > 0 else { throw ExceededLimit.damagedTree }
             }
             entries.append(entry)
-            (count, bytes) = (count + entry.count, bytes + entry.bytes)
+            count += entry.count
+            bytes += entry.bytes
         }
         guard reader.isAtEnd, height == 0 || entryCount > 0 else { throw ExceededLimit.damagedTree }
-        (self.number, self.height, stored) = (number, height, record)
-        (self.entries, self.count, self.bytes) = (entries, count, bytes)
+        self.number = number
+        self.height = height
+        stored = record
+        self.entries = entries
+        self.count = count
+        self.bytes = bytes
     }
 
     /// Passes the page's record to `body`, in a temporary buffer.
@@ -75,8 +88,14 @@ final class Page {
     }
 
     func replace(_ range: Range<Int>, with newEntries: some Collection<Entry>) {
-        for index in range { (count, bytes) = (count - entries[index].count, bytes - entries[index].bytes) }
-        for entry in newEntries { (count, bytes) = (count + entry.count, bytes + entry.bytes) }
+        for index in range {
+            count -= entries[index].count
+            bytes -= entries[index].bytes
+        }
+        for entry in newEntries {
+            count += entry.count
+            bytes += entry.bytes
+        }
         entries.replaceSubrange(range, with: newEntries)
     }
 
@@ -94,7 +113,8 @@ final class Page {
 
     /// The index of the first entry whose key is not below `key`, and whether it is equal.
     func search(_ key: Bytes) -> (index: Int, isFound: Bool) {
-        var (low, high) = (0, entries.count)
+        var low = 0
+        var high = entries.count
         while low < high {
             let middle = (low + high) / 2
             let order = entries[middle].key.compare(key)
@@ -113,9 +133,11 @@ final class Page {
     /// The child that has the item of this rank, and the rank within that child. The rank after the last item belongs
     /// to the last child.
     func locate(_ rank: Int) -> (index: Int, rank: Int) {
-        var (index, rank) = (0, rank)
+        var index = 0
+        var rank = rank
         while index < entries.count - 1, rank >= entries[index].count {
-            (index, rank) = (index + 1, rank - entries[index].count)
+            rank -= entries[index].count
+            index += 1
         }
         return (index, rank)
     }
@@ -126,8 +148,12 @@ final class Page {
     var middle: Int? {
         let least = height == 0 ? 1 : 2
         guard entries.count >= 2 * least else { return nil }
-        var (index, leftBytes) = (0, 0)
-        while 2 * leftBytes < bytes { (index, leftBytes) = (index + 1, leftBytes + entries[index].bytes) }
+        var index = 0
+        var leftBytes = 0
+        while 2 * leftBytes < bytes {
+            leftBytes += entries[index].bytes
+            index += 1
+        }
         return min(max(index, least), entries.count - least)
     }
 
@@ -150,7 +176,8 @@ struct PageReader {
     /// Reads a varint: 7 bits in each byte, the lowest first. The highest bit says that another byte follows.
     @inline(__always)
     mutating func number(upTo limit: Int = 1 << 55) throws -> Int {
-        var (number, shift) = (0, 0)
+        var number = 0
+        var shift = 0
         while offset < record.count, shift < 56 {
             let byte = record[offset]
             offset += 1
@@ -184,7 +211,8 @@ private struct PageWriter {
         var rest = number
         while rest >= 0x80 {
             position.storeBytes(of: UInt8(truncatingIfNeeded: rest) | 0x80, as: UInt8.self)
-            (position, rest) = (position + 1, rest >> 7)
+            position += 1
+            rest >>= 7
         }
         position.storeBytes(of: UInt8(truncatingIfNeeded: rest), as: UInt8.self)
         position += 1

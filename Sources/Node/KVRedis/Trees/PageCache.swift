@@ -34,7 +34,10 @@ final class PageCache {
     init(shape: TreeShape, maxValueBytes: Int, budget: WorkBudget?, read: @escaping Reader) {
         var shape = shape
         shape.pageBytes = min(shape.pageBytes, maxValueBytes / 4)
-        (self.shape, self.maxValueBytes, self.budget, self.read) = (shape, maxValueBytes, budget, read)
+        self.shape = shape
+        self.maxValueBytes = maxValueBytes
+        self.budget = budget
+        self.read = read
     }
 
     deinit { for block in blocks { block.deallocate() } }
@@ -100,7 +103,8 @@ final class PageCache {
     }
 
     func noteChange(pages: Int, entries: Int) throws {
-        (changedPages, changedEntries) = (changedPages + pages, changedEntries + entries + 4 * pages)
+        changedPages += pages
+        changedEntries += entries + 4 * pages
         guard changedEntries <= Self.maxChangedEntries else { throw ExceededLimit(.work) }
     }
 
@@ -136,7 +140,10 @@ final class TreePages {
     private var lastRead: Page?
 
     fileprivate init(_ id: TreeID, _ root: TreeRoot, isNew: Bool, in cache: PageCache) {
-        (self.id, self.root, storedRoot, self.cache) = (id, root, isNew ? nil : root, cache)
+        self.id = id
+        self.root = root
+        storedRoot = isNew ? nil : root
+        self.cache = cache
     }
 
     var hasChanges: Bool { !changed.isEmpty || root != storedRoot }

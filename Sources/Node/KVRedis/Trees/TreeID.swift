@@ -13,7 +13,10 @@ package struct TreeID: Hashable, Sendable {
     /// Distinguishes the collections that one Run creates.
     let index: UInt16
 
-    init(version: UInt64, index: UInt16) { (self.version, self.index) = (version, index) }
+    init(version: UInt64, index: UInt16) {
+        self.version = version
+        self.index = index
+    }
 
     /// Returns the id in the name of a root or a page, or nil if the name has another form.
     package init?(recordName name: Bytes) {
@@ -85,7 +88,9 @@ public struct TreeRecordKey {
             let id = TreeID(recordName: key.part(end + 3..<key.count)),
             let partition = RedisPartition(ofRecord: key)
         else { return nil }
-        (self.partition, self.id, isRoot) = (partition, id, key.count == end + 3 + TreeID.digitCount)
+        self.partition = partition
+        self.id = id
+        isRoot = key.count == end + 3 + TreeID.digitCount
     }
 
     /// The whole key of the collection's root record.

@@ -17,7 +17,10 @@ package struct TreeRoot: Equatable {
     /// Whether more names have become stale since that sweep began.
     var needsAnotherSweep = false
 
-    init(owner: [UInt8], type: ValueType) { (self.owner, self.type) = (owner, type) }
+    init(owner: [UInt8], type: ValueType) {
+        self.owner = owner
+        self.type = type
+    }
 
     /// Returns nil if the record is damaged.
     package init?(decoding value: Bytes) {

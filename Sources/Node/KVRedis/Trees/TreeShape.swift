@@ -12,7 +12,10 @@ package struct TreeShape: Sendable {
     /// The most items of one collection. No change costs more than the logarithm of the size, so this is Redis' limit.
     package var maxItems = Int(UInt32.max)
 
-    package init(smallBytes: Int, pageBytes: Int) { (self.smallBytes, self.pageBytes) = (smallBytes, pageBytes) }
+    package init(smallBytes: Int, pageBytes: Int) {
+        self.smallBytes = smallBytes
+        self.pageBytes = pageBytes
+    }
 
     /// The longest range of a sorted set whose names leave the index at once. See `LargeCollection`.
     var maxEagerRemovals: Int { max(2, pageBytes / 64) }

@@ -167,7 +167,8 @@ final class LoopDialer {
     /// - Parameter failure: nil if the node was reached.
     func noteAttempt(of connection: DialedConnection, failure: RPCError?) {
         guard let peer = peers[connection.node], peer.address == connection.address else { return }
-        let (least, most) = (Self.backoffMilliseconds.lowerBound, Self.backoffMilliseconds.upperBound)
+        let least = Self.backoffMilliseconds.lowerBound
+        let most = Self.backoffMilliseconds.upperBound
         // A wrong identity or a TLS failure lasts until an operator fixes the configuration, so retry less often.
         let wait = failure?.reason == .wrongPeer ? 4 * most : min(least << min(peer.failedAttempts, 8), most)
         peer.failedAttempts = failure == nil ? 0 : peer.failedAttempts + 1

@@ -41,7 +41,8 @@ struct LoadShedder {
             if now.milliseconds(since: lateAt) >= Self.intervalMilliseconds { lateSince = nil }
             return Shedding(timeouts: waited)
         }
-        (lateSince, lateAt) = (lateSince ?? now, now)
+        lateSince = lateSince ?? now
+        lateAt = now
         guard now.milliseconds(since: lateSince ?? now) >= Self.intervalMilliseconds, creditNanoseconds > 0 else {
             return Shedding(timeouts: waited)
         }

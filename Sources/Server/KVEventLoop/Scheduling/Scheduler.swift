@@ -168,7 +168,10 @@ struct Scheduler: ~Copyable {
     /// Queues a connection that has work to do, unless it is queued already.
     @inline(__always)
     mutating func request(turnFor connection: Connection.Pointer, now: LoopTime) {
-        if connection == current { return wantsAnotherTurn = true }
+        if connection == current {
+            wantsAnotherTurn = true
+            return
+        }
         if connection.pointee.schedule.isQueued { return }
         // The wait for the window counts as time in the queue.
         if !exchange(&connection.pointee.schedule.wasHeldBack, with: false) {
@@ -203,7 +206,9 @@ struct Scheduler: ~Copyable {
     mutating func beginTurn(now: StopwatchTime, followsOtherWork: Bool) -> Bool {
         guard let first = waiting.first, first.hasConnection(notServedIn: round) else { return false }
         if followsOtherWork, now < first.state.pointee.yieldsUntil { return false }
-        (caller, turnStart, refusingNanoseconds) = (waiting.next(), now, 0)
+        caller = waiting.next()
+        turnStart = now
+        refusingNanoseconds = 0
         return true
     }
 
@@ -226,7 +231,9 @@ struct Scheduler: ~Copyable {
     mutating func beginConnection(now: StopwatchTime) -> (Connection.Pointer, Shedding)? {
         guard mayGoOn, now < turnEnd, let caller, let connection = caller.state.pointee.waiters.next()?.connection
         else { return nil }
-        (current, currentStart, wantsAnotherTurn) = (connection, now, false)
+        current = connection
+        currentStart = now
+        wantsAnotherTurn = false
         connection.pointee.schedule.round = round
         let time = LoopTime(now)
         let waited = time.milliseconds(since: connection.pointee.schedule.waitingSince)

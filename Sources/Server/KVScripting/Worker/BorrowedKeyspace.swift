@@ -28,7 +28,8 @@ final class BorrowedKeyspace: Keyspace {
         init(_ key: Bytes, _ record: KeyspaceRecord?) {
             self.key = CopiedBytes(key)
             value = record.map { CopiedBytes($0.value) }
-            (expiresAt, version) = (record?.expiresAt ?? 0, record?.version ?? 0)
+            expiresAt = record?.expiresAt ?? 0
+            version = record?.version ?? 0
         }
     }
 
@@ -107,7 +108,8 @@ final class BorrowedKeyspace: Keyspace {
 
     func expire(_ name: Bytes, in space: RecordSpace, at expiresAt: Int64) {
         let entry = entry(name, in: space)
-        (entry.expiresAt, entry.change) = (expiresAt, entry.change ?? .expire)
+        entry.expiresAt = expiresAt
+        entry.change = entry.change ?? .expire
     }
 
     func delete(_ name: Bytes, in space: RecordSpace) {
@@ -139,7 +141,9 @@ final class BorrowedKeyspace: Keyspace {
 
     private func replace(_ entry: Entry, with value: CopiedBytes?, expiresAt: Int64) {
         overwritten.append(exchange(&entry.value, with: value))
-        (entry.expiresAt, entry.version, entry.change) = (expiresAt, version, value == nil ? .delete : .set)
+        entry.expiresAt = expiresAt
+        entry.version = version
+        entry.change = value == nil ? .delete : .set
     }
 
     private func entry(_ name: Bytes, in space: RecordSpace) -> Entry {

@@ -48,7 +48,8 @@ extension LuaStack {
     /// Implements `encode_number(number, form, size, is_big_endian)`. An integer keeps the low bytes of the number's
     /// 64-bit form, and is padded with zeros. `size` is at most 32.
     func encodeNumber() -> Int32 {
-        let (number, size) = (lua_tonumber(state, 1), Int(lua_tointeger(state, 3)))
+        let number = lua_tonumber(state, 1)
+        let size = Int(lua_tointeger(state, 3))
         let whole = number.rounded(.towardZero)
         let bits: UInt64
         if bytes(at: 2).spells("f") {
@@ -65,7 +66,8 @@ extension LuaStack {
 
     /// Implements `decode_number(bytes, form, is_big_endian)`. Only the low 8 bytes of an integer count.
     func decodeNumber() -> Int32 {
-        let (encoded, form) = (bytes(at: 1), bytes(at: 2))
+        let encoded = bytes(at: 1)
+        let form = bytes(at: 2)
         let bigEndian = lua_toboolean(state, 3) != 0 ? Array(encoded) : Array(encoded.reversed())
         let bits = bigEndian.reduce(UInt64(0)) { $0 << 8 | UInt64($1) }
         let unusedBits = 64 - 8 * min(8, encoded.count)

@@ -135,7 +135,8 @@ package final class AdminServer: Sendable {
             let verdict = StopVerdict(node: source.reading().status.node, in: cluster)
             return Response(status: verdict.mayStop ? .ok : .serviceUnavailable, body: verdict.text)
         case "/metrics":
-            let (cluster, reading) = (source.cluster(false), source.reading())
+            let cluster = source.cluster(false)
+            let reading = source.reading()
             let problems = cluster?.problems ?? reading.ownProblems
             return Response(status: .ok, body: reading.metrics(problems: problems, tolerance: cluster?.faultTolerance))
         default:

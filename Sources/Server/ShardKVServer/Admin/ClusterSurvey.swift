@@ -53,7 +53,8 @@ final class ClusterSurvey: Sendable {
         // Skip the nodes that answer no heartbeats, because waiting for their timeouts would delay the result.
         let lost = Set(own.peers.filter(\.isLost).map(\.node))
         let asked = names.filter { $0 != node.name && !lost.contains($0) }
-        let (answers, arrived) = (Answers(), DispatchSemaphore(value: 0))
+        let answers = Answers()
+        let arrived = DispatchSemaphore(value: 0)
         for name in asked {
             let request = GetStatusRequest(withLoad: true)
             environment.send(request, to: name, timeoutMilliseconds: Self.timeoutMilliseconds) { answer in

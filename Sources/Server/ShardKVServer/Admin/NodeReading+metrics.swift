@@ -68,7 +68,8 @@ extension NodeReading {
     }
 
     private func addScripts(to text: inout MetricsText) {
-        let (count, seconds) = (Double(scripts.scripts), Double(scripts.nanoseconds) / 1e9)
+        let count = Double(scripts.scripts)
+        let seconds = Double(scripts.nanoseconds) / 1e9
         text.add("shardkv_scripts_total", "Lua scripts that were compiled or run.", count, kind: .counter)
         text.add("shardkv_script_seconds_total", "Time that event loops waited for scripts.", seconds, kind: .counter)
         text.add("shardkv_script_workers", "Child processes for Lua scripts.", Double(scripts.workers))

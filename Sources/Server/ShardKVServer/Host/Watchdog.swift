@@ -36,7 +36,8 @@ final class Watchdog: Sendable {
             var standstill = Standstill()
             while let counts = passes() {
                 standstill.sample(passes: counts, waitsForDisk: Self.waitsForDisk)
-                let (wasHealthy, seconds) = (isHealthy, standstill.longest)
+                let wasHealthy = isHealthy
+                let seconds = standstill.longest
                 stuckSeconds.store(seconds, ordering: .relaxed)
                 if wasHealthy, !isHealthy {
                     let outcome = mayExit ? "this node exits at \(Self.exitSeconds) s" : "restart this node"
@@ -44,7 +45,8 @@ final class Watchdog: Sendable {
                 }
                 if mayExit, seconds >= Self.exitSeconds { _exit(EX_SOFTWARE) }
                 // Neither a signal nor a step of the wall clock may change the length of this pause.
-                var (pause, rest) = (timespec(tv_sec: 1, tv_nsec: 0), timespec())
+                var pause = timespec(tv_sec: 1, tv_nsec: 0)
+                var rest = timespec()
                 while nanosleep(&pause, &rest) != 0 { pause = rest }
             }
         }

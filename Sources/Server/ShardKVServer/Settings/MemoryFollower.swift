@@ -23,7 +23,8 @@ final class MemoryFollower: Sendable {
 
     /// Recomputes the limits. Call it at each tick of the node; it does not block.
     func follow(_ node: Node, _ server: EpollServer) {
-        let (settings, budget) = (node.settings.value, node.budget)
+        let settings = node.settings.value
+        let budget = node.budget
         budget.divide(
             recordBytes: limits.recordBytes(under: settings),
             reserveBytes: limits.reserveBytes(under: settings)

@@ -33,7 +33,8 @@ final class SettingsFollower: Sendable {
         of registry: any Registry,
         _ logger: Logger
     ) throws(StartFailure) {
-        let (memory, hasDisk) = (configuration.memory, configuration.dataDirectory != nil)
+        let memory = configuration.memory
+        let hasDisk = configuration.dataDirectory != nil
         let existing = configuration.beginsAnew ? nil : record.settings?.value
         let choices = [configuration.settings, record.initialSettings?.value ?? SettingsChange()]
         let settings = existing ?? Self.settingsOfNewCluster(choices, hasDisk: hasDisk, memory)
@@ -93,7 +94,8 @@ final class SettingsFollower: Sendable {
     /// Logs any change of the settings.
     func follow(_ settings: NodeSettings) {
         logged.withLock { logged in
-            let (current, fault) = (SettingsChange(to: settings.value), settings.fault)
+            let current = SettingsChange(to: settings.value)
+            let fault = settings.fault
             if current != logged.settings {
                 logger.info("the cluster's settings are\(logged.settings == nil ? "" : " now") \(current.options)")
             }

@@ -16,8 +16,11 @@ struct LoadObserver {
     private var isLoopWaitNew = false
 
     init(_ node: Node, access: AccessControl, runs: RunExecutor, seed: UInt64) {
-        (self.node, self.access, self.runs) = (node, access, runs)
-        (samples, slowLog) = (node.info.makeSamples(), node.info.slowLog)
+        self.node = node
+        self.access = access
+        self.runs = runs
+        samples = node.info.makeSamples()
+        slowLog = node.info.slowLog
         schedule = SamplingSchedule(seed: seed)
     }
 
@@ -46,7 +49,8 @@ struct LoadObserver {
         schedule.planNext()
         // Skip requests from other nodes, because the forwarding node has already counted them.
         if access.isMember(request.connection) { return }
-        let (client, weight) = (access.name(of: request.connection), schedule.interval)
+        let client = access.name(of: request.connection)
+        let weight = schedule.interval
         if case .run = command {
             return runs.forEachCommand { [samples] key, isWrite in
                 let hash = RoutingHash.fingerprint(key)

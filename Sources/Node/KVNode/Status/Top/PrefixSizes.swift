@@ -10,7 +10,8 @@ struct PrefixSizes {
     /// The approximate number of keys sampled across all shards.
     private static let sampleCount = 4096
     /// The maximum number of prefixes that are counted for one key, and that are reported in one answer.
-    private static let (maxDepth, maxRows) = (6, 200)
+    private static let maxDepth = 6
+    private static let maxRows = 200
 
     private let totalBytes: Int
     private var sizes: [ArraySlice<UInt8>: Double] = [:]
@@ -30,7 +31,8 @@ struct PrefixSizes {
     /// visited.
     mutating func add(_ key: UnsafeRawBufferPointer, bytes: Int, wholeShardBytes: Int) {
         let range = shardBytes..<shardBytes + bytes
-        (shardBytes, shardRecordCount) = (range.upperBound, shardRecordCount + 1)
+        shardBytes = range.upperBound
+        shardRecordCount += 1
         guard Self.strides(in: range, strideBits) > 0 else { return }
         samples.append((Array(key.prefix(RequestSamples.keyBytes)), range))
         while samples.count > max(4, Self.sampleCount * wholeShardBytes / totalBytes) {
@@ -46,7 +48,10 @@ struct PrefixSizes {
             let bytes = share * Double(shardBytes) * Double(recordCount) / Double(shardRecordCount)
             for end in Self.prefixLengths(of: key).prefix(Self.maxDepth) { sizes[key[..<end], default: 0] += bytes }
         }
-        (samples, shardRecordCount, shardBytes, strideBits) = ([], 0, 0, 0)
+        samples = []
+        shardRecordCount = 0
+        shardBytes = 0
+        strideBits = 0
     }
 
     /// How many strides end in a range of bytes.
@@ -57,9 +62,11 @@ struct PrefixSizes {
     /// Returns the lengths of the key's prefixes. A prefix ends after punctuation, as `user:` does, or where a word
     /// meets a number, as in `user17`. The whole key counts too, because one value may be large.
     static func prefixLengths(of key: [UInt8]) -> [Int] {
-        var (lengths, letterCount) = ([Int](), 0)
+        var lengths = [Int]()
+        var letterCount = 0
         for (index, byte) in key.enumerated() {
-            let (isDigit, isLetter) = (byte &- 0x30 < 10, (byte | 0x20) &- 0x61 < 26 || byte >= 0x80)
+            let isDigit = byte &- 0x30 < 10
+            let isLetter = (byte | 0x20) &- 0x61 < 26 || byte >= 0x80
             if isDigit, letterCount >= 3 { lengths.append(index) }
             if !isDigit && !isLetter || index == key.count - 1 { lengths.append(index + 1) }
             letterCount = isLetter ? letterCount + 1 : 0

@@ -7,7 +7,8 @@ import Synchronization
 /// Chooses which of an event loop's requests to sample: at random intervals, and at most about 400 a second. A request
 /// that is not sampled costs only a decrement.
 struct SamplingSchedule {
-    private static let (leastInterval, samplesPerSecond) = (32, 400)
+    private static let leastInterval = 32
+    private static let samplesPerSecond = 400
 
     /// The mean number of requests from one sample to the next, which is also the weight of each sample.
     private(set) var interval = SamplingSchedule.leastInterval
@@ -36,7 +37,9 @@ struct SamplingSchedule {
         let elapsed = Int(clamping: now.milliseconds(since: adaptedAt))
         guard elapsed >= 1000 || elapsed > 0 && sampleCount >= Self.samplesPerSecond else { return }
         interval = max(Self.leastInterval, sampleCount * interval * 1000 / elapsed / Self.samplesPerSecond)
-        (countdown, sampleCount, adaptedAt) = (min(countdown, 2 * interval), 0, now)
+        countdown = min(countdown, 2 * interval)
+        sampleCount = 0
+        adaptedAt = now
     }
 }
 

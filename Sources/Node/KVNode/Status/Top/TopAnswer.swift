@@ -33,7 +33,9 @@ final class TopAnswer: LongAnswer {
     private var sizes: PrefixSizes
 
     init(_ loop: LoopContext, _ requestID: UInt32, now: MonotonicTime) {
-        (self.loop, self.requestID, beganAt) = (loop, requestID, now)
+        self.loop = loop
+        self.requestID = requestID
+        beganAt = now
         shards = (1...loop.table.shardCount).compactMap { number in
             guard let counts = loop.withStream(number, { $0.role.isPrimary ? $0.store?.statistics : nil }),
                 counts.liveCount > 0

@@ -41,7 +41,8 @@ final class LockQueues: Sendable {
 
         /// Finds the index of a rank, or its insertion point, by binary search.
         func index(of rank: Rank) -> Int {
-            var (low, high) = (ranks.startIndex, ranks.endIndex)
+            var low = ranks.startIndex
+            var high = ranks.endIndex
             while low < high {
                 let middle = (low + high) / 2
                 if ranks[middle] < rank { low = middle + 1 } else { high = middle }

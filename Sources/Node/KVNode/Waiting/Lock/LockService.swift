@@ -11,7 +11,10 @@ final class LockService {
     private let waiting: LazyWaitingRoom
 
     init(_ loop: LoopContext, writes: WriteService, router: RequestRouter, waiting: LazyWaitingRoom) {
-        (self.loop, self.writes, self.router, self.waiting) = (loop, writes, router, waiting)
+        self.loop = loop
+        self.writes = writes
+        self.router = router
+        self.waiting = waiting
     }
 
     /// Executes a Lock at once if nobody holds the lock or waits for it. Otherwise it queues a `LockWaiter`.
@@ -23,7 +26,9 @@ final class LockService {
             let refusal = writes.write(mutation, at: target.place, of: target.shard, exchange)
             guard case .lockIsHeld? = refusal else { return refusal }
         }
-        let (lock, frame, now) = (request.copied(), exchange.request.pointee, exchange.now)
+        let lock = request.copied()
+        let frame = exchange.request.pointee
+        let now = exchange.now
         guard lock.waitMilliseconds == 0 || waiting.room.hasRoom(for: frame.connection, of: frame.caller, now: now)
         else { return .tooManyWaiters }
         _ = LockWaiter(lock, frame, of: target.shard, in: waiting.room, service: self, now: now)

@@ -34,7 +34,8 @@ struct LockTickets {
 extension Node {
     /// Returns a Lock's ticket and the time that it stands for. A missing or invalid ticket is replaced by a new one.
     func lockTicket(_ given: UInt64, for key: [UInt8], of caller: Caller) -> (ticket: UInt64, time: UInt64) {
-        let (tickets, wall) = (LockTickets(secret: context.secret, caller: caller.id, key: key), clock.wall)
+        let tickets = LockTickets(secret: context.secret, caller: caller.id, key: key)
+        let wall = clock.wall
         if let time = tickets.time(of: given, wall: wall) { return (given, time) }
         let time = lockQueues.nextTicket(wall: wall)
         return (tickets.ticket(for: time), time)

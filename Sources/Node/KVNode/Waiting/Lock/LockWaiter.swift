@@ -35,7 +35,8 @@ final class LockWaiter: Waiter {
         service: LockService,
         now: MonotonicTime
     ) {
-        let (loop, latestEnd) = (room.loop, WaitingRoom.latestEnd(of: frame, now: now))
+        let loop = room.loop
+        let latestEnd = WaitingRoom.latestEnd(of: frame, now: now)
         let isForwarded = loop.access.isMember(frame.connection)
         let waitEnd = now + min(UInt64(clamping: lock.waitMilliseconds), Self.longestWait)
         self.lock = lock

@@ -70,7 +70,8 @@ struct ChangeReader {
                 var found = ShardChanges(next: position)
                 found.generation = stream.generation
                 if position.isFromNow {
-                    (found.next, found.needed) = (WatchPosition(since: stream.lastChange), stream.lastChange)
+                    found.next = WatchPosition(since: stream.lastChange)
+                    found.needed = stream.lastChange
                     return .read(found)
                 }
                 guard let journal else { return read(interest.key, &found, in: &stream, store, now: now) }
@@ -155,7 +156,8 @@ struct ChangeReader {
         _ store: ShardStore,
         now: MonotonicTime
     ) -> Bool {
-        var (through, lookups) = (found.next.since, 0)
+        var through = found.next.since
+        var lookups = 0
         var keysOfEntry: Set<[UInt8]> = []
         for entry in journal.entries(after: through) where entry.version <= stream.last {
             if entry.version > through {
@@ -185,11 +187,13 @@ struct ChangeReader {
 
     /// Adds the removals that the journal still has, as far as they fit into a response (F2).
     private func removals(in journal: Journal, _ start: ShardChanges, _ stream: borrowing ShardStream) -> ShardChanges {
-        var (found, through) = (start, start.next.since)
+        var found = start
+        var through = start.next.since
         for entry in journal.entries(after: through) where entry.version <= stream.last {
             found.hasMore = entry.version > through && found.bytes >= Self.changeBytes
             if found.hasMore { break }
-            (through, found.needed) = (entry.version, entry.version)
+            through = entry.version
+            found.needed = entry.version
             guard let removal = entry.removal, found.bytes < loop.settings.maxResponseBytes / 2 else { continue }
             found.add(WatchResponse.Change(key: entry.key, value: Array(removal.rawValue.utf8), version: through))
         }
@@ -213,11 +217,11 @@ struct ChangeReader {
     }
 
     private func continuePass(_ plan: PassPlan, _ interest: Interest, now: MonotonicTime) -> ChangeReading {
-        let (since, storeID) = (
-            plan.found.next.since, loop.node.process &+ plan.found.generation &* 0x9E37_79B9_7F4A_7C15
-        )
+        let since = plan.found.next.since
+        let storeID = loop.node.process &+ plan.found.generation &* 0x9E37_79B9_7F4A_7C15
         let start = plan.found.next.pass.flatMap { $0.store == storeID ? $0.cursor : nil } ?? .start
-        var (found, cursor) = (plan.found, ScanCursor?.none)
+        var found = plan.found
+        var cursor = ScanCursor?.none
         // If the changes overflow a response, try again with a single record.
         for maxBytes in [Self.changeBytes, 1] {
             found = plan.found

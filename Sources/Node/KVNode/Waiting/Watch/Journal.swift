@@ -65,7 +65,8 @@ struct Journal {
 
     private mutating func keep(_ kept: [Entry]) -> Int {
         let before = bytes
-        (entries, bytes) = (kept, kept.reduce(0) { $0 + $1.bytes })
+        entries = kept
+        bytes = kept.reduce(0) { $0 + $1.bytes }
         return bytes - before
     }
 }

@@ -67,7 +67,8 @@ extension WatchCursor {
     /// Decodes a cursor. Returns nil if it is malformed, or belongs to a watch with a different `check` or other
     /// shards.
     init?(_ bytes: [UInt8], check: UInt32, shards range: ClosedRange<Int>) {
-        var (offset, isCutOff) = (0, false)
+        var offset = 0
+        var isCutOff = false
         func read<Number: FixedWidthInteger & BitwiseCopyable>(_: Number.Type) -> Number {
             defer { offset += MemoryLayout<Number>.size }
             isCutOff = offset + MemoryLayout<Number>.size > bytes.count

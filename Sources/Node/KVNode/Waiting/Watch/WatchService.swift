@@ -9,7 +9,10 @@ struct WatchService {
     private let waiting: LazyWaitingRoom
     private var node: Node { loop.node }
 
-    init(_ loop: LoopContext, waiting: LazyWaitingRoom) { (self.loop, self.waiting) = (loop, waiting) }
+    init(_ loop: LoopContext, waiting: LazyWaitingRoom) {
+        self.loop = loop
+        self.waiting = waiting
+    }
 
     /// Resumes the watcher that answered the caller's previous request, or creates one.
     func watch(_ request: WatchRequest, _ frame: NodeRequest, now: MonotonicTime) throws(RPCError) {

@@ -99,7 +99,9 @@ final class Watcher: Waiter {
         in room: WaitingRoom,
         now: MonotonicTime
     ) {
-        (id, isRelayed, beganAt) = (cursor.id, cursor.isRelayed, now)
+        id = cursor.id
+        isRelayed = cursor.isRelayed
+        beganAt = now
         self.check = check
         self.caller = caller
         self.feed = feed
@@ -143,7 +145,8 @@ final class Watcher: Waiter {
             latestEnd: latestEnd,
             wasCopying: isCopying
         )
-        (partsLeft, needsRound) = (0, true)
+        partsLeft = 0
+        needsRound = true
         room.park(self, for: frame)
     }
 
@@ -167,7 +170,8 @@ final class Watcher: Waiter {
         }
         releaseCommitted()
         if partsLeft == 0, exchange(&needsRound, with: false) {
-            (partsLeft, expiresAt) = (parts.count, .max)
+            partsLeft = parts.count
+            expiresAt = .max
             room.listen(self, to: interest, now: now)
         }
         let wasBegun = hasBegun
@@ -178,14 +182,16 @@ final class Watcher: Waiter {
         var copies = poll.wasCopying ? parts.count { $0.position.isCopying && $0.position.pass?.node == here } : 0
         while partsLeft > 0, !isLost, !isFull || poll.wasCopying && hasRoom {
             guard budget > 0 else { return room.schedule(self) }
-            let (count, position) = (batches.count, parts[nextPart].position)
+            let count = batches.count
+            let position = parts[nextPart].position
             let isNewCopy = position.isCopying && position.pass == nil && source(of: parts[nextPart]) == .here
             if wasBegun || position.isFromNow, !isNewCopy || !isFull && copies < Self.maxCopies {
                 budget -= visit(nextPart, now: now)
                 let next = batches.count > count ? batches.last?.positions.first?.position : parts[nextPart].position
                 if isNewCopy, next?.pass != nil { copies += 1 }
             }
-            (nextPart, partsLeft) = ((nextPart + 1) % parts.count, partsLeft - 1)
+            nextPart = (nextPart + 1) % parts.count
+            partsLeft -= 1
             if batches.count != count { isFull = self.isFull }
         }
         if isLost {
@@ -218,7 +224,8 @@ final class Watcher: Waiter {
 
     /// Answers the waiting request if a response is due, and returns whether it did.
     private func answer(_ poll: Poll, now: MonotonicTime, budget: inout Int) -> Bool {
-        let (hasBegun, hasChanges) = (hasBegun, batches.contains { $0.hold == nil })
+        let hasBegun = hasBegun
+        let hasChanges = batches.contains { $0.hold == nil }
         // Fail if a shard has long been unreachable: this node may be partitioned, so the caller should try another
         // (W4).
         let failing = parts.first { $0.failingSince.map { now >= $0 + node.times.isolation } ?? false }
@@ -232,7 +239,8 @@ final class Watcher: Waiter {
         guard hasBegun, isHeard, hasChanges || now >= poll.waitEnd || poll.wasCopying && !isCopying else {
             return false
         }
-        var (response, bytes) = (WatchResponse(), 0)
+        var response = WatchResponse()
+        var bytes = 0
         let limit = min(Self.maxBytes, node.settings.maxResponseBytes - 64 * parts.count)
         batches.removeAll { batch in
             guard batch.hold == nil, bytes == 0 || bytes + batch.bytes <= limit else { return false }
@@ -242,7 +250,8 @@ final class Watcher: Waiter {
             return true
         }
         issued = cursor
-        (response.cursor, response.isExistingComplete) = (issued, !isCopying)
+        response.cursor = issued
+        response.isExistingComplete = !isCopying
         poll.address.send(response)
         budget -= 5000 + bytes / 2
         return true
@@ -327,7 +336,10 @@ final class Watcher: Waiter {
             room.hold(self, until: found.needed, of: shard, generation: found.generation)
         }
         add(batch)
-        guard found.expiresAt <= now else { return expiresAt = found.expiresAt }
+        guard found.expiresAt <= now else {
+            expiresAt = found.expiresAt
+            return
+        }
         // Read the key at the primary, which makes it write the tombstone for the expired value.
         guard let primary = room.route(of: shard).members.first else { return }
         let get = GetRequest(key: interest.key, metadataOnly: true, view: View.Number.unknown)
@@ -356,7 +368,10 @@ final class Watcher: Waiter {
 
     private func advance(by batch: Batch) {
         room.book(-batch.bytes, for: self)
-        for (index, position) in batch.positions { (parts[index].position, parts[index].state) = (position, .idle) }
+        for (index, position) in batch.positions {
+            parts[index].position = position
+            parts[index].state = .idle
+        }
         if batch.hasMore { needsRound = true }
     }
 
@@ -375,7 +390,8 @@ final class Watcher: Waiter {
             room.book(-batch.bytes, for: self)
             if let commit, commit >= hold.version {
                 // The shard was skipped while its batch was held, so it may have more changes.
-                (batch.hold, batch.hasMore) = (nil, true)
+                batch.hold = nil
+                batch.hasMore = true
                 add(batch)
             } else if commit != nil, room.route(of: shard).leased != nil {
                 add(batch)
@@ -387,7 +403,8 @@ final class Watcher: Waiter {
     }
 
     private func fail(_ index: Int, now: MonotonicTime) {
-        (parts[index].state, parts[index].isHeard) = (.idle, true)
+        parts[index].state = .idle
+        parts[index].isHeard = true
         if parts[index].failingSince == nil { parts[index].failingSince = now }
     }
 
@@ -438,12 +455,16 @@ final class Watcher: Waiter {
         if indices.isEmpty { return }
         if poll != nil { notice() }
         let response = try? result.get()
-        if response?.beginAgain == true { return isLost = true }
+        if response?.beginAgain == true {
+            isLost = true
+            return
+        }
         guard let response, let cursor = WatchCursor(response.cursor, check: check, shards: interest.shards),
             cursor.shards.map(\.number) == indices.map({ parts[$0].shard })
         else {
             for index in indices { fail(index, now: now) }
-            return retryAt = now + node.times.heartbeat / 2
+            retryAt = now + node.times.heartbeat / 2
+            return
         }
         guard response.changes.isEmpty || node.budget.admitsChanges else {
             for index in indices { parts[index].state = .idle }

@@ -15,7 +15,8 @@ struct IncrementWrite: WriteOperation {
     func run(in draft: inout Draft, _ response: Draft.Response) throws(Refusal) {
         let item = draft.find(request.key)
         guard let counter = item.hasValue ? Int64(digits: item.value) : 0 else { throw .notACounter }
-        (response.wasFound, response.counter) = (item.hasValue, counter)
+        response.wasFound = item.hasValue
+        response.counter = counter
         let (sum, overflows) = counter.addingReportingOverflow(request.amount)
         if let limit = request.limit, overflows || (request.amount < 0 ? sum < limit : sum > limit) {
             response.isConditionFailed = true
@@ -49,7 +50,8 @@ extension Int64 {
     /// Writes the number in decimal, right-aligned in the `Draft.maxDigits` bytes at `memory`, and returns the bytes
     /// written.
     fileprivate func digits(in memory: UnsafeMutablePointer<UInt8>) -> UnsafeRawBufferPointer {
-        var (rest, first) = (magnitude, Draft.maxDigits)
+        var rest = magnitude
+        var first = Draft.maxDigits
         repeat {
             first -= 1
             memory[first] = UInt8(ascii: "0") + UInt8(rest % 10)

@@ -33,7 +33,8 @@ struct LockWrite: WriteOperation {
         }
         if turn == .unqueued { throw .lockIsHeld }
         try draft.returnValue(of: item, in: response)
-        (response.isConditionFailed, response.ticket) = (true, request.ticket)
+        response.isConditionFailed = true
+        response.ticket = request.ticket
         response.version = item.version
         response.ttlMillisecondsRemaining = draft.ttlMillisecondsRemaining(of: item)
     }
