@@ -65,16 +65,18 @@ let package = Package(
         .module("Node/KVStorage", ["CLinux", "KVCore"]),
         .module("Cluster/KVRegistry"),
         .module("Cluster/KVCluster", ["CClusterProto", "COpenSSL", "KVSharding", "KVWire"]),
+        .module("Cluster/KVPlanner", ["KVCluster"]),
+        .module("Node/KVServing", ["KVCluster"]),
 
         // Layer 3: the node, the client, and their I/O
         .module("Cluster/KVRegistries", ["CLinux", "KVConnections", "KVRegistry", .nioHTTP1]),
         .module("Node/KVRedis", ["CFloatText", "COpenSSL", "KVSharding", "KVWire"]),
-        .module("Cluster/KVMembership", ["KVCluster", "KVRegistry"]),
+        .module("Cluster/KVMembership", ["KVPlanner", "KVRegistry"]),
         .module("Cluster/KVStatus", ["KVMembership"]),
         .module("Cluster/KVAdmin", ["KVStatus"]),
-        .module("Node/KVNode", ["KVAdmin", "KVDiskLog", "KVRedis", "KVStorage"]),
+        .module("Node/KVNode", ["KVAdmin", "KVDiskLog", "KVRedis", "KVServing", "KVStorage"]),
         .module("Client/KVClient", ["KVSharding", "KVWire"]),
-        .module("Server/KVEventLoop", ["CLinux", "KVCluster", "KVTLS", .logging]),
+        .module("Server/KVEventLoop", ["CLinux", "KVServing", "KVTLS", .logging]),
         .module("Client/KVConnections", ["KVTLS", "KVWire", .logging, .nioCore, .nioPosix]),
 
         // Layer 4: the libraries, the ports, and the program
@@ -100,7 +102,7 @@ let package = Package(
         ),
 
         // Tools and examples
-        .tool("FakeCluster", ["KVCluster", .argumentParser, .nioCore, .nioPosix]),
+        .tool("FakeCluster", ["KVServing", .argumentParser, .nioCore, .nioPosix]),
         .program("example-rate-limiter", ["ShardKV"], path: "examples/swift/RateLimiter"),
         .program("example-idempotency", ["ShardKV"], path: "examples/swift/Idempotency"),
         .tool("Fuzz", ["Fuzzing", "KVRedis", "KVRegistries", "KVTLS", "TestCluster", .argumentParser]),
@@ -111,7 +113,7 @@ let package = Package(
         ),
 
         // Test support
-        .support("PlannerModel", ["KVCluster"]),
+        .support("PlannerModel", ["KVPlanner"]),
         .support("ConformanceVectors", ["TestCluster"]),
         .support("TestCluster"),
         .support("KVHistory", ["KVSharding", "KVWire"]),
@@ -123,8 +125,8 @@ let package = Package(
         // Tests
         .unitTests("TextTests", ["TestCluster"]),
         .unitTests("KVHistoryTests", ["KVHistory"]),
-        .unitTests("KVWireTests", ["ConformanceVectors", "KVCluster"]),
-        .unitTests("KVShardingTests", ["ConformanceVectors", "KVCluster"]),
+        .unitTests("KVWireTests", ["ConformanceVectors", "KVServing"]),
+        .unitTests("KVShardingTests", ["ConformanceVectors", "KVPlanner"]),
         .unitTests("KVTLSTests", ["KVTLS", "TestCluster"]),
         .unitTests("KVClusterTests", ["PlannerModel", "TestCluster"]),
         .unitTests("KVMembershipTests", ["KVMembership"]),

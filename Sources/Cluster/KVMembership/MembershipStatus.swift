@@ -1,4 +1,5 @@
 package import KVCluster
+package import KVPlanner
 import KVCore
 package import KVSharding
 import KVWire

@@ -1,4 +1,5 @@
 import KVCluster
+import KVPlanner
 import KVCore
 import KVSharding
 

@@ -1,4 +1,4 @@
-package import KVCluster
+package import KVPlanner
 import KVCore
 import KVSharding
 

@@ -1,4 +1,5 @@
 package import KVCluster
+package import KVPlanner
 package import KVSharding
 
 /// Notes about where the replicas are. None of them keeps a cluster from being ready.

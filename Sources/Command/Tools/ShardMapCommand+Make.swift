@@ -1,5 +1,5 @@
 import ArgumentParser
-import KVCluster
+import KVPlanner
 import KVSharding
 
 extension ShardMapCommand {

@@ -1,4 +1,6 @@
 package import KVCluster
+package import KVPlanner
+package import KVServing
 package import KVCore
 package import KVDiskLog
 package import KVMembership

@@ -1,6 +1,6 @@
 internal import CLinux
 internal import Glibc
-internal import KVCluster
+internal import KVServing
 internal import KVCore
 internal import KVWire
 internal import Logging

@@ -1,5 +1,5 @@
 internal import Glibc
-internal import KVCluster
+internal import KVServing
 internal import KVCore
 internal import KVWire
 

@@ -1,4 +1,4 @@
-internal import KVCluster
+internal import KVServing
 internal import KVWire
 
 /// Small requests from several connections, one from each. They are answered together, so that the handler can prefetch

@@ -1,6 +1,7 @@
 internal import CLinux
 internal import Glibc
 package import KVCluster
+package import KVServing
 internal import KVCore
 internal import KVWire
 package import Logging

@@ -1,4 +1,4 @@
-internal import KVCluster
+internal import KVServing
 internal import KVCore
 internal import KVWire
 

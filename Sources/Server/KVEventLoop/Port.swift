@@ -1,4 +1,4 @@
-package import KVCluster
+package import KVServing
 package import KVCore
 package import KVWire
 

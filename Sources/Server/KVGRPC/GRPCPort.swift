@@ -1,4 +1,4 @@
-package import KVCluster
+package import KVServing
 package import KVEventLoop
 
 /// Standard gRPC over HTTP/2. Its requests are routed: any node answers them for the whole cluster.

@@ -1,5 +1,5 @@
 internal import CNghttp2
-internal import KVCluster
+internal import KVServing
 internal import KVCore
 internal import KVEventLoop
 internal import KVWire

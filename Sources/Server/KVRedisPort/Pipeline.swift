@@ -1,6 +1,6 @@
 internal import CKeyValueProto
 internal import CProtobufC
-internal import KVCluster
+internal import KVServing
 internal import KVRedis
 internal import KVWire
 

@@ -1,6 +1,7 @@
 import Glibc
 import KVAdmin
 package import KVCluster
+package import KVServing
 import KVCore
 import KVDiskLog
 import KVMembership

@@ -1,4 +1,5 @@
 package import KVCluster
+package import KVPlanner
 package import KVSharding
 
 /// A cluster that does at once what its map wants, as far as its nodes answer.

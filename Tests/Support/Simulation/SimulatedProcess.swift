@@ -1,4 +1,5 @@
 package import KVCluster
+package import KVServing
 internal import KVCore
 internal import KVDiskLog
 internal import KVMembership

@@ -1,4 +1,4 @@
-import KVCluster
+import KVServing
 import KVWire
 
 /// A frame as a node sends it.

@@ -1,5 +1,5 @@
 import CProtobufC
-import KVCluster
+import KVServing
 import KVCore
 import KVWire
 import Testing

@@ -1,4 +1,4 @@
-import KVCluster
+import KVPlanner
 import KVSharding
 import Testing
 

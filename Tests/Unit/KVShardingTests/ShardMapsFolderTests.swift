@@ -1,5 +1,5 @@
 import Foundation
-import KVCluster
+import KVPlanner
 import KVSharding
 import TestCluster
 import Testing

@@ -1,5 +1,5 @@
 import ConformanceVectors
-import KVCluster
+import KVServing
 import KVCore
 import Testing
 

@@ -1,6 +1,7 @@
 import CClusterProto
 import CKeyValueProto
 import KVCluster
+import KVServing
 import KVCore
 import Testing
 

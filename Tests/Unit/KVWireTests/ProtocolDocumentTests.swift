@@ -1,6 +1,6 @@
 import CKeyValueProto
 import Foundation
-import KVCluster
+import KVServing
 import KVCore
 import TestCluster
 import Testing

@@ -2,6 +2,7 @@ import KVCore
 import Testing
 
 @testable import KVCluster
+@testable import KVServing
 @testable import KVWire
 
 struct ServerConnectionTests {

@@ -1,5 +1,5 @@
 import CKeyValueProto
-import KVCluster
+import KVServing
 import KVCore
 import Testing
 

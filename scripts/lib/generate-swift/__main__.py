@@ -46,9 +46,9 @@ def server_files(calls, types):
         "Method+cost": [["public import KVWire"], method_costs(calls)],
         "Method+rules": [imports("KVCluster", "KVWire"), method_permissions(calls), method_dispatch(calls)],
         "ColdRequest": [imports("KVCluster", "KVWire"), *cold_requests(calls, types)],
-        "Mutation": [imports("KVCluster", "KVWire"), mutation(calls, types)],
+        "Mutation": [imports("KVServing", "KVWire"), mutation(calls, types)],
         "BorrowedMessages": [
-            imports("CClusterProto", "CKeyValueProto", "CProtobufC", "KVCluster", "KVCore", "KVWire"),
+            imports("CClusterProto", "CKeyValueProto", "CProtobufC", "KVCluster", "KVCore", "KVServing", "KVWire"),
             *(borrowed(statement, hot, types) for statement in parts),
             response_builder(types),
         ],

@@ -1,4 +1,5 @@
 package import KVCluster
+package import KVPlanner
 package import KVRegistry
 import KVStatus
 package import KVWire

@@ -6,6 +6,7 @@ import CKeyValueProto
 import CProtobufC
 import KVCluster
 import KVCore
+import KVServing
 import KVWire
 
 extension GetRequest {

@@ -1,7 +1,7 @@
 // Generated from proto/ by scripts/generate.sh. Do not edit.
 // swift-format-ignore-file
 
-import KVCluster
+import KVServing
 import KVWire
 
 /// A decoded write request, with its meaning.

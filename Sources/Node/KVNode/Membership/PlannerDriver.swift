@@ -1,4 +1,5 @@
 import KVCluster
+import KVPlanner
 import KVMembership
 import KVRegistry
 import KVSharding

@@ -1,4 +1,5 @@
 import KVCluster
+import KVServing
 import KVCore
 import KVSharding
 import KVStorage

@@ -1,5 +1,6 @@
 import KVAdmin
 import KVCluster
+import KVServing
 import KVCore
 import KVMembership
 import KVStatus

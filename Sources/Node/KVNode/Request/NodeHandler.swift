@@ -1,4 +1,5 @@
 package import KVCluster
+package import KVServing
 package import KVCore
 import KVDiskLog
 import KVMembership

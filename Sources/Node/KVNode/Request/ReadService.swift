@@ -1,4 +1,4 @@
-import KVCluster
+import KVServing
 import KVCore
 import KVMembership
 import KVStorage

@@ -1,4 +1,5 @@
 package import KVCluster
+package import KVServing
 import KVCore
 import KVRegistry
 import KVSharding

@@ -1,4 +1,5 @@
 import KVCluster
+import KVPlanner
 import KVSharding
 import KVStatus
 

@@ -1,6 +1,7 @@
 internal import CLinux
 internal import Glibc
 internal import KVCluster
+internal import KVServing
 internal import KVCore
 internal import KVWire
 

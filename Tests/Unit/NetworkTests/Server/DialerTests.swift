@@ -1,5 +1,6 @@
 import Glibc
 import KVCluster
+import KVServing
 import KVCore
 import KVTLS
 import KVWire

@@ -1,5 +1,5 @@
 import Glibc
-import KVCluster
+import KVServing
 import KVCore
 import KVWire
 import Logging

@@ -1,4 +1,4 @@
-import KVCluster
+import KVServing
 package import KVCore
 import KVMembership
 package import KVWire

@@ -1,4 +1,6 @@
 import KVCluster
+import KVPlanner
+import KVServing
 import KVCore
 import KVMembership
 import KVRedis

@@ -1,3 +1,4 @@
+package import KVCluster
 package import KVSharding
 import KVWire
 

@@ -1,3 +1,4 @@
+package import KVCluster
 package import KVCore
 
 /// The time for which an event loop serves one connection before it turns to others. Work that may go on asks `isOver`

@@ -1,3 +1,4 @@
+package import KVCluster
 package import KVSharding
 
 /// Computes the next shard map, which assigns shards to nodes, as a pure function of one observer's knowledge.
