@@ -162,7 +162,7 @@ for target in package.targets {
 
 // A release build has the switches only on request. Few targets ask for them, so few are built again.
 if Context.environment["SHARDKV_ABLATIONS"] == "1" {
-    let names = ["KVDiskLog", "KVNode", "ShardKVServer", "ShardKVCommand", "Simulate", "Chaos"]
+    let names = ["KVDiskLog", "KVMembership", "KVNode", "ShardKVServer", "ShardKVCommand", "Simulate", "Chaos"]
     for target in package.targets where names.contains(target.name) || target.isTest {
         target.swiftSettings = settings + [.define("ABLATIONS", .when(configuration: .release))]
     }

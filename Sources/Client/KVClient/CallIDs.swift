@@ -46,7 +46,7 @@ final class CallIDs: Sendable {
     func adjust(_ shard: Int, to error: RPCError) {
         let now = time.wallMilliseconds
         series.withLock {
-            $0[shard]?.adjust(serverTime: error.serverTimeMilliseconds, floor: error.callFloorMilliseconds, now: now)
+            $0[shard]?.adjust(serverTime: error.serverTimeMilliseconds, cutoff: error.callCutoffMilliseconds, now: now)
         }
     }
 }

@@ -69,11 +69,11 @@ final class RunningCall<Plan: CallPlan, Sender: ClusterSender, Time: ClientTime>
 
     /// Ends the call with CANCELLED.
     func cancel() {
-        let hasOpening = state.withLock { state in
+        let hasNoOp = state.withLock { state in
             state.isCancelled = true
             return state.opening != nil
         }
-        if !hasOpening { end { .failure($0.failure(.cancelled)) } }
+        if !hasNoOp { end { .failure($0.failure(.cancelled)) } }
     }
 
     /// Executes the plan's steps until the plan waits or ends.

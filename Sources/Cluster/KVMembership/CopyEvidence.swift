@@ -25,15 +25,15 @@ struct CopyEvidence {
     private let countsHolders: Bool
     private let lastCommitted: UInt64
 
-    init(_ view: ShardView, reports: [String: CopyReport], _ known: Knowledge) {
+    init(_ view: ShardView, reports: [String: CopyReport], _ known: ClusterState) {
         func position(of replica: ShardView.Replica) -> Version? {
             guard let copy = reports[replica.node]?.copy, known.roster.hasCopy(replica), !view.hasAbandoned(copy.newest)
             else { return nil }
-            let isDamaged = copy.position.isMixed && copy.position.version.isNone
+            let isDamaged = copy.position.isInconsistent && copy.position.version.isNone
             // A replica flushes before it becomes a member, so a disk with less was erased or restored from a snapshot.
-            let floor = view.holder(replica.node)?.floor ?? Version(view: replica.joined, count: 0)
-            guard isDamaged || copy.position.version < floor else { return copy.position.version }
-            (isDamaged ? RareBranch.damagedHolder : .holderBelowFloor).reach()
+            let minPosition = view.holder(replica.node)?.minPosition ?? Version(view: replica.joined, count: 0)
+            guard isDamaged || copy.position.version < minPosition else { return copy.position.version }
+            (isDamaged ? RareBranch.damagedHolder : .holderBelowMinPosition).reach()
             return nil
         }
         self.view = view
@@ -59,13 +59,15 @@ struct CopyEvidence {
     /// Returns the kind of data loss that continuing with this copy may cause, or nil if nothing is lost.
     func loss(with copy: CopyState) -> ShardView.Loss.Kind? {
         let version = copy.position.version
-        if copy.position.isMixed { return copy.newest.isNone ? .everything : .mixedCopy }
+        if copy.position.isInconsistent { return copy.newest.isNone ? .everything : .inconsistentCopy }
         // All disks may have been restored from snapshots, and then agree with each other.
-        let isRolledBack = view.copies > 0 && version.view < lastCommitted
+        let isRolledBack = view.durableCopies > 0 && version.view < lastCommitted
         if !view.hasAbandoned(copy.newest), !isRolledBack {
             let reached = vouchers.filter { $0.position <= version }
-            if missingHolders(beyond: version).count < view.copies || reached.contains(where: \.isIntact) { return nil }
-            if !reached.isEmpty, view.copies == 0 { return .recentWrites }
+            if missingHolders(beyond: version).count < view.durableCopies || reached.contains(where: \.isIntact) {
+                return nil
+            }
+            if !reached.isEmpty, view.durableCopies == 0 { return .recentWrites }
             if !reached.isEmpty, !countsHolders { return nil }
         }
         return version.isNone ? .everything : .olderCopy

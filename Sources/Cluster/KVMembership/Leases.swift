@@ -32,7 +32,7 @@ struct Leases: Sendable {
     }
 
     /// Returns the leases that have a new end or new shards. A lease lasts until the first of its grants expires.
-    mutating func renew(_ known: Knowledge) -> [(shards: Set<Int>, end: MonotonicTime)] {
+    mutating func renew(_ known: ClusterState) -> [(shards: Set<Int>, end: MonotonicTime)] {
         var renewed: [(shards: Set<Int>, end: MonotonicTime)] = []
         leases.updateEach { terms, shards, published in
             var end = known.grants.leaseEnd(from: terms.grantors, acceptsAnyProcess: !known.keeps(.twins))

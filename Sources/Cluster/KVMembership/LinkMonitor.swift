@@ -84,9 +84,9 @@ struct LinkMonitor: Sendable {
         /// down.
         var processSince = MonotonicTime.zero
         /// Until when the link counts as down because a Store timed out. A successful Store clears it.
-        var storesFailUntil = MonotonicTime.zero
+        var appendsFailUntil = MonotonicTime.zero
         /// When the first of the Stores that have lately timed out was sent, and when the last one timed out.
-        var unansweredStores: ClosedRange<MonotonicTime>?
+        var unansweredAppends: ClosedRange<MonotonicTime>?
         var lateUntil = MonotonicTime.zero
         var slowUntil = MonotonicTime.zero
         /// When the link went down, or nil if it is up.
@@ -105,7 +105,7 @@ struct LinkMonitor: Sendable {
     private static let slowMilliseconds: UInt64 = 20
 
     private let times: ReplicationTimes
-    private let disabled: Set<MembershipRule>
+    private let disabled: Ablations
     private var links: [Link] = []
     private var indices: [String: Int] = [:]
     /// Silence is measured by this clock.
@@ -126,7 +126,7 @@ struct LinkMonitor: Sendable {
     /// The nodes that at least half of their partners, and at least two, report as slow. This node may be one of them.
     private(set) var slowNodes: Set<String> = []
 
-    init(times: ReplicationTimes, disabled: Set<MembershipRule> = [], now: MonotonicTime) {
+    init(times: ReplicationTimes, disabled: Ablations = [], now: MonotonicTime) {
         self.times = times
         self.disabled = disabled
         clock = RunningClock(horizon: 2 * times.lease, now: now)
@@ -217,7 +217,7 @@ struct LinkMonitor: Sendable {
             }
             if isDown(links[index]) {
                 links[index].downSince = links[index].downSince ?? now
-                if now < links[index].storesFailUntil { links[index].lateUntil = now + times.isolation }
+                if now < links[index].appendsFailUntil { links[index].lateUntil = now + times.isolation }
                 row.down.append(name)
             } else {
                 links[index].downSince = nil
@@ -366,7 +366,7 @@ struct LinkMonitor: Sendable {
         link.process = process
         link.processSince = now
         link.knownChange = 0
-        link.storesFailUntil = .zero
+        link.appendsFailUntil = .zero
         link.slowUntil = .zero
         link.row = Row()
         link.quality.forgetFaults()
@@ -376,25 +376,25 @@ struct LinkMonitor: Sendable {
     // MARK: Stores
 
     /// Marks the link as down after a Store timed out. If this process has paused meanwhile, it takes more timeouts.
-    mutating func storeTimedOut(_ node: String) {
+    mutating func appendTimedOut(_ node: String) {
         let index = add(node)
         // If only large packets are lost, small Stores may succeed between the timeouts. Padded heartbeats never do.
         if links[index].downSince == nil { padsUntil = now + times.isolation }
         var since = now.earlier(by: times.silence)
-        if let earlier = links[index].unansweredStores, clock.running(since: earlier.upperBound) < 2 * times.lease {
+        if let earlier = links[index].unansweredAppends, clock.running(since: earlier.upperBound) < 2 * times.lease {
             since = earlier.lowerBound
         }
-        links[index].unansweredStores = since...now
+        links[index].unansweredAppends = since...now
         links[index].lateUntil = now + times.isolation
         guard clock.running(since: since) >= times.silence else { return }
-        links[index].storesFailUntil = now + 2 * times.lease
+        links[index].appendsFailUntil = now + 2 * times.lease
         links[index].quality.noteOutage(now: now)
     }
 
-    mutating func storeSucceeded(_ node: String) {
+    mutating func appendSucceeded(_ node: String) {
         let index = add(node)
-        links[index].storesFailUntil = .zero
-        links[index].unansweredStores = nil
+        links[index].appendsFailUntil = .zero
+        links[index].unansweredAppends = nil
     }
 
     // MARK: This node's row
@@ -428,7 +428,7 @@ struct LinkMonitor: Sendable {
     }
 
     private func isDown(_ link: Link) -> Bool {
-        isSilent(link) && clock.running(since: link.processSince) > times.silence || now < link.storesFailUntil
+        isSilent(link) && clock.running(since: link.processSince) > times.silence || now < link.appendsFailUntil
     }
 
     // MARK: Observations

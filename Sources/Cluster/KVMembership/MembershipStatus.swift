@@ -22,14 +22,14 @@ package struct MembershipStatus: Sendable {
         case incompleteDisks([String])
     }
 
-    private let known: Knowledge
+    private let known: ClusterState
     private let replicas: [Replica]
     private let planning: PlanningSchedule
 
     private var roster: Roster { known.roster }
     var links: LinkMonitor { known.links }
 
-    init(_ known: Knowledge, _ replicas: [Replica], _ planning: PlanningSchedule) {
+    init(_ known: ClusterState, _ replicas: [Replica], _ planning: PlanningSchedule) {
         self.known = known
         self.planning = planning
         self.replicas = replicas

@@ -33,7 +33,7 @@ struct NodeHistory: Sendable {
 
         init() {}
 
-        init(_ known: Knowledge, _ replicas: [Replica]) {
+        init(_ known: ClusterState, _ replicas: [Replica]) {
             for replica in replicas {
                 let members = replica.view?.members.filter { !known.roster.hasExitedOrRestarted($0) }.map(\.node) ?? []
                 for name in known.roster.owners(of: replica.shard) {
@@ -67,7 +67,7 @@ struct NodeHistory: Sendable {
 
     /// Returns why this node, which started without shards, is still waiting for its share. Returns nil if it is not
     /// waiting.
-    func awaitedShare(_ known: Knowledge) -> AwaitedShare? {
+    func awaitedShare(_ known: ClusterState) -> AwaitedShare? {
         guard let policy = known.roster.policy,
             !known.roster.isInMap(known.node) || known.now < expectsShardsUntil ?? .max
         else { return nil }
@@ -78,7 +78,7 @@ struct NodeHistory: Sendable {
     /// - Parameters:
     ///   - revision: the greatest registry revision that the node has seen.
     ///   - change: the node's count of view changes.
-    mutating func observe(_ known: Knowledge, _ replicas: [Replica], revision: UInt64, change: UInt64) {
+    mutating func observe(_ known: ClusterState, _ replicas: [Replica], revision: UInt64, change: UInt64) {
         guard let policy = known.roster.policy else {
             self = NodeHistory(restMilliseconds: restMilliseconds)
             return
@@ -108,7 +108,7 @@ struct NodeHistory: Sendable {
         }
     }
 
-    func condition(of name: String, _ policy: ClusterPolicy, _ known: Knowledge) -> Planner.Condition {
+    func condition(of name: String, _ policy: ClusterPolicy, _ known: ClusterState) -> Planner.Condition {
         let absence = absences[name]
         let isOverdue = absence.map { $0.isLong && known.now >= $0.since + policy.replaceAfterMilliseconds } ?? false
         guard known.reaches(name) else { return isOverdue && known.links.isDown(name) ? .overdue : .silent }
@@ -121,11 +121,11 @@ struct NodeHistory: Sendable {
 
     /// Whether the node is reachable but has made no progress for two lease periods: either its disk is failing, or it
     /// lacks an assigned shard and is not copying any.
-    private func isStalled(_ name: String, _ known: Knowledge) -> Bool {
+    private func isStalled(_ name: String, _ known: ClusterState) -> Bool {
         stallingSince[name].map { known.now >= $0 + 2 * known.times.lease } ?? false
     }
 
-    private mutating func noteAbsence(of name: String, _ policy: ClusterPolicy, _ known: Knowledge) {
+    private mutating func noteAbsence(of name: String, _ policy: ClusterPolicy, _ known: ClusterState) {
         let now = known.now
         let capacity = known.capacity(of: name)
         let isStalling =

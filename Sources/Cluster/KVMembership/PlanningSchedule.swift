@@ -1,3 +1,4 @@
+import KVCluster
 package import KVPlanner
 import KVCore
 import KVSharding
@@ -57,9 +58,9 @@ struct PlanningSchedule: Sendable {
         history = NodeHistory(restMilliseconds: 3 * period)
     }
 
-    func awaitedShare(_ known: Knowledge) -> AwaitedShare? { history.awaitedShare(known) }
+    func awaitedShare(_ known: ClusterState) -> AwaitedShare? { history.awaitedShare(known) }
 
-    func observation(_ known: Knowledge) -> Planner.Observation {
+    func observation(_ known: ClusterState) -> Planner.Observation {
         var conditions: [String: Planner.Condition] = [:]
         for name in [known.node] + known.links.calledNodes {
             let planned = known.roster.policy.map { history.condition(of: name, $0, known) }
@@ -69,7 +70,7 @@ struct PlanningSchedule: Sendable {
     }
 
     /// Updates the nodes' history. Call it at each timer tick, with the same arguments as `begin`.
-    mutating func observe(_ known: Knowledge, _ replicas: [Replica], revision: UInt64, change: UInt64) {
+    mutating func observe(_ known: ClusterState, _ replicas: [Replica], revision: UInt64, change: UInt64) {
         history.observe(known, replicas, revision: revision, change: change)
         guard known.roster.policy != nil else {
             isFirstPlanner = false
@@ -85,7 +86,9 @@ struct PlanningSchedule: Sendable {
     /// - Parameters:
     ///   - revision: the greatest registry revision that the node has seen.
     ///   - change: the node's count of view changes.
-    mutating func begin(_ known: Knowledge, _ replicas: [Replica], revision: UInt64, change: UInt64) -> PlanningRound? {
+    mutating func begin(_ known: ClusterState, _ replicas: [Replica], revision: UInt64, change: UInt64)
+        -> PlanningRound?
+    {
         let roster = known.roster
         guard let policy = roster.policy, roster.incarnation > 0, known.now >= roundAt else { return nil }
         roundAt = known.now + pause
@@ -130,7 +133,7 @@ struct PlanningSchedule: Sendable {
 
     /// Records the outcome of a round, and schedules the next one.
     /// - Parameter wantsChange: whether the plan produced a new map, even if it was not written.
-    mutating func end(_ round: PlanningRound, wantsChange: Bool, _ known: Knowledge) {
+    mutating func end(_ round: PlanningRound, wantsChange: Bool, _ known: ClusterState) {
         roundAt = known.now + (wantsChange ? period / 4 : pause)
         // Shard sizes are not part of `Situation`, so a plan that depends on them is recomputed after ten periods.
         settled = wantsChange ? nil : (round.situation, round.planner.memory == nil ? .max : known.now + 10 * period)
@@ -148,14 +151,14 @@ struct PlanningSchedule: Sendable {
 
     /// Returns the node that should lead the planning: the first primary, in shard order, that is reachable and not
     /// shutting down. It falls back to this node.
-    static func firstPlanner(_ known: Knowledge, _ replicas: [Replica]) -> String {
+    static func firstPlanner(_ known: ClusterState, _ replicas: [Replica]) -> String {
         let primaries = replicas.lazy.compactMap { $0.view?.primary?.node }
         return primaries.first { $0 == known.node ? !known.isLeaving : known.isStaying($0) } ?? known.node
     }
 
     /// Returns this node's rank among the planners (0 for the leader), or nil if it is not one of them. Primaries rank
     /// first, in shard order, and then the other nodes by name. Nodes that are silent or shutting down are skipped.
-    private static func turn(_ known: Knowledge, _ replicas: [Replica]) -> Int? {
+    private static func turn(_ known: ClusterState, _ replicas: [Replica]) -> Int? {
         guard !known.isLeaving, !known.roster.isReplaced else { return nil }
         let primaries = replicas.lazy.compactMap { $0.view?.primary?.node }
         var before: Set<String> = []

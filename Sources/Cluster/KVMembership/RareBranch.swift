@@ -4,18 +4,18 @@ import Synchronization
 /// have reached each one, and names those that they have not: its checkers say nothing about those.
 package enum RareBranch: Int, Sendable, CaseIterable {
     // The stream.
-    case runOfOtherView, joinerSkipsAhead, followerAskedAgain, entriesGathered, gatherTimesOut
+    case batchOfOtherView, joinerSkipsAhead, followerAskedAgain, entriesGathered, gatherTimesOut
     case retryOfUncommittedCall, callTooOld, noMemoryForEntry, viewLacksDisks, callCeilingInherited
 
     // Copies.
-    case digestsCompared, markBelowHorizon, suspectRecord, uncertainDeadlines, copyWaitsForDisk, noMemoryForCopy
+    case digestsCompared, catchUpPointIsPurged, suspectRecord, uncertainDeadlines, copyWaitsForDisk, noMemoryForCopy
 
     // Views.
     case proposalInDoubt, waitForBetterGroup, spareCopyKept, failedDiskLeaves, diskOnProbationJoins
 
     // Recovery.
     case recoveryWithoutSilentNode, formerReplicaWins, runningHolderWins, winnerPauses, lossNeedsOperator
-    case recoveryFromOlderCopy, recoveryFromMixedCopy, damagedHolder, holderBelowFloor, copyAheadOfRegistry
+    case recoveryFromOlderCopy, recoveryFromInconsistentCopy, damagedHolder, holderBelowMinPosition, copyAheadOfRegistry
 
     private final class Counter: Sendable { let value = Atomic(0) }
 

@@ -7,7 +7,7 @@ import KVWire
 /// outcome would be.
 struct RecoverEvaluator {
     let replica: Replica
-    let known: Knowledge
+    let known: ClusterState
 
     private var shard: String { "shard \(replica.shard)" }
 
@@ -89,7 +89,7 @@ struct RecoverEvaluator {
             let left = view.former.first { $0.replica.node == winner.node && $0.leftIn > 0 }
             let age = left.map { "which was complete until \(self.age(of: $0)) ago" } ?? "whose age is unknown"
             return (.olderCopy, "\(older) the copy of \(winner.node), \(age); what was written later is lost")
-        case .mixedCopy?:
+        case .inconsistentCopy?:
             let damage = "what it lacks is lost, and transactions may be torn"
             return (.incompleteCopy, "\(older) an incomplete copy on \(winner.node); \(damage)")
         case .everything?:

@@ -57,12 +57,12 @@ struct RecoveryPlan: Sendable {
     /// after a restore from a backup (R12).
     let newestView: UInt64
 
-    init(_ view: ShardView, of shard: Int, reports: [String: CopyReport], writeOffs: WriteOffs, _ known: Knowledge) {
+    init(_ view: ShardView, of shard: Int, reports: [String: CopyReport], writeOffs: WriteOffs, _ known: ClusterState) {
         let roster = known.roster
         let owners = roster.owners(of: shard)
         let evidence = CopyEvidence(view, reports: reports, known)
         let winner = Self.choose(reports, evidence, owners: owners, known)
-        let isDurable = view.copies > 0
+        let isDurable = view.durableCopies > 0
         let isLossless = winner != nil && winner?.loss == nil
 
         // Wait for a former replica only if it may have newer data. It has no entries from the view in which it left,
@@ -97,7 +97,8 @@ struct RecoveryPlan: Sendable {
         if let winner, isDurable, needsDisks, winner != writeOffs.accepted {
             if awaited.isEmpty { RareBranch.lossNeedsOperator.reach() }
             let ahead = evidence.missingHolders(beyond: winner.position)
-            incompleteDisks = Set(winner.loss == .mixedCopy || ahead.isEmpty ? ahead + [winner.node] : ahead).sorted()
+            incompleteDisks = Set(winner.loss == .inconsistentCopy || ahead.isEmpty ? ahead + [winner.node] : ahead)
+                .sorted()
         } else {
             incompleteDisks = []
         }
@@ -117,7 +118,7 @@ struct RecoveryPlan: Sendable {
         _ reports: [String: CopyReport],
         _ evidence: CopyEvidence,
         owners: [String],
-        _ known: Knowledge
+        _ known: ClusterState
     ) -> Winner? {
         let candidates = reports.sorted { $0.key < $1.key }.map { node, report in
             let copy = report.copy
@@ -126,7 +127,7 @@ struct RecoveryPlan: Sendable {
             let rank = (
                 loss == nil ? 1 : 0,
                 position.version,
-                position.isMixed || position.version.isNone ? 0 : 1,
+                position.isInconsistent || position.version.isNone ? 0 : 1,
                 copy.newest,
                 -(owners.firstIndex(of: node) ?? owners.count)
             )

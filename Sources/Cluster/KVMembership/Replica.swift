@@ -29,16 +29,16 @@ struct Replica: Sendable {
             case inTheWay
             /// The copy has records that the shard lacks, and is being saved as a backup (R16). If `erases` is set, the
             /// copy stems from views that the registry does not know, and is erased after the backup.
-            case beingSetAside(erases: Bool)
+            case beingQuarantined(erases: Bool)
             /// The backup is written. The copy is not erased, because it may be the shard's only remaining one (R16).
-            case wasSetAside
+            case wasQuarantined
         }
 
         var copy = KeptCopy.none
         /// When the node may join again.
         var joinAt = MonotonicTime.zero
 
-        var isSettingAside: Bool { if case .beingSetAside = copy { true } else { false } }
+        var isQuarantining: Bool { if case .beingQuarantined = copy { true } else { false } }
     }
 
     /// The state of a joining replica, which receives new writes while it copies the older records (S8).
@@ -160,8 +160,8 @@ struct Replica: Sendable {
 
     /// If this replica has won a recovery and still waits for the leases of absent members to expire, when that wait
     /// ends (R7).
-    func pauseEnd(_ known: Knowledge) -> MonotonicTime? {
-        guard let member, let view, view.needsPause, joined == view.streamStart, known.keeps(.winnerPause) else {
+    func pauseEnd(_ known: ClusterState) -> MonotonicTime? {
+        guard let member, let view, view.needsPause, joined == view.logStart, known.keeps(.winnerPause) else {
             return nil
         }
         let end = member.since + known.times.winnerPause
@@ -177,7 +177,8 @@ struct Replica: Sendable {
 
     /// Adopts a newer view, and the role that it gives to this process.
     /// - Parameter change: the node's count of view changes.
-    mutating func adopt(_ next: ShardView, _ entry: HeartbeatResponse.ViewEntry, change: UInt64, _ known: Knowledge) {
+    mutating func adopt(_ next: ShardView, _ entry: HeartbeatResponse.ViewEntry, change: UInt64, _ known: ClusterState)
+    {
         precondition(next.number > view?.number ?? 0, "R2: views follow each other")
         let mine = next.replica(known.node).flatMap { $0.incarnation == known.roster.incarnation ? $0 : nil }
         if joined > 0, mine?.joined != joined { end(known, rejoins: mine == nil) }
@@ -200,16 +201,16 @@ struct Replica: Sendable {
         }
         // The winner of a recovery needs no takeover, even if the first view that it learns of is a later one: no other
         // replica can have entries from after the recovery.
-        let beginsStream = member == nil && next.hasEarlierStream && mine.joined == next.streamStart
+        let beginsLog = member == nil && next.hasEarlierLog && mine.joined == next.logStart
         if member == nil { role = .member(Member(since: known.now)) }
-        let duty = duty(isFirst: next.primary == mine, beginsStream: beginsStream, in: next, known)
+        let duty = duty(isFirst: next.primary == mine, beginsLog: beginsLog, in: next, known)
         member?.duty = duty
     }
 
     /// Replaces the stored registry entry when the registry has the same view under a newer revision.
     mutating func refresh(_ entry: HeartbeatResponse.ViewEntry) { viewEntry = entry }
 
-    private func duty(isFirst: Bool, beginsStream: Bool, in view: ShardView, _ known: Knowledge) -> Duty {
+    private func duty(isFirst: Bool, beginsLog: Bool, in view: ShardView, _ known: ClusterState) -> Duty {
         guard isFirst else {
             return (primary?.since ?? takeover?.since).map { .handingOver(primarySince: $0) } ?? .follower
         }
@@ -220,12 +221,12 @@ struct Replica: Sendable {
         }
         // A new primary must collect the others' undelivered entries before it orders writes (S7). A new or just
         // recovered shard has no such entries.
-        let needsTails = view.streamStart != view.number && !beginsStream && known.keeps(.gather)
+        let needsTails = view.logStart != view.number && !beginsLog && known.keeps(.gather)
         return needsTails ? .takingOver(Takeover(since: view.number)) : .primary(Primary(since: view.number))
     }
 
     /// Leaves the shard. The node keeps its records until a better copy is complete (R15).
-    private mutating func end(_ known: Knowledge, rejoins: Bool) {
+    private mutating func end(_ known: ClusterState, rejoins: Bool) {
         let isOutOfMemory = joiner?.progress == .outOfMemory
         var next = Outsider(copy: isOutOfMemory ? .inTheWay : .kept)
         // Back off before rejoining if the replica left because of a failure, but not if the shard map moved it.

@@ -33,9 +33,9 @@ package struct ReplicaState: Sendable, Hashable {
     package var joined: UInt64 = 0
     /// The number of the view in which the shard's stream of writes began, at its creation or its last recovery. No
     /// replica has an older entry.
-    package var streamStart: UInt64 = 0
+    package var logStart: UInt64 = 0
     /// Whether the shard has been recovered, which loses the call ids that deduplicate retries of earlier writes.
-    package var hasEarlierStream = false
+    package var hasEarlierLog = false
     /// Whether the copy from which the shard was recovered may lack earlier writes.
     package var isAfterGap = true
     /// Whether the view names this node as the primary, even if the takeover is not complete.
@@ -51,7 +51,7 @@ package struct ReplicaState: Sendable, Hashable {
     /// The other replicas that have no disk.
     package var withoutDisk: [String] = []
     /// How many members must flush an entry for its commit, or 0 if the view is not durable (S3).
-    package var flushes = 0
+    package var flushQuorum = 0
     /// Why too few of the members' disks work for a commit, or nil if enough of them do (R17).
     package var lackOfDisks: String?
     /// The replicas and addresses to which clients are redirected.
@@ -62,7 +62,7 @@ package struct ReplicaState: Sendable, Hashable {
     /// Derives the state to publish from the node's role in the shard.
     /// - Parameter isBeingDropped: whether this node has proposed a view without its own replica, and awaits the
     ///   outcome.
-    init(_ replica: Replica, _ known: Knowledge, isBeingDropped: Bool) {
+    init(_ replica: Replica, _ known: ClusterState, isBeingDropped: Bool) {
         redirect = replica.clientView(known.roster)
         guard replica.joined > 0, let shardView = replica.view else {
             isWaiting = known.roster.map == nil || known.wants(replica.shard) || replica.view?.member(known.node) != nil
@@ -77,14 +77,14 @@ package struct ReplicaState: Sendable, Hashable {
         view = shardView.number
         viewEntry = replica.viewEntry
         joined = replica.joined
-        streamStart = shardView.streamStart
-        hasEarlierStream = shardView.hasEarlierStream
-        isAfterGap = shardView.gaps.contains { $0.view >= shardView.streamStart }
+        logStart = shardView.logStart
+        hasEarlierLog = shardView.hasEarlierLog
+        isAfterGap = shardView.gaps.contains { $0.view >= shardView.logStart }
         isFirstMember = replica.isFirstMember
         tooFewMembers = shardView.tooFewMembersText.map { "shard \(replica.shard): \($0)" }
         self.others = others
         withoutDisk = others.filter { !known.roster.hasDisk($0) }
-        flushes = shardView.flushes
+        flushQuorum = shardView.flushQuorum
         let failed = known.disksThatBlock(shardView)
         if !failed.isEmpty {
             lackOfDisks =

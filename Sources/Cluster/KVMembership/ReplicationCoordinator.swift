@@ -44,7 +44,7 @@ package struct ReplicationCoordinator: Sendable {
 
     private let lookUpCopy: CopyLookup
     private let inheritedSince: UInt64?
-    private var known: Knowledge
+    private var known: ClusterState
     private var replicas: [Replica]
     private var proposals = Proposals()
     private var planning: PlanningSchedule
@@ -83,14 +83,14 @@ package struct ReplicationCoordinator: Sendable {
         process: UInt64,
         shardCount: Int,
         times: ReplicationTimes,
-        disabled: Set<MembershipRule> = [],
+        disabled: Ablations = [],
         intactSince: UInt64? = nil,
         now: MonotonicTime,
         copies: @escaping CopyLookup
     ) {
         lookUpCopy = copies
         inheritedSince = intactSince
-        known = Knowledge(node: node, process: process, times: times, disabled: disabled, now: now)
+        known = ClusterState(node: node, process: process, times: times, disabled: disabled, now: now)
         replicas = (1...shardCount).map { Replica(shard: $0, hasCopy: copies($0) != nil) }
         planning = PlanningSchedule(shardCount: shardCount, times: times, now: now)
         published = Array(repeating: nil, count: shardCount)
@@ -215,14 +215,14 @@ package struct ReplicationCoordinator: Sendable {
         case .handedOver(let shard, let view): update(shard) { $0.completeHandover(in: view) }
         case .positionsWanted(let request): emit(.answerPositions(answer(request)))
         case .positions(let name, let request, let response): take(response, to: request, from: name)
-        case .unanswered(let name): known.links.storeTimedOut(name)
-        case .answered(let name): known.links.storeSucceeded(name)
+        case .unanswered(let name): known.links.appendTimedOut(name)
+        case .answered(let name): known.links.appendSucceeded(name)
         case .disk(let condition):
             known.disk = condition
             markAll()
-        case .setAside(let shard):
-            guard case .beingSetAside(let erases)? = self[shard].outsider?.copy else { return }
-            if erases { eraseCopy(shard) } else { update(shard) { $0.outsider?.copy = .wasSetAside } }
+        case .quarantine(let shard):
+            guard case .beingQuarantined(let erases)? = self[shard].outsider?.copy else { return }
+            if erases { eraseCopy(shard) } else { update(shard) { $0.outsider?.copy = .wasQuarantined } }
         case .raiseView(let shard, let above):
             let highest = max(self[shard].primary?.raiseAbove ?? 0, above)
             update(shard) { $0.primary?.raiseAbove = highest }
@@ -364,8 +364,8 @@ package struct ReplicationCoordinator: Sendable {
         if new.joined > 0, new.joined != old.joined { emit(.host(shard)) }
 
         if new.member != nil, old.member == nil || new.joined != old.joined {
-            if view.hasEarlierStream, new.joined == view.streamStart {
-                let loss = view.loss.flatMap { $0.view == view.streamStart ? RecordLoss($0) : nil }
+            if view.hasEarlierLog, new.joined == view.logStart {
+                let loss = view.loss.flatMap { $0.view == view.logStart ? RecordLoss($0) : nil }
                 output.recovered[loss, default: []].append(shard)
             }
             emit(.report(.serving(shard: shard, view: view.number, members: view.members.map(\.node))))
@@ -593,26 +593,28 @@ package struct ReplicationCoordinator: Sendable {
     /// Backs up a kept copy that has records the shard lacks (R16), or erases one that is no longer needed (R15).
     private mutating func settleCopy(_ shard: Int) {
         let replica = self[shard]
-        guard let copy = replica.outsider?.copy, [.kept, .inTheWay, .wasSetAside].contains(copy) else { return }
-        guard let view = replica.view else { return setAside(shard, view: 0, erases: true) }
+        guard let copy = replica.outsider?.copy, [.kept, .inTheWay, .wasQuarantined].contains(copy) else { return }
+        guard let view = replica.view else { return quarantine(shard, view: 0, erases: true) }
         if view.members.isEmpty { return eraseCopy(shard) }
         let newest = lookUpCopy(shard)?.newest ?? .none
-        if copy != .wasSetAside, view.hasAbandoned(newest), known.keeps(.setAside) {
-            return setAside(shard, view: view.number, erases: !view.hasEarlierStream)
+        if copy != .wasQuarantined, view.hasAbandoned(newest), known.keeps(.quarantine) {
+            return quarantine(shard, view: view.number, erases: !view.hasEarlierLog)
         }
         // Keep the copy for now, because a recovery may need it.
         if ShardRecovery.isNeeded(in: view, known) { return queue.wait(shard, until: now + known.times.heartbeat) }
         // A copy that is newer than the registry's view means that the registry has lost views, as after a restore.
         // Back the copy up, and then erase it (R12).
-        if newest.view > view.number, known.keeps(.setAside) { return setAside(shard, view: view.number, erases: true) }
+        if newest.view > view.number, known.keeps(.quarantine) {
+            return quarantine(shard, view: view.number, erases: true)
+        }
         if replica.isCandidate || view.holder(known.node) != nil { return }
         let isListed = view.former.contains { $0.replica.node == known.node }
         if copy == .inTheWay || !isListed && !known.roster.owners(of: shard).contains(known.node) { eraseCopy(shard) }
     }
 
-    private mutating func setAside(_ shard: Int, view: UInt64, erases: Bool) {
-        self[shard].outsider?.copy = .beingSetAside(erases: erases)
-        emit(.setAside(shard: shard, view: view, incarnation: known.roster.incarnation))
+    private mutating func quarantine(_ shard: Int, view: UInt64, erases: Bool) {
+        self[shard].outsider?.copy = .beingQuarantined(erases: erases)
+        emit(.quarantine(shard: shard, view: view, incarnation: known.roster.incarnation))
     }
 
     private mutating func eraseCopy(_ shard: Int) {
@@ -658,7 +660,7 @@ package struct ReplicationCoordinator: Sendable {
         guard response.incarnation > 0, known.roster.map != nil else { return response }
         for question in request.shards {
             guard let shard = existing(question.shard), self[shard].view?.number == question.view,
-                self[shard].member == nil, self[shard].outsider?.isSettingAside != true
+                self[shard].member == nil, self[shard].outsider?.isQuarantining != true
             else { continue }
             self[shard].isCandidate = true
             let copy = lookUpCopy(shard) ?? CopyState()
@@ -666,7 +668,7 @@ package struct ReplicationCoordinator: Sendable {
                 .init(
                     shard: shard,
                     version: copy.position.version,
-                    isMixed: copy.position.isMixed,
+                    isInconsistent: copy.position.isInconsistent,
                     newestVersion: copy.newest
                 )
             )
@@ -679,7 +681,7 @@ package struct ReplicationCoordinator: Sendable {
         if let response {
             for found in response.positions {
                 let copy = CopyState(
-                    position: CopyPosition(version: found.version, isMixed: found.isMixed),
+                    position: CopyPosition(version: found.version, isInconsistent: found.isInconsistent),
                     newest: found.newestVersion
                 )
                 reports[found.shard] = CopyReport(

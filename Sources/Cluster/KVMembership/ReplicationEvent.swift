@@ -18,7 +18,7 @@ package enum ReplicationEvent: Sendable, Hashable {
     case lost(shards: [Int], RecordLoss)
     /// This node's copy of the shard may have records that the other replicas lack, and was backed up at `path`. The
     /// path is nil if the node has no disk for the backup.
-    case setAside(shard: Int, records: Int, path: String?)
+    case quarantine(shard: Int, records: Int, path: String?)
     case copyFailed(shard: Int, source: String, RPCError)
     case registryFailed(String)
     case registryBack
@@ -43,7 +43,7 @@ package struct RecordLoss: Sendable, Hashable {
     package init(_ loss: ShardView.Loss) {
         kind = loss.kind
         nodes = loss.nodes
-        source = kind == .olderCopy || kind == .mixedCopy ? loss.source : ""
+        source = kind == .olderCopy || kind == .inconsistentCopy ? loss.source : ""
     }
 
     package var text: String {
@@ -54,7 +54,7 @@ package struct RecordLoss: Sendable, Hashable {
         case .olderCopy:
             "continued with older records from \(source), since \(nodes.listed) lost records; the latest writes may be "
                 + "missing"
-        case .mixedCopy:
+        case .inconsistentCopy:
             "continued with an incomplete copy from \(source), since \(nodes.listed) lost records; writes and parts of "
                 + "transactions may be missing, and deleted keys may be back"
         case .everything: "began empty, since \(nodes.listed) lost the records"

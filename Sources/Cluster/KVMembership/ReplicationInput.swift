@@ -43,7 +43,7 @@ package enum ReplicationInput: Sendable {
     /// The condition of this node's disk has changed.
     case disk(DiskCondition)
     /// The shard's kept copy has been saved as a backup.
-    case setAside(shard: Int)
+    case quarantine(shard: Int)
     /// The shard needs a view whose number is above this one. Only the primary acts on it.
     case raiseView(shard: Int, above: UInt64)
     /// The process is shutting down, and will exit by this time.
@@ -85,7 +85,7 @@ package enum ReplicationAction: Sendable {
     /// As a new primary, fetch the undelivered writes of the replica on `node`.
     case gather(shard: Int, view: UInt64, node: String)
     /// Save a kept copy as a backup in a separate directory, because it has records that the shard lacks in this view.
-    case setAside(shard: Int, view: UInt64, incarnation: UInt64)
+    case quarantine(shard: Int, view: UInt64, incarnation: UInt64)
 }
 
 /// How up to date a node's data for a shard is, whether it is a replica or a kept copy.

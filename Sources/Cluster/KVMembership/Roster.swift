@@ -1,3 +1,4 @@
+import KVPlanner
 import KVCluster
 import KVCore
 import KVRegistry

@@ -26,14 +26,14 @@ struct ShardRecovery: Sendable {
 
     private static let retryMilliseconds: UInt64 = 100
 
-    init(_ view: ShardView, of shard: Int, _ known: Knowledge) {
+    init(_ view: ShardView, of shard: Int, _ known: ClusterState) {
         self.view = view
         self.shard = shard
         plan = RecoveryPlan(view, of: shard, reports: [:], writeOffs: writeOffs, known)
     }
 
     /// Whether the view has members, but each of them has exited, has restarted or is unreachable from this node.
-    static func isNeeded(in view: ShardView, _ known: Knowledge) -> Bool {
+    static func isNeeded(in view: ShardView, _ known: ClusterState) -> Bool {
         !view.members.isEmpty
             && !view.members.contains { !known.roster.hasExitedOrRestarted($0) && known.reaches($0.node) }
     }
@@ -42,7 +42,7 @@ struct ShardRecovery: Sendable {
 
     /// Discards the reports of nodes that have restarted or become unreachable, and updates the plan and its timers.
     /// - Returns: the nodes to ask for a report now.
-    mutating func advance(_ known: Knowledge) -> [String] {
+    mutating func advance(_ known: ClusterState) -> [String] {
         reports = reports.filter {
             known.reaches($0.key) && known.roster.incarnation(of: $0.key) == $0.value.incarnation
         }
@@ -67,7 +67,7 @@ struct ShardRecovery: Sendable {
 
     /// Declares a node's copy permanently lost. With nil, declares the missing and incomplete disks lost. If
     /// nothing else is awaited then, this accepts the loss that the plan shows.
-    mutating func writeOff(_ node: String?, _ known: Knowledge) {
+    mutating func writeOff(_ node: String?, _ known: ClusterState) {
         if let node { writeOffs.nodes.insert(node) } else { writeOffs.missingDisks = true }
         plan = RecoveryPlan(view, of: shard, reports: reports, writeOffs: writeOffs, known)
         guard plan.awaited.isEmpty, plan.missingDisks.isEmpty else { return }
@@ -87,7 +87,7 @@ struct ShardRecovery: Sendable {
     // MARK: Deciding
 
     /// Returns the copy to recover from, if this node should propose it to the registry now.
-    func decision(_ known: Knowledge) -> RecoveryPlan.Winner? {
+    func decision(_ known: ClusterState) -> RecoveryPlan.Winner? {
         guard !waits(known), let winner = plan.winner else { return nil }
         // All of the shard's nodes reach the same result. Let the winner propose first, to avoid compare-and-set
         // conflicts.
@@ -95,7 +95,7 @@ struct ShardRecovery: Sendable {
         return defers && known.now < (decidedSince ?? known.now) + 2 * known.times.lease ? nil : winner
     }
 
-    private func waits(_ known: Knowledge) -> Bool {
+    private func waits(_ known: ClusterState) -> Bool {
         if plan.awaited.isEmpty { return !plan.missingDisks.isEmpty || !plan.incompleteDisks.isEmpty }
         return !plan.mayLeaveOutAwaited || known.now < (mayGoOnSince ?? known.now) + known.times.absence
     }

@@ -16,7 +16,7 @@ struct ViewRules {
         case change(ShardView)
     }
 
-    private let known: Knowledge
+    private let known: ClusterState
     private let replica: Replica
     /// Whether the registry's response to an earlier proposal for the shard was lost, so that its outcome is unknown.
     private let isInDoubt: Bool
@@ -26,7 +26,7 @@ struct ViewRules {
     private var node: String { known.node }
     private var owners: [String] { roster.owners(of: replica.shard) }
 
-    init(_ replica: Replica, _ known: Knowledge, isInDoubt: Bool = false) {
+    init(_ replica: Replica, _ known: ClusterState, isInDoubt: Bool = false) {
         self.known = known
         self.replica = replica
         self.isInDoubt = isInDoubt
@@ -38,12 +38,12 @@ struct ViewRules {
         guard case .change(var next) = decision else { return decision }
         next.minMembers = minMembers(of: next)
         if next.members.count >= next.minMembers { next.lastWritable = next.number }
-        next.copies = next.members.isEmpty ? 0 : next.flushes
+        next.durableCopies = next.members.isEmpty ? 0 : next.flushQuorum
         if var view = replica.view, !view.members.isEmpty {
             if replica.hasSeenCommit { view.noteCommit() }
-            next.copies = copies(after: view, in: next)
+            next.durableCopies = durableCopies(after: view, in: next)
             next.former = former(after: view, in: next)
-            let isRecovery = next.streamStart != view.streamStart
+            let isRecovery = next.logStart != view.logStart
             if replica.hasSeenCommit, view.isDurable, !isRecovery { next.lastCommitted = view.number }
             next.needsPause = view.needsPause || isRecovery && replica.recovery?.plan.leavesOutReader == true
         }
@@ -55,7 +55,7 @@ struct ViewRules {
         precondition(next.number > replica.view?.number ?? 0, "R2: views follow each other")
         precondition(Set(next.replicas.map(\.node)).count == next.replicas.count, "a node has one replica of a shard")
         guard let view = replica.view, !view.members.isEmpty, !next.members.isEmpty else { return }
-        if next.streamStart != view.streamStart {
+        if next.logStart != view.logStart {
             return precondition(ShardRecovery.isNeeded(in: view, known), "R10: no recovery while a member is in reach")
         }
         for member in next.members where !view.members.contains(member) {
@@ -117,12 +117,13 @@ struct ViewRules {
         guard let member = roster.replica(at: winner.node, joined: number) else { return .wait }
         // A holder that has kept running reports the position of its memory, which its disk may not have reached.
         let running = view.holder(winner.node).flatMap { $0.replica.process == member.process ? $0 : nil }
-        let position = plan.leavesGap ? winner.position : running?.floor ?? winner.position
+        let position = plan.leavesGap ? winner.position : running?.minPosition ?? winner.position
         var next = view.restarted(by: member, at: position, leavesGap: plan.leavesGap)
         let branches: [(RareBranch, isReached: Bool)] = [
             (.recoveryWithoutSilentNode, !plan.awaited.isEmpty), (.formerReplicaWins, view.member(winner.node) == nil),
             (.runningHolderWins, running != nil), (.winnerPauses, plan.leavesOutReader),
-            (.recoveryFromOlderCopy, winner.loss == .olderCopy), (.recoveryFromMixedCopy, winner.loss == .mixedCopy),
+            (.recoveryFromOlderCopy, winner.loss == .olderCopy),
+            (.recoveryFromInconsistentCopy, winner.loss == .inconsistentCopy),
             (.copyAheadOfRegistry, plan.newestView > view.number),
         ]
         for (branch, isReached) in branches where isReached { branch.reach() }
@@ -146,7 +147,7 @@ struct ViewRules {
         let isNeeded = known.disk == .onProbation && !hasEnoughWorkingDisks(view)
         guard known.disk == .good || isNeeded || !known.keeps(.failedDisk) else { return .stay }
         // A winner sends no entries during its pause, so joining now would only mix this node's copy.
-        let isPaused = view.needsPause && replica.view?.number == view.streamStart && known.keeps(.winnerPause)
+        let isPaused = view.needsPause && replica.view?.number == view.logStart && known.keeps(.winnerPause)
         let start = replica.learnedAt + (isPaused ? known.times.winnerPause : 0)
         guard known.now >= start else { return .wait }
         if keepsSpareCopy(in: view, since: start) {
@@ -155,7 +156,7 @@ struct ViewRules {
         }
         // Shorten the backoff if the shard already refuses writes, because another failed join cannot make that worse.
         let earliest = view.hasTooFewMembers ? replica.learnedAt + known.times.rejoin.lowerBound : .max
-        guard !outsider.isSettingAside, known.now >= min(earliest, outsider.joinAt) else { return .wait }
+        guard !outsider.isQuarantining, known.now >= min(earliest, outsider.joinAt) else { return .wait }
         var next = view
         if let earlier = view.member(node) {
             guard roster.hasExited(earlier.process) else { return .wait }
@@ -170,7 +171,7 @@ struct ViewRules {
             return .wait
         }
         // The earlier replica becomes a former holder, which may have to wait for its turn.
-        if view.copies > 0, next.members != view.members { return .change(next) }
+        if view.durableCopies > 0, next.members != view.members { return .change(next) }
         next.joining.removeAll { $0.node == node }
         if isNeeded { RareBranch.diskOnProbationJoins.reach() }
         next.joining.append(mine)
@@ -242,7 +243,7 @@ struct ViewRules {
             }
             if let loss = view.loss, loss.view <= primary.acknowledgedThrough { next.loss = nil }
             next.isDurable = known.isDurable || view.isDurable && !mayLowerLevel(of: view)
-            if isLoweringLevel, view.copies > 0 { isDue = true }
+            if isLoweringLevel, view.durableCopies > 0 { isDue = true }
             if view.awaitsCommit {
                 if replica.hasSeenCommit { isDue = true } else if !view.hasTooFewMembers { waits = true }
             } else if !view.former.isEmpty && isComplete(next) {
@@ -258,7 +259,7 @@ struct ViewRules {
     /// Whether the view's successor may commit without flushes. The disks must first know that the shard claims no
     /// copies, or a rebuilt registry would claim them again. Disks that take no commit cannot be told (R18).
     private func mayLowerLevel(of view: ShardView) -> Bool {
-        view.copies == 0 && replica.hasSeenCommit || !known.disksThatBlock(view).isEmpty
+        view.durableCopies == 0 && replica.hasSeenCommit || !known.disksThatBlock(view).isEmpty
     }
 
     /// Drops the replicas whose processes have exited, and those that this member's group leaves out.
@@ -356,16 +357,16 @@ struct ViewRules {
     /// shard has reached it, so that no planned change stops writes. After a recovery it applies at once.
     private func minMembers(of next: ShardView) -> Int {
         let wanted = roster.map?.minMembers(of: replica.shard) ?? 1
-        guard let view = replica.view, next.streamStart == view.streamStart else { return wanted }
+        guard let view = replica.view, next.logStart == view.logStart else { return wanted }
         return min(wanted, max(view.minMembers, view.members.count, next.members.count))
     }
 
     /// Returns on how many holders' disks every committed entry is, including those that `next` will commit (R18).
-    private func copies(after view: ShardView, in next: ShardView) -> Int {
+    private func durableCopies(after view: ShardView, in next: ShardView) -> Int {
         guard next.isDurable, !isLoweringLevel, !next.members.isEmpty else { return 0 }
-        if next.recordsNewLoss { return min(view.copies, 1) }
-        if next.hasTooFewMembers { return view.copies }
-        return known.keeps(.raisedLevel) ? min(view.copies, next.flushes) : next.flushes
+        if next.recordsNewLoss { return min(view.durableCopies, 1) }
+        if next.hasTooFewMembers { return view.durableCopies }
+        return known.keeps(.raisedLevel) ? min(view.durableCopies, next.flushQuorum) : next.flushQuorum
     }
 
     /// Returns the replicas that are outside the view `next`, but keep their data: while they are holders (R18), and
@@ -377,20 +378,20 @@ struct ViewRules {
             var entry = ShardView.Former(replica: old, leftIn: 0, wallMilliseconds: known.wall.milliseconds)
             if view.members.contains(old) {
                 entry.leftIn = next.number
-                entry.floor = view.holder(old.node)?.floor
+                entry.minPosition = view.holder(old.node)?.minPosition
             } else if let earlier, earlier.isHolder || roster.hasCopy(earlier.replica) {
                 // A node that has failed to join goes to the end of the list, and so gives up its turn.
                 entry = earlier
             }
             former.append(entry)
         }
-        if next.copies == 0 || next.recordsNewLoss || !known.keeps(.holders) {
-            for index in former.indices { former[index].floor = nil }
+        if next.durableCopies == 0 || next.recordsNewLoss || !known.keeps(.holders) {
+            for index in former.indices { former[index].minPosition = nil }
         }
-        if next.streamStart != view.streamStart, let copies = replica.recovery?.plan.copies {
+        if next.logStart != view.logStart, let copies = replica.recovery?.plan.copies {
             // A copy that is already mixed has nothing to lose, and a silent one may be the longest.
             func length(_ old: ShardView.Former) -> UInt64 {
-                copies[old.replica.node].map { $0.position.isMixed ? 0 : $0.position.version.rawValue } ?? .max
+                copies[old.replica.node].map { $0.position.isInconsistent ? 0 : $0.position.version.rawValue } ?? .max
             }
             former.sort { length($0) < length($1) }
         }

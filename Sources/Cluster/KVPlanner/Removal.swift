@@ -1,3 +1,4 @@
+import KVCluster
 package import KVSharding
 
 /// The planner's progress in moving all shards off some removed nodes, and the obstacles to finishing.

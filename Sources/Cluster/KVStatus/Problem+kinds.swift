@@ -23,7 +23,7 @@ extension Problem {
         // Records and shards.
         case recordsLost = "records_lost"
         case disksMissing = "disks_missing"
-        case copySetAside = "copy_set_aside"
+        case copyQuarantined = "copy_set_aside"
         case registryFails = "registry_fails"
         case failoverOverdue = "failover_overdue"
         case tooFewMembers = "too_few_members"
@@ -115,9 +115,9 @@ extension Problem {
         )
     }
 
-    package static func copiesSetAside(_ shards: [Int], at node: String, in path: String) -> Problem {
+    package static func copiesQuarantined(_ shards: [Int], at node: String, in path: String) -> Problem {
         Problem(
-            .copySetAside,
+            .copyQuarantined,
             .notice,
             about: .shards,
             nodes: [node],
@@ -128,9 +128,9 @@ extension Problem {
         )
     }
 
-    package static func cannotSetAside(_ shards: [Int], at node: String, _ reason: String) -> Problem {
+    package static func cannotQuarantine(_ shards: [Int], at node: String, _ reason: String) -> Problem {
         Problem(
-            .copySetAside,
+            .copyQuarantined,
             .warning,
             about: .shards,
             nodes: [node],

@@ -73,8 +73,8 @@ struct RecordArchive: Sendable {
                 let disk = try FileDisk(path: path, creates: false)
                 disks.append((path, disk))
                 _ = try LogReplay(disk: disk, identity: nil)
-                let aside = try disk.names().filter { AsideName($0) != nil }.map { "\(path)/\($0)" }
-                paths += aside.filter { !named.contains($0) }
+                let quarantine = try disk.names().filter { QuarantineName($0) != nil }.map { "\(path)/\($0)" }
+                paths += quarantine.filter { !named.contains($0) }
             } catch { throw CommandFailure("\(path): \(error)") }
         }
         self.disks = disks

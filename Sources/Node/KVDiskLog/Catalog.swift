@@ -143,8 +143,8 @@ struct Catalog: Sendable {
         usesReserve: Bool
     ) throws(DiskError) -> Segment {
         let room = max(segmentBytes, SegmentHeader.size + (notes?.size ?? 0) + (first?.size ?? 0))
-        let isSetAside = kind == .checkpoint && !checkpointSpares.isEmpty
-        let spare = isSetAside ? checkpointSpares.removeLast() : try takeSpare(for: kind, usesReserve: usesReserve)
+        let isQuarantined = kind == .checkpoint && !checkpointSpares.isEmpty
+        let spare = isQuarantined ? checkpointSpares.removeLast() : try takeSpare(for: kind, usesReserve: usesReserve)
         let file: any DiskFile
         do {
             file = try disk.open(spare, room: room)

@@ -12,7 +12,9 @@ package enum LogEntry {
         switch self {
         case .record(let record): record.version
         case .renewal(let renewal): renewal.version
-        case .shard(_, .isAt(let version)), .shard(_, .isMixed(let version)), .shard(_, .horizon(let version)): version
+        case .shard(_, .isAt(let version)), .shard(_, .isInconsistent(let version)),
+            .shard(_, .purgeVersion(let version)):
+            version
         case .shard(_, .isErased): .none
         }
     }
@@ -41,11 +43,11 @@ package enum ShardEvent: Sendable, Hashable {
     /// The copy is exactly the state of the shard at this version. Each later record advances that position.
     case isAt(Version)
     /// The copy was at this version and is now catching up, so the following records may come in any order.
-    case isMixed(Version)
+    case isInconsistent(Version)
     /// The node has no copy any more.
     case isErased
     /// The copy may lack tombstones up to this version.
-    case horizon(Version)
+    case purgeVersion(Version)
 }
 
 // MARK: Encoding
@@ -54,7 +56,7 @@ extension LogEntry {
     /// The first byte of a control record's value. The other eight bytes hold a renewal's previous version, or a
     /// shard's number.
     private enum Control: UInt8 {
-        case renewal, isAt, isMixed, isErased, horizon
+        case renewal, isAt, isInconsistent, isErased, purgeVersion
 
         static let valueBytes = 9
     }
@@ -77,9 +79,9 @@ extension LogEntry {
                 let previous = Version(rawValue: number)
                 self = .renewal(LogRenewal(key: key, previous: previous, version: version, deadline: deadline))
             case .isAt: self = .shard(Int(clamping: number), .isAt(version))
-            case .isMixed: self = .shard(Int(clamping: number), .isMixed(version))
+            case .isInconsistent: self = .shard(Int(clamping: number), .isInconsistent(version))
             case .isErased: self = .shard(Int(clamping: number), .isErased)
-            case .horizon: self = .shard(Int(clamping: number), .horizon(version))
+            case .purgeVersion: self = .shard(Int(clamping: number), .purgeVersion(version))
             }
         }
     }
@@ -99,14 +101,14 @@ extension LogEntry {
         case .shard(let shard, .isAt):
             control = .isAt
             number = UInt64(shard)
-        case .shard(let shard, .isMixed):
-            control = .isMixed
+        case .shard(let shard, .isInconsistent):
+            control = .isInconsistent
             number = UInt64(shard)
         case .shard(let shard, .isErased):
             control = .isErased
             number = UInt64(shard)
-        case .shard(let shard, .horizon):
-            control = .horizon
+        case .shard(let shard, .purgeVersion):
+            control = .purgeVersion
             number = UInt64(shard)
         }
         let header = RecordHeader(

@@ -2,5 +2,5 @@
 // its effects to the other replicas, and holds the response until all of them have it. Any in-sync replica with a lease
 // serves reads. Every port passes its requests through this module, which also checks all permissions.
 //
-// Start with `NodeHandler` for the path of a request, `ShardStream` for replication, and `Node` for how the parts fit
+// Start with `NodeHandler` for the path of a request, `ShardReplica` for replication, and `Node` for how the parts fit
 // together. Numbers such as S4 and R7 refer to the rules in docs/replication.md.

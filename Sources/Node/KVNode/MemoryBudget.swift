@@ -23,7 +23,7 @@ package final class MemoryBudget: Sendable {
     private let reserveBytes: Atomic<Int>
 
     /// The bytes of undelivered writes, of responses that wait for a commit, and of replication requests in flight.
-    let streams = Atomic(0)
+    let replication = Atomic(0)
     let snapshots = Atomic(0)
     let calls = Atomic(0)
     let waiters = Atomic(0)
@@ -68,7 +68,7 @@ package final class MemoryBudget: Sendable {
 
     private var freeBytes: Int {
         let working = workingBytes
-        let replication = streams.load(ordering: .relaxed) + snapshots.load(ordering: .relaxed)
+        let replication = replication.load(ordering: .relaxed) + snapshots.load(ordering: .relaxed)
         let clients = min(working / 4, connections.load(ordering: .relaxed)) + forwarded.load(ordering: .relaxed)
         return working - replication - clients - calls.load(ordering: .relaxed) - waiterBytes
             - log.load(ordering: .relaxed) - scripts.load(ordering: .relaxed)
@@ -131,7 +131,7 @@ package final class MemoryBudget: Sendable {
         let tombstones = pool.tombstoneBytes
         return [
             ("records", max(0, pool.allocatedBytes - tombstones)), ("tombstones", tombstones),
-            ("replication", streams.load(ordering: .relaxed) + snapshots.load(ordering: .relaxed)),
+            ("replication", replication.load(ordering: .relaxed) + snapshots.load(ordering: .relaxed)),
             ("calls", calls.load(ordering: .relaxed)), ("waiters", waiterBytes),
             ("connections", connections.load(ordering: .relaxed) + forwarded.load(ordering: .relaxed)),
             ("log", log.load(ordering: .relaxed)), ("scripts", scripts.load(ordering: .relaxed)),

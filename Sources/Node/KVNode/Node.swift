@@ -39,7 +39,7 @@ package final class Node: Sendable {
     let lockQueues = LockQueues()
     package let redis: RedisSupport
     private let copies: Copies
-    private let aside: AsideWriter
+    private let quarantine: QuarantineWriter
     private let checkpointer: Checkpointer?
     private let damage: DamageWatch
     private let planner: PlannerDriver
@@ -86,7 +86,7 @@ package final class Node: Sendable {
         bucketCount: Int? = nil,
         log: RecordLog? = nil,
         found: FoundRecords? = nil,
-        asideFolder: (any AsideFolder)? = nil,
+        quarantineFolder: (any QuarantineFolder)? = nil,
         environment: any NodeEnvironment,
         report: @escaping @Sendable (ReplicationEvent) -> Void = { _ in }
     ) {
@@ -110,12 +110,12 @@ package final class Node: Sendable {
         let bucketCount = bucketCount ?? BucketLayout.bucketCount(shardCount: cluster.shardCount)
         copies = Copies(copyOptions)
         replicas = LocalReplicas(context, copies: found?.copies ?? [:], bucketCount: bucketCount)
-        aside = AsideWriter(context, replicas: replicas, folder: asideFolder)
+        quarantine = QuarantineWriter(context, replicas: replicas, folder: quarantineFolder)
         membership = MembershipDriver(
             context,
             replicas: replicas,
             copies: copies,
-            aside: aside,
+            quarantine: quarantine,
             registry: found?.registry ?? RegistryCopy(),
             intactSince: found?.intactSince,
             now: now
@@ -135,7 +135,7 @@ package final class Node: Sendable {
             copies: copies,
             disk: disk,
             damage: damage,
-            aside: aside
+            quarantine: quarantine
         )
         planner = PlannerDriver(context, membership: membership, reporter: reporter)
         forwarder = Forwarder(
@@ -182,9 +182,9 @@ package final class Node: Sendable {
     }
 
     /// Traps if the state of a shard's stream is inconsistent. It is too slow for a server.
-    package func checkStreamInvariants() {
+    package func checkReplicaInvariants() {
         for shard in 1...shardCount where table.store(shard) != nil {
-            replicas.withStream(shard) { $0.checkInvariants() }
+            replicas.withReplica(shard) { $0.checkInvariants() }
         }
     }
 
@@ -326,8 +326,8 @@ package final class Node: Sendable {
     /// - Returns: whether there is more to do now.
     package func advanceCheckpoint(isWanted: Bool = false) -> Bool {
         damage.scrub()
-        guard let shard = aside.writeNext() else { return checkpointer?.advance(isWanted: isWanted) ?? false }
-        membership.step(.setAside(shard: shard))
+        guard let shard = quarantine.writeNext() else { return checkpointer?.advance(isWanted: isWanted) ?? false }
+        membership.step(.quarantine(shard: shard))
         return true
     }
 

@@ -56,9 +56,9 @@ final class NodeContext: Sendable {
 
     var shardCount: Int { cluster.shardCount }
 
-    /// The current time, in the form that `ShardStream` takes. Event loops use the time of their current iteration
+    /// The current time, in the form that `ShardReplica` takes. Event loops use the time of their current iteration
     /// instead.
-    var streamContext: StreamContext { StreamContext(now: environment.now) }
+    var replicaContext: ReplicaContext { ReplicaContext(now: environment.now) }
 
     /// The percentage of their memory limit that the records use, or 0 if there is no limit.
     var memoryPercent: Int {

@@ -16,7 +16,7 @@ package protocol NodeEnvironment: Sendable {
     /// The host's wall clock, which may be wrong. The node's parts use `ClusterClock` instead.
     var wall: WallTime { get }
     /// An observer of the writes that the node executes as a primary. It is nil outside the simulation.
-    var streamObserver: (any StreamObserver)? { get }
+    var replicaObserver: (any ReplicaObserver)? { get }
 
     func after(milliseconds: UInt64, _ body: @escaping @Sendable () -> Void)
 
@@ -60,7 +60,7 @@ package protocol NodeEnvironment: Sendable {
 }
 
 extension NodeEnvironment {
-    package var streamObserver: (any StreamObserver)? { nil }
+    package var replicaObserver: (any ReplicaObserver)? { nil }
     package var stopwatch: StopwatchTime { StopwatchTime(nanoseconds: now.milliseconds * 1_000_000) }
     package var workNanoseconds: UInt64 { now.milliseconds * 1_000_000 }
 

@@ -1,3 +1,4 @@
+import KVCluster
 package import KVWire
 package import Synchronization
 
@@ -62,6 +63,6 @@ package struct Shedding: Equatable {
         let timeout = request.timeoutMilliseconds &- 1
         let method = request.method
         guard timeout < timeoutsOfSimple, timeout < timeouts || method.isSimple else { return false }
-        return method != .store && method != .authenticate && method != .introduce
+        return method != .appendEntries && method != .authenticate && method != .introduce
     }
 }

@@ -1,3 +1,4 @@
+import KVCluster
 package import KVCore
 package import KVWire
 

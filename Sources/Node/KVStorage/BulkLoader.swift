@@ -74,7 +74,7 @@ package struct BulkLoader: ~Copyable {
         uncheckedBytes += key.count + value.count
         if uncheckedBytes >= Self.checkIntervalBytes { checkLimit() }
         if isOverLimit { return }
-        if kind != .live { stores[index].raiseHorizon(to: version) }
+        if kind != .live { stores[index].raisePurgeVersion(to: version) }
         let fingerprint = RoutingHash.fingerprint(key)
         let hash = keyHash(key)
         let stripe = stores[index].stripe(hash)

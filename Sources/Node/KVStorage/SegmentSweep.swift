@@ -21,7 +21,7 @@ struct SegmentSweep {
     var position: SweepPosition
     var result = SweepResult()
     /// The greatest version of the tombstones that were dropped.
-    var horizon = Version.none
+    var purgeVersion = Version.none
 
     /// The number of slots that the sweep checks before it reads their due records.
     private static let blockSlots = 32
@@ -39,7 +39,7 @@ struct SegmentSweep {
         stripe.lock()
         let last = run(stripe, from: position.cursor.position)
         if last == .max { stripe.removeDirectoryIfEmpty() }
-        if horizon > store.horizon { store.raiseHorizon(to: horizon) }
+        if purgeVersion > store.purgeVersion { store.raisePurgeVersion(to: purgeVersion) }
         stripe.unlock()
         position.cursor.advance(past: last)
         if position.cursor.stripe == store.stripeCount {
@@ -185,7 +185,7 @@ struct SegmentSweep {
         let entry = slot.pointee.entry
         let header = entry.header.pointee
         guard !header.isLive, entry.birth < dropBefore, header.version <= removable else { return false }
-        horizon = max(horizon, header.version)
+        purgeVersion = max(purgeVersion, header.version)
         stripe.count(entry.header.pointee, key: entry.key, by: -1)
         segment.remove(at: index, keyHash: stripe.keyHash)
         let allocatedBytes = stripe.allocator.allocatedBytes

@@ -9,7 +9,7 @@ public final class ShardStore: Sendable {
     @usableFromInline nonisolated(unsafe) let stripes: UnsafeMutableRawPointer
     let digests: BucketDigests
     nonisolated(unsafe) private let databases = DatabaseCounts()
-    @usableFromInline let horizonWord = Atomic<UInt64>(0)
+    @usableFromInline let purgeVersionWord = Atomic<UInt64>(0)
     /// Whether the store's owner has given it up, and is about to release its records.
     package let isRetired = Atomic(false)
     package let bookmarks = Mutex(Bookmarks())
@@ -59,9 +59,9 @@ public final class ShardStore: Sendable {
     /// The greatest version among the removed tombstones. A key without a record may have been deleted at any version
     /// up to this one. A sweep raises the horizon before it unlocks the stripe from which it removed a tombstone.
     @inlinable
-    public var horizon: Version { Version(rawValue: horizonWord.load(ordering: .relaxed)) }
+    public var purgeVersion: Version { Version(rawValue: purgeVersionWord.load(ordering: .relaxed)) }
 
-    package func raiseHorizon(to version: Version) { horizonWord.max(version.rawValue, ordering: .relaxed) }
+    package func raisePurgeVersion(to version: Version) { purgeVersionWord.max(version.rawValue, ordering: .relaxed) }
 
     /// The store's counters. They are not an atomic snapshot, because the stripes are read one by one.
     package var statistics: ShardStatistics {

@@ -221,7 +221,7 @@ struct ClientSockets: ~Copyable {
         connection.pointee.input.clear()
         connection.pointee.longAnswer = nil
         connection.pointee.partialAnswer = nil
-        connection.pointee.schedule.changeDebts { $0 = Debts() }
+        connection.pointee.schedule.changeInFlightRequests { $0 = InFlightRequests() }
         connection.pointee.awaitsTurn = false
         let session = connection.pointee.session
         connection.pointee.dropSession()

@@ -1,3 +1,4 @@
+import KVCluster
 internal import Glibc
 internal import KVServing
 internal import KVCore
@@ -160,13 +161,13 @@ struct Connection: ~Copyable {
     /// other responses depend on its Stores.
     /// - Parameter bytes: the size of the requests, and of the records that they keep in memory.
     mutating func owe(answers: Int, bytes: Int) {
-        if answers > 0, !isOfNode { schedule.changeDebts { $0.add(count: answers, bytes: bytes) } }
+        if answers > 0, !isOfNode { schedule.changeInFlightRequests { $0.add(count: answers, bytes: bytes) } }
     }
 
     /// Records that pending responses have been delivered.
-    mutating func settleDebt(answers: Int) {
+    mutating func endInFlightRequest(answers: Int) {
         protocolState.owedCount = max(0, protocolState.owedCount - answers)
-        schedule.changeDebts { $0.settle(count: answers) }
+        schedule.changeInFlightRequests { $0.settle(count: answers) }
     }
 
     /// Whether the server requires a token, and this client has presented no valid one.

@@ -411,7 +411,7 @@ struct RequestDispatcher: ~Copyable {
                 next += 1
             }
             guard let connection else { continue }
-            connection.pointee.settleDebt(answers: count)
+            connection.pointee.endInFlightRequest(answers: count)
             // A closing connection has already been given its last frame.
             if connection.pointee.phase != .open {
                 sockets.output.clear()

@@ -1,3 +1,4 @@
+import KVServing
 internal import CZlib
 internal import KVCluster
 internal import KVEventLoop

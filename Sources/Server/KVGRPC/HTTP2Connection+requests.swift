@@ -1,3 +1,4 @@
+import KVServing
 internal import CNghttp2
 internal import Glibc
 internal import KVCluster

@@ -1,3 +1,4 @@
+import KVServing
 internal import KVCluster
 internal import KVCore
 internal import KVRedis

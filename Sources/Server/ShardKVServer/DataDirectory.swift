@@ -16,7 +16,7 @@ import Synchronization
 struct DataDirectory: Sendable {
     let log: RecordLog
     let found: FoundRecords
-    let asideFolder: AsideDirectories
+    let quarantineFolder: QuarantineDirectories
 
     /// The interval between flushes of the log while no write waits for one, and between rounds of checkpoint work.
     private static let flushMilliseconds = 500
@@ -44,7 +44,7 @@ struct DataDirectory: Sendable {
             return DataDirectory(
                 log: try start(logReplay),
                 found: found,
-                asideFolder: AsideDirectories(path: path, disk: disk)
+                quarantineFolder: QuarantineDirectories(path: path, disk: disk)
             )
         } catch { throw StartFailure("\(node) can't use its data directory \(path): \(error)") }
     }

@@ -42,7 +42,7 @@ extension Logger {
             warning("\(shards.listedShards): the other replicas went on without this one; it joins again")
         case .recovered(let shards): notice("\(shards.listedShards): recovered, with every acknowledged write")
         case .lost(let shards, let loss): warning("\(shards.listedShards): \(loss.text)")
-        case .setAside(let shard, let records, let path):
+        case .quarantine(let shard, let records, let path):
             let outcome = path.map { "shardkv restore reads them from \($0)" } ?? "without --data-dir they are lost"
             warning("shard \(shard) went on without this node's \(records) records, which are set aside: \(outcome)")
         case .copyFailed(let shard, let source, let failure):

@@ -1,10 +1,10 @@
 import Glibc
 import KVAdmin
 package import KVCluster
-package import KVServing
+import KVServing
 import KVCore
 import KVDiskLog
-import KVMembership
+package import KVMembership
 package import KVRegistries
 package import KVRegistry
 package import KVNode
@@ -16,7 +16,7 @@ package import Logging
 import Synchronization
 
 /// A running server. `Startup` assembles it. `run` drives the node's timers, and passes on changes of the registry, the
-/// map file (`MapFollower`) and the certificates (`SecurityFollower`). `Drain` shuts it down.
+/// map file (`MapReloader`) and the certificates (`SecurityReloader`). `Drain` shuts it down.
 package final class NodeServer: Sendable {
     package struct Configuration: Sendable {
         /// The map file to watch, or nil if the server gets its map only from the registry.
@@ -81,9 +81,9 @@ package final class NodeServer: Sendable {
     private let server: EpollServer
     private let data: DataDirectory?
     private let scripts: ScriptSupervisor
-    private let security: SecurityFollower
-    private let settings: SettingsFollower
-    private let mapFollower: MapFollower
+    private let security: SecurityReloader
+    private let settings: SettingsReloader
+    private let mapReloader: MapReloader
     /// The revision up to which the registry was read at the start.
     private let revision: UInt64
     /// Yields when the registry shows that this process must exit.
@@ -101,8 +101,8 @@ package final class NodeServer: Sendable {
         _ configuration: Configuration,
         _ logger: Logger,
         membership: Membership,
-        mapFollower: MapFollower,
-        settings: SettingsFollower,
+        mapReloader: MapReloader,
+        settings: SettingsReloader,
         environment: ServerEnvironment,
         node: Node,
         server: EpollServer,
@@ -113,7 +113,7 @@ package final class NodeServer: Sendable {
         self.configuration = configuration
         self.logger = logger
         self.membership = membership
-        self.mapFollower = mapFollower
+        self.mapReloader = mapReloader
         self.settings = settings
         self.environment = environment
         self.node = node
@@ -121,7 +121,7 @@ package final class NodeServer: Sendable {
         self.data = data
         self.scripts = scripts
         publisher = MapPublisher(membership.registry)
-        security = SecurityFollower(
+        security = SecurityReloader(
             node: configuration.node,
             configuration.security,
             etcd: configuration.etcdSecurity,
@@ -173,7 +173,7 @@ package final class NodeServer: Sendable {
         let etcdProbes = Task { await self.probeEtcd() }
         defer { etcdProbes.cancel() }
         // The timers run in an event loop, so that its pauses do not count as the silence of other nodes.
-        server.every(milliseconds: ReplicationTimes.tick) { [self, memory = MemoryFollower(configuration.memory)] in
+        server.every(milliseconds: ReplicationTimes.tick) { [self, memory = MemoryMonitor(configuration.memory)] in
             memory.follow(node, server)
             node.tick()
             if node.readinessMayHaveChanged() { readinessChanges.continuation.yield() }
@@ -229,7 +229,7 @@ package final class NodeServer: Sendable {
 
     private func followSecurity() {
         let addresses = node.addresses
-        let neighbours = SecurityFollower.Neighbours(
+        let neighbours = SecurityReloader.Neighbours(
             host: addresses[node.name]?.host,
             hasOtherNodes: addresses.count > 1,
             wrongPeers: environment.dialer.wrongPeers
@@ -298,7 +298,7 @@ package final class NodeServer: Sendable {
         return await Drain(node, server, timeout: configuration.drainTimeout, logger).run(hasDisk: data != nil)
     }
 
-    private func followFile() async { await mapFollower.poll(for: node, with: publisher) }
+    private func followFile() async { await mapReloader.poll(for: node, with: publisher) }
 
     /// Runs `body` at the multiples of the period, so that the server's timers share their wake-ups.
     private func repeatEvery(_ milliseconds: Int, _ body: () async -> Void) async {

@@ -1,3 +1,4 @@
+import KVPlanner
 import KVAdmin
 import KVCluster
 import KVCore

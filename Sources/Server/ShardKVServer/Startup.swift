@@ -28,18 +28,18 @@ struct Startup {
 
     private let configuration: NodeServer.Configuration
     private let logger: Logger
-    private let mapFollower: MapFollower
+    private let mapReloader: MapReloader
     private let membership: Membership
 
     /// Reads the shard map file, and opens the registry.
     init(_ configuration: NodeServer.Configuration, _ logger: Logger) async throws(RegistryError) {
         self.configuration = configuration
         self.logger = logger
-        mapFollower = MapFollower(path: configuration.shardMapPath, logger)
+        mapReloader = MapReloader(path: configuration.shardMapPath, logger)
         membership = try await Membership.join(
             openRegistry: configuration.openRegistry,
             mapPath: configuration.shardMapPath ?? "",
-            map: mapFollower.initialMap,
+            map: mapReloader.initialMap,
             node: configuration.node
         )
     }
@@ -56,8 +56,8 @@ struct Startup {
 
         let remembered = configuration.dataDirectory.map(DataDirectory.registryCopy) ?? RegistryCopy()
         let record = try await awaitCluster(remembered)
-        try mapFollower.requireMap(in: record)
-        let settings = try SettingsFollower(configuration, in: record, of: registry, logger)
+        try mapReloader.requireMap(in: record)
+        let settings = try SettingsReloader(configuration, in: record, of: registry, logger)
         let (admission, objection) = try await seekAdmission(remembered)
         let identity = try await identity(of: record)
         if let objection = configuration.redis?.objection(to: identity.routing) { throw StartFailure(objection) }
@@ -86,7 +86,7 @@ struct Startup {
             configuration,
             logger,
             membership: membership,
-            mapFollower: mapFollower,
+            mapReloader: mapReloader,
             settings: settings,
             environment: environment,
             node: node,
@@ -135,7 +135,7 @@ struct Startup {
     /// - Returns: an objection if the registry needs a rebuild, and this node can take part in it.
     /// - Throws: any other objection.
     private func seekAdmission(_ remembered: RegistryCopy) async throws -> (Admission, Admission.Objection?) {
-        let (admission, ofServers) = try await membership.seekAdmission(map: mapFollower.initialMap, tls: peerTLS)
+        let (admission, ofServers) = try await membership.seekAdmission(map: mapReloader.initialMap, tls: peerTLS)
         guard let objection = ofServers ?? admission.objection(of: remembered) else { return (admission, nil) }
         guard objection.needsRebuild, remembered.knowsCluster else { throw StartFailure(objection.message) }
         return (admission, objection)
@@ -174,7 +174,7 @@ struct Startup {
     /// Offers the server's map file to the cluster. Returns why it was refused, or an empty string.
     private func publishMap(_ identity: ClusterIdentity, _ record: ClusterRecord) async throws(RegistryError) -> String
     {
-        try await mapFollower.publishInitialMap(
+        try await mapReloader.publishInitialMap(
             with: MapPublisher(membership.registry),
             routing: identity.routing,
             isPlanned: record.isPlanned
@@ -185,7 +185,7 @@ struct Startup {
         if let known = record.identity { return try known.unlocked(by: configuration.fileSecret) }
         let policy = record.isPlanned ? record.policy : nil
         let planned = policy.map { KeyRouting(shardCount: $0.shardCount, hashTags: true) }
-        let routing = planned ?? mapFollower.initialMap?.routing
+        let routing = planned ?? mapReloader.initialMap?.routing
         let secret = configuration.fileSecret
         return try await membership.identity(routing: routing, fileSecret: secret).unlocked(by: secret)
     }
@@ -197,7 +197,7 @@ struct Startup {
     ) throws(StartFailure) -> (advertised: NodeAddress, listen: NodeAddress) {
         let node = configuration.node
         let zone = configuration.zone
-        let file = mapFollower.initialMap
+        let file = mapReloader.initialMap
         let isOneMachine = membership.registry.store is DirectoryRegistry
         let filed = file?.nodes[node]
         let inForce = record.map?.nodes[node]
@@ -292,7 +292,7 @@ struct Startup {
             ablations: configuration.ablations,
             log: data?.log,
             found: data?.found,
-            asideFolder: data?.asideFolder,
+            quarantineFolder: data?.quarantineFolder,
             environment: environment,
             report: { [logger] in logger.report($0) }
         )

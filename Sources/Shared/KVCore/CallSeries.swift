@@ -7,7 +7,7 @@ package struct CallSeries: Sendable {
     private var ended: Set<UInt64> = []
     /// How far the shard's clock is ahead of the client's, in milliseconds, modulo 2^64.
     private var clockOffset: UInt64 = 0
-    private var floor: UInt64 = 0
+    private var cutoff: UInt64 = 0
 
     package init() {}
 
@@ -15,7 +15,7 @@ package struct CallSeries: Sendable {
     /// - Parameter now: the client's clock, in milliseconds since 1970.
     package mutating func begin(client: UInt64, now: UInt64) -> CallID {
         defer { nextNumber += 1 }
-        let began = max(now &+ clockOffset, floor &+ 1)
+        let began = max(now &+ clockOffset, cutoff &+ 1)
         return CallID(client: client, number: nextNumber, firstOpen: firstOpen, began: began)
     }
 
@@ -29,9 +29,9 @@ package struct CallSeries: Sendable {
     }
 
     /// Corrects the clock offset after a `tooOld` error, so that the shard accepts the next call. The shard rejects new
-    /// calls that began at or before `floor`.
-    package mutating func adjust(serverTime: UInt64, floor: UInt64, now: UInt64) {
+    /// calls that began at or before `cutoff`.
+    package mutating func adjust(serverTime: UInt64, cutoff: UInt64, now: UInt64) {
         if serverTime > 0 { clockOffset = serverTime &- now }
-        self.floor = floor
+        self.cutoff = cutoff
     }
 }

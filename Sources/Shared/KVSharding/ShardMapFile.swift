@@ -10,7 +10,7 @@ package struct ShardMapFile: Sendable {
     package static let rereadIntervalMilliseconds: UInt64 = 1000
 
     package let path: String
-    package var follower = ShardMapFollower()
+    package var follower = ShardMapReloader()
 
     private var seen: FileSnapshot.Identity?
     private var readAt: UInt64 = 0
@@ -23,7 +23,7 @@ package struct ShardMapFile: Sendable {
     /// `changed` or `refused`.
     ///
     /// - Parameter now: milliseconds since 1970.
-    package mutating func poll(now: UInt64) -> ShardMapFollower.Event {
+    package mutating func poll(now: UInt64) -> ShardMapReloader.Event {
         if let seen, now >= readAt, now - readAt < Self.rereadIntervalMilliseconds,
             FileSnapshot.Identity(path: path) == seen
         {

@@ -12,7 +12,7 @@ extension RPCError {
             retryAfterMilliseconds: UInt16(header.auxiliary >> 16),
             serverTimeMilliseconds: details?.serverTimeMilliseconds ?? 0,
             view: details?.view,
-            callFloorMilliseconds: details?.callFloorMilliseconds ?? 0
+            callCutoffMilliseconds: details?.callCutoffMilliseconds ?? 0
         )
     }
 
@@ -25,7 +25,7 @@ extension RPCError {
             message: message,
             serverTimeMilliseconds: serverTimeMilliseconds,
             view: view,
-            callFloorMilliseconds: callFloorMilliseconds
+            callCutoffMilliseconds: callCutoffMilliseconds
         )
     }
 }

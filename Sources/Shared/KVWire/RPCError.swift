@@ -12,7 +12,7 @@ package struct RPCError: Error, Sendable, Hashable, CustomStringConvertible {
     package var view: View?
     /// Set if the reason is `tooOld`: the shard accepts only calls that began after this time, in milliseconds since
     /// 1970.
-    package var callFloorMilliseconds: UInt64
+    package var callCutoffMilliseconds: UInt64
 
     package init(
         _ code: StatusCode,
@@ -21,7 +21,7 @@ package struct RPCError: Error, Sendable, Hashable, CustomStringConvertible {
         retryAfterMilliseconds: UInt16 = 0,
         serverTimeMilliseconds: UInt64 = 0,
         view: View? = nil,
-        callFloorMilliseconds: UInt64 = 0
+        callCutoffMilliseconds: UInt64 = 0
     ) {
         self.code = code
         self.reason = reason
@@ -29,7 +29,7 @@ package struct RPCError: Error, Sendable, Hashable, CustomStringConvertible {
         self.retryAfterMilliseconds = retryAfterMilliseconds
         self.serverTimeMilliseconds = serverTimeMilliseconds
         self.view = view
-        self.callFloorMilliseconds = callFloorMilliseconds
+        self.callCutoffMilliseconds = callCutoffMilliseconds
     }
 
     @usableFromInline package var description: String { "\(code.name): \(message)" }

@@ -12,7 +12,7 @@ extension ProcessTests {
             return result.text + result.errors
         }
 
-        @Test func aVolumeThatWasGivenUpIsSetAsideAndRestored() async throws {
+        @Test func aVolumeThatWasGivenUpIsQuarantinedAndRestored() async throws {
             let cluster = try await Cluster.own(.mapFile([[1]]), .nodes(2))
             #expect(try await cluster.shell(["set a 1"]) == ["OK"])
             #expect(try await recoverWithoutDisks(cluster).contains("no node says that a shard waits"))

@@ -13,7 +13,7 @@ package import KVWire
 /// Half of the values are ones that a server takes, or requests would end at the first check.
 package struct RequestFuzzer: Sendable {
     /// What a sender can know of the cluster.
-    package struct Knowledge: Sendable {
+    package struct ClusterState: Sendable {
         package var shardCount: Int
         package var nodes: [String]
         /// Milliseconds since 1970.
@@ -28,7 +28,7 @@ package struct RequestFuzzer: Sendable {
         }
     }
 
-    package var knowledge: Knowledge
+    package var knowledge: ClusterState
     private var random: SeededRandom
     /// Bytes of earlier answers: tokens, marks and keys, which are sent back where they belong and where they do not.
     private var heard: [[UInt8]] = []
@@ -43,7 +43,7 @@ package struct RequestFuzzer: Sendable {
     private static let depthMax = 4
     private static let keys = (0..<50).map { Array("key \($0)".utf8) }
 
-    package init(seed: UInt64, knowledge: Knowledge) {
+    package init(seed: UInt64, knowledge: ClusterState) {
         random = SeededRandom(seed: seed)
         self.knowledge = knowledge
     }

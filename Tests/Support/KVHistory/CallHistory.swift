@@ -65,7 +65,7 @@ package struct CallHistory: Sendable {
     package func violations(losses: [Loss]) -> [String] {
         let harmful = losses.filter { $0.remains != .all || $0.repeatsCalls }
         let unexplained = doubts.filter { doubt in
-            !harmful.contains { $0.overlaps(doubt.span) && ($0.remains.mayBeMixed || !doubt.needsOlderRecords) }
+            !harmful.contains { $0.overlaps(doubt.span) && ($0.remains.mayBeInconsistent || !doubt.needsOlderRecords) }
         }
         let ofCounter = losses.filter { $0.remains.concerns(counterKey) || $0.repeatsCalls }
         let ofLock = keepsDeadlines ? harmful : losses

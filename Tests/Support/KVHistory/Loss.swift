@@ -6,12 +6,14 @@ package struct Loss: Sendable, Hashable {
         /// Each key has one of its earlier values, or none. This is for observers that cannot see the stream.
         case older
         /// At the end of the span these keys have these values, or none. No write of another key is undone.
-        case exactly([[UInt8]: [UInt8]?], isMixed: Bool)
+        case exactly([[UInt8]: [UInt8]?], isInconsistent: Bool)
         /// No write is undone.
         case all
 
         /// Whether the shard may have a part of a transaction.
-        var mayBeMixed: Bool { if case .exactly(_, let isMixed) = self { isMixed } else { self == .older } }
+        var mayBeInconsistent: Bool {
+            if case .exactly(_, let isInconsistent) = self { isInconsistent } else { self == .older }
+        }
 
         /// Whether the key may have lost a write.
         func concerns(_ key: [UInt8]) -> Bool {

@@ -1,4 +1,4 @@
-package import KVCluster
+import KVCluster
 package import KVPlanner
 package import KVSharding
 

@@ -45,7 +45,7 @@ package struct Network {
         /// It is a Store with entries, or a heartbeat with padding, or the answer to such a heartbeat.
         package var isLarge: Bool {
             if let heartbeat = request as? HeartbeatRequest { return !heartbeat.padding.isEmpty }
-            return !isAnswer && (request as? StoreRequest)?.runs.count ?? 0 > 64
+            return !isAnswer && (request as? AppendEntriesRequest)?.batches.count ?? 0 > 64
         }
     }
 
@@ -59,7 +59,7 @@ package struct Network {
             (link, isAnswer) = (packet.link, packet.isAnswer)
             switch packet.method {
             case .heartbeat: number = 1
-            case .store: number = 2
+            case .appendEntries: number = 2
             case .gather, .getShardContents: number = 3
             default: number = 0
             }

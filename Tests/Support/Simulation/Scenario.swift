@@ -1,5 +1,6 @@
+package import KVMembership
 package import KVHistory
-package import KVNode
+import KVNode
 package import KVSharding
 
 /// What a history is about: all of it follows from the seed. Each history draws its own subset of the faults, so

@@ -56,14 +56,16 @@ extension SimulatedCluster {
                 return
             }
             // A process that dies may have sent an entry to only some of its followers.
-            if Request.method == .store, checkers != nil, let asker, !lives(asker), random.chance(0.5) { return }
+            if Request.method == .appendEntries, checkers != nil, let asker, !lives(asker), random.chance(0.5) {
+                return
+            }
             let isFirst = !hasArrived
             hasArrived = true
             let call = isFirst ? connected.begin { fail(.indeterminate, "the connection to \(name) is lost") } : 0
             if asker == nil, let requestCost { stall(connected, for: UInt64(random.number(requestCost))) }
             connected.whenAwake { [self] in
                 guard lives(connected) else { return }
-                if Request.method == .store { onMoment?(.delivery, name) }
+                if Request.method == .appendEntries { onMoment?(.delivery, name) }
                 connected.answer(
                     request,
                     connection: (asker?.number ?? (token == .hostile ? 1 << 20 : 0)) << 32 | connected.number,
@@ -122,7 +124,7 @@ extension SimulatedCluster {
         case .failure(let error):
             guard error.reason == .tooOld, let key = (request as? any MutationRequest)?.key else { return }
             let shard = self.shard(of: key)
-            toldFloors[shard] = max(error.callFloorMilliseconds, toldFloors[shard] ?? 0)
+            toldCutoffs[shard] = max(error.callCutoffMilliseconds, toldCutoffs[shard] ?? 0)
         }
     }
 

@@ -1,3 +1,4 @@
+import KVMembership
 internal import KVCluster
 package import KVRegistry
 internal import KVNode

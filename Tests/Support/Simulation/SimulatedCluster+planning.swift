@@ -1,3 +1,4 @@
+import KVPlanner
 package import KVCluster
 internal import KVMembership
 internal import KVRegistry

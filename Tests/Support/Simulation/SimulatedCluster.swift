@@ -2,7 +2,7 @@ package import KVCluster
 package import KVCore
 package import KVHistory
 package import KVMembership
-package import KVNode
+import KVNode
 internal import KVRegistry
 package import KVSharding
 internal import KVStatus
@@ -87,7 +87,7 @@ package final class SimulatedCluster: @unchecked Sendable {
     /// How long a node waits for a page of a copy, or nil for the node's own timeout.
     package var copyTimeoutMilliseconds: UInt64?
     /// The greatest floor that each shard has told a caller.
-    var toldFloors: [Int: UInt64] = [:]
+    var toldCutoffs: [Int: UInt64] = [:]
     /// The latest time that a node's clock has shown before it was set, or before the node ended.
     private var latestClock: UInt64 = 0
     var disks: [String: SimulatedDisk] = [:]
@@ -96,7 +96,7 @@ package final class SimulatedCluster: @unchecked Sendable {
     private(set) var volumes: [UInt64: SimulatedDisk] = [:]
     /// The processes that have ended with all their records on their disks.
     var closedLogs: Set<UInt64> = []
-    var asideFolders: [String: SimulatedAsideFolder] = [:]
+    var asideFolders: [String: SimulatedQuarantineFolder] = [:]
     /// The machines whose disks end no flush.
     package var hungDisks: Set<String> = []
     /// The map in force.
@@ -220,8 +220,8 @@ package final class SimulatedCluster: @unchecked Sendable {
     private func mayRepeatCalls(of shard: Int) -> Bool {
         if checkers?.ledger.hasCorrectClocks == true { return false }
         noteClocks()
-        let floor = (processes.keys.map(wall).min() ?? now) + 10_000
-        return floor < latestClock + 5000 || floor <= toldFloors[shard] ?? 0
+        let cutoff = (processes.keys.map(wall).min() ?? now) + 10_000
+        return cutoff < latestClock + 5000 || cutoff <= toldCutoffs[shard] ?? 0
     }
 
     // MARK: The registry
@@ -328,7 +328,7 @@ package final class SimulatedCluster: @unchecked Sendable {
             cluster: identity,
             pool: pool,
             data: data,
-            asideFolder: asideFolder(name),
+            quarantineFolder: quarantineFolder(name),
             loopCount: loopCount,
             times: times,
             ablations: ablations,
@@ -445,7 +445,7 @@ package final class SimulatedCluster: @unchecked Sendable {
     func changed(_ shard: Int, from old: ShardView?, to view: ShardView, by author: UInt64?) {
         viewCount += 1
         log("shard \(shard): view \(view.number) of \(names(view.members)), joining \(names(view.joining))")
-        if let old, view.streamStart != old.streamStart, !old.members.isEmpty {
+        if let old, view.logStart != old.logStart, !old.members.isEmpty {
             log("shard \(shard) begins a new stream, and reports the loss of \(view.reportedLoss)")
             let span = Span(old.members.compactMap { ends[$0.process] }.max() ?? 0, instant())
             losses.append(Loss(shard: shard, span: span, remains: .all, repeatsCalls: mayRepeatCalls(of: shard)))

@@ -5,7 +5,7 @@ internal import KVNode
 internal import KVWire
 
 /// What one simulated process sees of the world; nothing once it has ended.
-final class SimulatedEnvironment: NodeEnvironment, StreamObserver, @unchecked Sendable {
+final class SimulatedEnvironment: NodeEnvironment, ReplicaObserver, @unchecked Sendable {
     private unowned let cluster: SimulatedCluster
     private let name: String
     private let process: UInt64
@@ -21,10 +21,10 @@ final class SimulatedEnvironment: NodeEnvironment, StreamObserver, @unchecked Se
     var now: MonotonicTime { MonotonicTime(milliseconds: clock.steady(cluster.now)) }
     var wall: WallTime { WallTime(milliseconds: cluster.wall(name)) }
 
-    var streamObserver: (any StreamObserver)? { cluster.checkers == nil ? nil : self }
+    var replicaObserver: (any ReplicaObserver)? { cluster.checkers == nil ? nil : self }
 
-    func willOpen(shard: Int, stream: UInt64, after last: Version, values: [ObservedRecord]) {
-        cluster.checkers?[shard].willOpen(stream: stream, after: last, values: values, on: name)
+    func willBeginView(shard: Int, logStart: UInt64, after last: Version, values: [ObservedRecord]) {
+        cluster.checkers?[shard].willBeginView(logStart: logStart, after: last, values: values, on: name)
     }
 
     func didAppend(_ entry: ObservedEntry, shard: Int) { cluster.checkers?[shard].didAppend(entry, by: process) }

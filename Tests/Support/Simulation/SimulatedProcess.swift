@@ -1,5 +1,5 @@
 package import KVCluster
-package import KVServing
+import KVServing
 internal import KVCore
 internal import KVDiskLog
 internal import KVMembership
@@ -57,7 +57,7 @@ package final class SimulatedProcess {
         cluster: ClusterIdentity,
         pool: MemoryPool,
         data: StoredData?,
-        asideFolder: any AsideFolder,
+        quarantineFolder: any QuarantineFolder,
         loopCount: Int,
         times: ReplicationTimes,
         ablations: Set<Ablation>,
@@ -83,7 +83,7 @@ package final class SimulatedProcess {
             bucketCount: Self.bucketCount,
             log: data?.log,
             found: data?.found,
-            asideFolder: asideFolder,
+            quarantineFolder: quarantineFolder,
             environment: environment,
             report: report
         )
@@ -208,7 +208,7 @@ package final class SimulatedProcess {
     func whenAwake(_ body: @escaping () -> Void) {
         if isHung || isStalled { return backlog.append(body) }
         body()
-        node.checkStreamInvariants()
+        node.checkReplicaInvariants()
         // A slow flush holds the lock of the log.
         if slowFlush == nil { log?.checkInvariants() }
     }

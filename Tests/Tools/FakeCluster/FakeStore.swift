@@ -21,7 +21,7 @@ struct FakeStore {
     /// By the shard, then by the client.
     private var calls: [Int: [UInt64: Calls]] = [:]
     /// The floor of all shards.
-    private var floor: UInt64 = 0
+    private var cutoff: UInt64 = 0
 
     /// What a client may read at `clock`.
     func value(of key: [UInt8], clock: UInt64) -> [UInt8]? { record(of: key, clock: clock)?.value }
@@ -33,7 +33,7 @@ struct FakeStore {
     }
 
     /// All nodes start anew from their disks, which have no call table.
-    mutating func restart(clock: UInt64) { (calls, floor) = ([:], clock + 10_000) }
+    mutating func restart(clock: UInt64) { (calls, cutoff) = ([:], clock + 10_000) }
 
     func get(_ request: AskedRequest, clock: UInt64) -> GetResponse {
         guard let record = record(of: request.key, clock: clock) else { return GetResponse(wasFound: false) }
@@ -52,13 +52,13 @@ struct FakeStore {
         if call.isNone { return execute(request, clock: clock) }
         var known = calls[shard]?[call.client] ?? Calls()
         if call.number >= known.firstOpen, let result = known.results[call.number] { return result }
-        guard call.number >= known.firstOpen, call.began > floor, call.began <= max(clock + 5000, floor + 1) else {
+        guard call.number >= known.firstOpen, call.began > cutoff, call.began <= max(clock + 5000, cutoff + 1) else {
             throw RPCError(
                 .failedPrecondition,
                 "shard \(shard) does not take this call",
                 reason: .tooOld,
                 serverTimeMilliseconds: clock,
-                callFloorMilliseconds: floor
+                callCutoffMilliseconds: cutoff
             )
         }
         let result = execute(request, clock: clock)

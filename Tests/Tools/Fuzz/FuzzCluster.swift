@@ -96,7 +96,7 @@ final class FuzzCluster: Sendable {
     /// Runs a job on two threads, each with a fuzzer of its own, and watches the servers' memory meanwhile.
     func work(until end: Date, _ job: @escaping @Sendable (RequestFuzzer) -> FuzzTally) -> FuzzWork {
         let begin = Date()
-        let knowledge = RequestFuzzer.Knowledge(shardCount: Self.shardCount, nodes: Self.nodes, now: 0, epoch: 1)
+        let knowledge = RequestFuzzer.ClusterState(shardCount: Self.shardCount, nodes: Self.nodes, now: 0, epoch: 1)
         let fuzzers = (0..<2).map { RequestFuzzer(seed: seed &* 31 &+ $0, knowledge: knowledge) }
         return FuzzWork(fuzzers.map { fuzzer in { job(fuzzer) } } + [{ self.watch(from: begin, until: end) }])
     }

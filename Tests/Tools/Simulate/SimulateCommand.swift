@@ -1,4 +1,5 @@
-internal import ArgumentParser
+import KVMembership
+public import ArgumentParser
 internal import Foundation
 internal import KVHistory
 internal import KVNode
@@ -93,7 +94,7 @@ struct SimulateCommand: AsyncParsableCommand {
 
     /// Random histories often need these. Tests/Unit/SimulationTests has a story for each other rule.
     private static let commonRules: [Ablation] = [
-        .membership, .holdWrite, .holdRead, .callTable, .gather, .inOrder, .flushed, .holders, .receiptFlush,
+        .membership, .holdWrite, .holdRead, .deduplication, .gather, .inOrder, .flushed, .holders, .receiptFlush,
     ]
 
     /// The checker is checked: it has to notice servers that break a rule.

@@ -27,14 +27,14 @@ import Testing
         _ = try store.write(set(1), shard: 2, clock: 100)
     }
 
-    @Test func aCallBeginsAboveTheFloorAndNotFarAhead() throws {
+    @Test func aCallBeginsAboveTheCutoffAndNotFarAhead() throws {
         var store = FakeStore()
         #expect(throws: RPCError.self) { try store.write(set(1, began: 5101), shard: 1, clock: 100) }
         _ = try store.write(set(1, began: 5100), shard: 1, clock: 100)
         store.restart(clock: 100)
         for began: UInt64 in [5100, 10_100, 10_102] {
             let error = #expect(throws: RPCError.self) { try store.write(set(1, began: began), shard: 1, clock: 100) }
-            #expect(error?.reason == .tooOld && error?.callFloorMilliseconds == 10_100)
+            #expect(error?.reason == .tooOld && error?.callCutoffMilliseconds == 10_100)
         }
         _ = try store.write(set(2, began: 10_101), shard: 1, clock: 100)
     }

@@ -49,7 +49,7 @@ final class TestNetwork: ClusterSender {
         var calls: [UInt64: MutationResponse] = [:]
         var newestVersion = Version.none
         /// Calls that began at this time or before are too old.
-        var floor: UInt64 = 0
+        var cutoff: UInt64 = 0
         var forwards = true
     }
 
@@ -98,8 +98,8 @@ final class TestNetwork: ClusterSender {
     /// The members cannot reach the primary either.
     func refuseToForward() { state.withLock { $0.forwards = false } }
 
-    /// The shard forgets all calls, and takes only those that began after `floor`.
-    func forgetCalls(floor: UInt64) { state.withLock { ($0.calls, $0.floor) = ([:], floor) } }
+    /// The shard forgets all calls, and takes only those that began after `cutoff`.
+    func forgetCalls(cutoff: UInt64) { state.withLock { ($0.calls, $0.cutoff) = ([:], cutoff) } }
 
     func follow(_ map: ShardMap) {}
     func learn(_ member: View.Member) {}
@@ -204,10 +204,10 @@ final class TestNetwork: ClusterSender {
             )
         case let request as any MutationRequest:
             if let refusal = refusal(of: request.view, at: node) { return .failure(refusal) }
-            let floor = state.withLock { $0.floor }
-            guard request.call.began > floor else {
+            let cutoff = state.withLock { $0.cutoff }
+            guard request.call.began > cutoff else {
                 var error = RPCError(.failedPrecondition, "the call is too old", reason: .tooOld)
-                error.callFloorMilliseconds = floor
+                error.callCutoffMilliseconds = cutoff
                 return .failure(error)
             }
             response = execute(request)

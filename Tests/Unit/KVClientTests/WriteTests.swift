@@ -93,18 +93,18 @@ import Testing
 
     @Test func aCallWhoseOnlyCopyIsTooOldBeginsAnew() throws {
         let cluster = try cluster()
-        let floor = cluster.world.wallMilliseconds + 10_000
-        cluster.network.forgetCalls(floor: floor)
+        let cutoff = cluster.world.wallMilliseconds + 10_000
+        cluster.network.forgetCalls(cutoff: cutoff)
         try cluster.set("v")
         try cluster.set("w")
         let calls = cluster.network.sets.dropFirst().map(\.call)
         #expect(calls.map(\.number) == [2, 3, 4] && calls.map(\.firstOpen) == [2, 3, 4])
-        #expect(calls.map { $0.began > floor } == [false, true, true])
+        #expect(calls.map { $0.began > cutoff } == [false, true, true])
     }
 
     @Test func aCallWhoseCopiesAreAllTooOldBeginsAnew() throws {
         let cluster = try cluster()
-        cluster.network.forgetCalls(floor: cluster.world.wallMilliseconds + 10_000)
+        cluster.network.forgetCalls(cutoff: cluster.world.wallMilliseconds + 10_000)
         cluster.network.script("n1", .fail(RPCError(.unavailable, "refused", reason: .refused)), .serve)
         for node in ["n2", "n3"] { cluster.network.script(node, .serveLate(200)) }
         try cluster.set("v")
@@ -117,7 +117,7 @@ import Testing
         cluster.network.script("n1", .serveAndCut, .serve)
         let write = cluster.startSet("v")
         cluster.world.run { cluster.network.writeCount == 2 }
-        cluster.network.forgetCalls(floor: cluster.world.wallMilliseconds + 10_000)
+        cluster.network.forgetCalls(cutoff: cluster.world.wallMilliseconds + 10_000)
         return Result { try cluster.end(of: write) }
     }
 
@@ -375,7 +375,7 @@ import Testing
     @Test func tasksWriteTheSame() async throws {
         let cluster = try TestCluster(["n1", "n2"], isPrompt: true)
         cluster.network.tell(seven, to: "n1", "n2")
-        cluster.network.forgetCalls(floor: cluster.world.wallMilliseconds)
+        cluster.network.forgetCalls(cutoff: cluster.world.wallMilliseconds)
         let request = SetRequest(key: Array("k".utf8), value: Array("v".utf8), withVersion: true)
         for number in 1...3 as ClosedRange<UInt64> {
             let outcome = try await cluster.client.write(request, timeoutMilliseconds: 1000)

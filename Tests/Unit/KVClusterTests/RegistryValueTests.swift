@@ -16,8 +16,8 @@ import Testing
     @Test func aViewKeepsAllItsFields() throws {
         var view = ShardView(number: 2, members: [member(joined: 2)])
             .restarted(by: member(joined: 5), at: Version(view: 3, count: 9), leavesGap: true)
-        view.former = [.init(replica: member(joined: 2), leftIn: 5, wallMilliseconds: 77, floor: Version.none)]
-        (view.isDurable, view.copies, view.needsPause) = (true, 2, true)
+        view.former = [.init(replica: member(joined: 2), leftIn: 5, wallMilliseconds: 77, minPosition: Version.none)]
+        (view.isDurable, view.durableCopies, view.needsPause) = (true, 2, true)
         view.loss = .init(kind: .olderCopy, view: 5, nodes: ["n2"], source: "n1", wallMilliseconds: 78)
         #expect(try ShardView(json: view.json) == view)
     }

@@ -74,7 +74,7 @@ import Testing
             let renewal = LogRenewal(key: $0.key, previous: Version(rawValue: 2), version: version, deadline: 9)
             appender.append(together: [LogEntry.renewal(renewal)])
         }
-        let events: [ShardEvent] = [.isAt(version), .isMixed(version), .isErased, .horizon(version)]
+        let events: [ShardEvent] = [.isAt(version), .isInconsistent(version), .isErased, .purgeVersion(version)]
         for event in events { appender.append(event, of: 7) }
         try log.close()
         let file = try #require(try disk.names().first { $0.hasPrefix("log") })

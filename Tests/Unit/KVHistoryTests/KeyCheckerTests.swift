@@ -134,7 +134,7 @@ import Testing
         ]
         func recovery(to value: String?, of key: [UInt8]? = nil, at end: UInt64 = 8000) -> Loss {
             let values = [key ?? writes[0].key: value.map { Array($0.utf8) }]
-            return Loss(shard: 1, span: Span(end - 3000, end), remains: .exactly(values, isMixed: false))
+            return Loss(shard: 1, span: Span(end - 3000, end), remains: .exactly(values, isInconsistent: false))
         }
         for seen in ["a", "b", "c", nil] {
             let operations = writes + [read(seen, 10...11)]

@@ -6,7 +6,7 @@ import Testing
 
 /// R7, as n1 sees it.
 @Suite struct LeasesTests {
-    private var known = Knowledge.ofN1()
+    private var known = ClusterState.ofN1()
     private var leases = Leases()
 
     private mutating func grant(from name: String) {

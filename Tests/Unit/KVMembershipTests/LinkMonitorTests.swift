@@ -8,7 +8,7 @@ import Testing
 
 /// R8, as n1 sees it.
 @Suite struct LinkMonitorTests {
-    private var known = Knowledge.ofN1()
+    private var known = ClusterState.ofN1()
 
     init() { known.pass(5000, heard: ["n2": [], "n3": []]) }
 
@@ -35,7 +35,7 @@ import Testing
         for isDown in [false, true] {
             known.links.advance(to: known.now + 220)
             known.pass(300, heard: ["n2": [], "n3": []])
-            known.links.storeTimedOut("n3")
+            known.links.appendTimedOut("n3")
             #expect(known.links.isDown("n3") == isDown)
         }
     }
@@ -73,8 +73,8 @@ import Testing
     @Test mutating func aStoreThatTimesOutDuringAPauseHasTheHeartbeatsPadded() {
         known.links.advance(to: known.now + 220)
         known.pass(300, heard: ["n2": [], "n3": []])
-        known.links.storeTimedOut("n3")
-        known.links.storeSucceeded("n3")
+        known.links.appendTimedOut("n3")
+        known.links.appendSucceeded("n3")
         known.pass(200)
         let (roster, wall) = (known.roster, known.wall)
         let sizes = known.links.dueHeartbeats(roster, wall: wall).map(\.1.padding.count)
@@ -138,10 +138,10 @@ import Testing
     }
 
     @Test mutating func aLinkWhoseStoreTimedOutIsDownAndThenLate() {
-        known.links.storeTimedOut("n3")
+        known.links.appendTimedOut("n3")
         known.pass(1000, heard: ["n2": [], "n3": []])
         #expect(known.links.row == .init(down: ["n3"]))
-        known.links.storeSucceeded("n3")
+        known.links.appendSucceeded("n3")
         known.pass(2900, heard: ["n2": [], "n3": []])
         #expect(known.links.row == .init(late: ["n3"]))
         known.pass(100, heard: ["n2": [], "n3": []])

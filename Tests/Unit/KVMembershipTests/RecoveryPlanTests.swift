@@ -7,11 +7,11 @@ import Testing
 
 /// R10. Unless a test says otherwise, n1, n2 and n3 have crashed as members of view 5, and are back with their disks.
 @Suite struct RecoveryPlanTests {
-    private var known = Knowledge.ofN1()
+    private var known = ClusterState.ofN1()
     private let all = ["n1", "n2", "n3"]
 
-    private func at(_ view: UInt64, _ count: UInt32, mixed: Bool = false, intact: Bool = false) -> CopyReport {
-        let position = CopyPosition(version: Version(view: view, count: count), isMixed: mixed)
+    private func at(_ view: UInt64, _ count: UInt32, inconsistent: Bool = false, intact: Bool = false) -> CopyReport {
+        let position = CopyPosition(version: Version(view: view, count: count), isInconsistent: inconsistent)
         let copy = CopyState(position: position)
         return CopyReport(incarnation: 0, intactSince: intact ? 0 : .max, copy: copy)
     }
@@ -50,7 +50,7 @@ import Testing
         let reports = ["n1": at(5, 7), "n2": at(5, 8)]
         #expect(outcome(plan(.make(5, all), reports)) == "briefly waits n3" && !plan(.make(5, all), reports).leavesGap)
         #expect(outcome(plan(.make(5, all, durable: false), reports)) == "waits n3")
-        #expect(outcome(plan(.make(5, all), ["n1": at(5, 7), "n2": at(0, 0, mixed: true)])) == "waits n3")
+        #expect(outcome(plan(.make(5, all), ["n1": at(5, 7), "n2": at(0, 0, inconsistent: true)])) == "waits n3")
     }
 
     @Test mutating func aLoneMemberIsLeftOutOnlyByNodesThatCanCommit() {
@@ -73,9 +73,9 @@ import Testing
         #expect(outcome(plan(view, ["n1": at(5, 1), "n2": at(4, 8)])) == "n1 recentWrites")
     }
 
-    @Test mutating func aMixedCopyWinsOnlyIfNoExactOneHasAllWrites() {
+    @Test mutating func anInconsistentCopyWinsOnlyIfNoExactOneHasAllWrites() {
         known.restart("n1", "n2")
-        let reports = ["n1": at(5, 9, mixed: true), "n2": at(5, 3, intact: true)]
+        let reports = ["n1": at(5, 9, inconsistent: true), "n2": at(5, 3, intact: true)]
         let vouched = ShardView.make(6, ["n3"], former: ["n1": 6, "n2": 6])
         #expect(outcome(plan(vouched, reports, without: ["n3"])) == "n2")
         let older = ShardView.make(7, ["n3"], former: ["n1": 7, "n2": 6])
@@ -85,7 +85,7 @@ import Testing
     @Test mutating func aFormerMembersMissingVolumeIsAwaitedWhileItMayHaveMore() {
         known.restart("n1", "n2", hasDisk: false)
         var view = ShardView.make(7, ["n3"], former: ["n1": 5, "n2": 6])
-        (view.lastWritable, view.minMembers, view.copies) = (7, 1, 1)
+        (view.lastWritable, view.minMembers, view.durableCopies) = (7, 1, 1)
         #expect(outcome(plan(view, ["n1": at(0, 0), "n2": at(0, 0)], without: ["n3"])) == "misses n1 and n2")
         #expect(outcome(plan(view, ["n1": at(5, 2), "n2": at(0, 0)], without: ["n3"])) == "misses n2")
     }
@@ -110,17 +110,17 @@ import Testing
         #expect(outcome(plan(view, ["n1": at(5, 7), "n2": at(5, 8), "n3": at(5, 6)])) == "n2 olderCopy")
     }
 
-    @Test mutating func aMixedHolderIsMissingOnlyIfItWasAheadOfTheWinner() {
+    @Test mutating func anInconsistentHolderIsMissingOnlyIfItWasAheadOfTheWinner() {
         known.restart("n1", "n2")
         let view = ShardView.make(6, ["n3"], former: ["n1": 6, "n2": 6])
-        #expect(outcome(plan(view, ["n1": at(5, 3, mixed: true), "n2": at(5, 3)])) == "briefly waits n3")
-        #expect(outcome(plan(view, ["n1": at(5, 4, mixed: true), "n2": at(5, 3)])) == "waits n3")
+        #expect(outcome(plan(view, ["n1": at(5, 3, inconsistent: true), "n2": at(5, 3)])) == "briefly waits n3")
+        #expect(outcome(plan(view, ["n1": at(5, 4, inconsistent: true), "n2": at(5, 3)])) == "waits n3")
     }
 
     @Test mutating func aFormerHolderIsNotMissingForACopyOfALaterView() {
         known.restart("n1")
         var view = ShardView.make(6, ["n1", "n2"], former: ["n3": 6])
-        view.former[0].floor = Version.none
+        view.former[0].minPosition = Version.none
         #expect(outcome(plan(view, ["n1": at(5, 9)], without: ["n2", "n3"])) == "n1 olderCopy")
         #expect(outcome(plan(view, ["n1": at(6, 1)], without: ["n2", "n3"])) == "n1")
     }
@@ -134,11 +134,11 @@ import Testing
             recovery.take(copy, from: name, now: known.now)
             _ = recovery.advance(known)
         }
-        for name in all { report(name == "n1" ? at(5, 7) : at(0, 0, mixed: true), from: name) }
+        for name in all { report(name == "n1" ? at(5, 7) : at(0, 0, inconsistent: true), from: name) }
         #expect(recovery.decision(known) == nil && recovery.plan.incompleteDisks == ["n2", "n3"])
         recovery.writeOff(nil, known)
         #expect(recovery.decision(known)?.loss == .olderCopy && recovery.plan.leavesGap)
-        report(at(0, 0, mixed: true), from: "n1")
+        report(at(0, 0, inconsistent: true), from: "n1")
         #expect(recovery.decision(known) == nil)
     }
 

@@ -7,7 +7,7 @@ import Testing
 
 /// The roles of n1's replica, and the views that it proposes in them.
 @Suite struct ReplicaTests {
-    private var known = Knowledge.ofN1()
+    private var known = ClusterState.ofN1()
     private var replica = Replica(shard: 1)
     private let all = ["n1", "n2", "n3"]
 
@@ -35,7 +35,7 @@ import Testing
     }
 
     @Test func onlyTheMapCanSayThatAShardBelongsElsewhere() throws {
-        var started = Knowledge(node: "n1", process: 1, times: ReplicationTimes(), now: .zero)
+        var started = ClusterState(node: "n1", process: 1, times: ReplicationTimes(), now: .zero)
         #expect(ReplicaState(replica, started, isBeingDropped: false).isWaiting)
         let map = try ShardMap(numShards: 1, nodes: ["n2": NodeAddress(host: "n2", port: 1)], members: [1: ["n2"]])
         started.roster.take(map, revision: 1)
@@ -60,11 +60,11 @@ import Testing
         known.isDurable = true
         let raised = try #require(proposal)
         replica.adopt(raised, known)
-        #expect(raised.flushes == 2 && raised.copies == 0 && proposal == nil)
+        #expect(raised.flushQuorum == 2 && raised.durableCopies == 0 && proposal == nil)
         replica.hasSeenCommit = true
         let confirmed = try #require(proposal)
         replica.adopt(confirmed, known)
-        #expect(confirmed.copies == 2 && !confirmed.awaitsCommit)
+        #expect(confirmed.durableCopies == 2 && !confirmed.awaitsCommit)
     }
 
     /// R18
@@ -74,9 +74,9 @@ import Testing
         known.isDurable = false
         let announced = try #require(proposal)
         replica.adopt(announced, known)
-        #expect(announced.flushes == 2 && announced.copies == 0 && proposal == nil)
+        #expect(announced.flushQuorum == 2 && announced.durableCopies == 0 && proposal == nil)
         replica.hasSeenCommit = true
-        #expect(proposal?.flushes == 0 && proposal?.copies == 0)
+        #expect(proposal?.flushQuorum == 0 && proposal?.durableCopies == 0)
     }
 
     /// R18
@@ -88,14 +88,14 @@ import Testing
         replica.adopt(smaller, known)
         #expect(smaller.members.count == 2 && smaller.holders.map(\.replica.node) == all && proposal == nil)
         replica.hasSeenCommit = true
-        #expect(proposal?.holders.map(\.replica.node) == ["n1", "n2"] && proposal?.copies == 2)
+        #expect(proposal?.holders.map(\.replica.node) == ["n1", "n2"] && proposal?.durableCopies == 2)
     }
 
     @Test(arguments: [[1, 1, 1], [2, 1, 2], [1, 2, 2], [3, 1, 2], [3, 3, 3], [5, 2, 4]])
     func aCommitNeedsAllDisksButOne(membersMinimumAndFlushes row: [Int]) {
         var view = ShardView.make(2, (1...row[0]).map { "n\($0)" })
         view.minMembers = row[1]
-        #expect(view.flushes == row[2])
+        #expect(view.flushQuorum == row[2])
     }
 
     /// It must not answer reads of a stream that it has not opened, while a joining replica hangs.
@@ -103,7 +103,7 @@ import Testing
         var view = ShardView.make(5, ["n2"]).restarted(by: .first("n1", joined: 6), at: .none, leavesGap: false)
         (view.number, view.joining) = (7, [.first("n2", joined: 7)])
         var winner = Replica(shard: 1)
-        winner.adopt(view, Knowledge.ofN1())
+        winner.adopt(view, ClusterState.ofN1())
         #expect(winner.primary != nil)
     }
 }

@@ -21,20 +21,20 @@ extension ShardView {
         -> Self
     {
         var view = ShardView(number: 2, members: members.map { .first($0) })
-        (view.number, view.minMembers, view.isDurable, view.copies) = (number, 2, durable, durable ? 2 : 0)
+        (view.number, view.minMembers, view.isDurable, view.durableCopies) = (number, 2, durable, durable ? 2 : 0)
         view.lastWritable = members.count >= 2 ? number : number - 1
         view.former = former.sorted { $0.key < $1.key }.map {
-            let floor: Version? = durable && $0.value > view.lastWritable ? Version.none : nil
-            return Former(replica: .first($0.key), leftIn: $0.value, wallMilliseconds: 0, floor: floor)
+            let minPosition: Version? = durable && $0.value > view.lastWritable ? Version.none : nil
+            return Former(replica: .first($0.key), leftIn: $0.value, wallMilliseconds: 0, minPosition: minPosition)
         }
         return view
     }
 }
 
-extension Knowledge {
+extension ClusterState {
     /// What n1 knows of a cluster whose map gives its one shard to n1, n2 and n3, and in which nobody has answered yet.
-    static func ofN1() -> Knowledge {
-        var known = Knowledge(node: "n1", process: 1, times: ReplicationTimes(), now: .zero + 100_000)
+    static func ofN1() -> ClusterState {
+        var known = ClusterState(node: "n1", process: 1, times: ReplicationTimes(), now: .zero + 100_000)
         let names = ["n1", "n2", "n3"]
         let nodes = Dictionary(uniqueKeysWithValues: names.map { ($0, NodeAddress(host: $0, port: 1)) })
         known.roster.take(try! ShardMap(numShards: 1, nodes: nodes, members: [1: names]), revision: 1)
@@ -84,7 +84,7 @@ extension Knowledge {
 }
 
 extension Replica {
-    mutating func adopt(_ view: ShardView, _ known: Knowledge) {
+    mutating func adopt(_ view: ShardView, _ known: ClusterState) {
         adopt(view, HeartbeatResponse.ViewEntry(revision: view.number), change: view.number, known)
     }
 }

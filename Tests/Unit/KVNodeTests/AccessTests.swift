@@ -76,7 +76,7 @@ struct AccessTests {
     private static let forKnownCallers: Set<Method> = [.getStatus, .getShardMap, .getView]
     private static let forEverybody: Set<Method> = [.authenticate, .introduce]
     private static let forServers: Set<Method> = [
-        .heartbeat, .store, .gather, .getPositions, .getCommits, .reportFlushes, .getRegistryCopy,
+        .heartbeat, .appendEntries, .gather, .getPositions, .getCommits, .reportFlushes, .getRegistryCopy,
     ]
 
     private static func isRefused(_ code: StatusCode?) -> Bool {

@@ -96,10 +96,10 @@ import Testing
         #expect(send(second, as: "blog").response?.counter == 3)
     }
 
-    @Test func aCopyOfACallTableKeepsItsOwners() {
+    @Test func aCopyOfADeduplicationTableKeepsItsOwners() {
         var call = replicas.call()
-        var source = CallTable(seed: 1)
-        var copy = CallTable(seed: 2)
+        var source = DeduplicationTable(seed: 1)
+        var copy = DeduplicationTable(seed: 2)
         call.owner = CallerID(nameHash: 7)
         source.note(call, version: Version(rawValue: 1), nil)
         _ = source.part(0, of: 1).withUnsafeBytes { copy.merge($0) }
@@ -134,7 +134,7 @@ import Testing
         replicas.n2.setLease(false)
         let last = n1.last
         #expect(send(run, as: "viewer", at: node).response?.value.starts(with: "$-1\r\n-NOPERM".utf8) == true)
-        let tableBytes = n1.node.replicas.withStream(1) { $0.calls.bytes }
+        let tableBytes = n1.node.replicas.withReplica(1) { $0.calls.bytes }
         #expect(n1.last == last && tableBytes == 0)
     }
 

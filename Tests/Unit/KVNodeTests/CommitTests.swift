@@ -19,7 +19,7 @@ import Testing
     }
 
     private func leaveAlone(isDurable: Bool = true) {
-        replicas.publish([n1]) { ($0.tooFewMembers, $0.flushes) = ("too few members", isDurable ? 2 : 0) }
+        replicas.publish([n1]) { ($0.tooFewMembers, $0.flushQuorum) = ("too few members", isDurable ? 2 : 0) }
         n1.run()
         n1.node.flushLog()
     }
@@ -65,7 +65,7 @@ import Testing
         #expect(write.response != nil)
     }
 
-    @Test func anEarlierViewsEntryCommitsWithTheOpeningEntry() {
+    @Test func anEarlierViewsEntryCommitsWithTheNoOpEntry() {
         let (n2, n3, request) = (replicas.n2, replicas.n3, replicas.set([1], [1]))
         _ = n1.submit(request)
         replicas.settle()
@@ -137,7 +137,7 @@ import Testing
     ) {
         let replicas = Replicas(hasDisks: true, members: 1, ablations: Ablations(only: rule))
         _ = replicas.n1.submit(replicas.set([1], [1]))
-        replicas.publish([replicas.n1]) { ($0.streamStart, $0.hasEarlierStream) = ($0.view, true) }
+        replicas.publish([replicas.n1]) { ($0.logStart, $0.hasEarlierLog) = ($0.view, true) }
         let reads = [1, 2].map { replicas.n1.submit(GetRequest(key: [$0])) }
         #expect(reads.allSatisfy { $0.isWaiting == (rule == nil) })
         replicas.flush([replicas.n1])

@@ -1,3 +1,4 @@
+import KVCluster
 import KVServing
 import KVCore
 import KVSharding

@@ -22,14 +22,14 @@ import Testing
         return (sent[0], try SetRequest(decoding: sent[0].payload))
     }
 
-    private func tooOld(floor: UInt64) -> RPCError {
+    private func tooOld(cutoff: UInt64) -> RPCError {
         var error = RPCError(
             .failedPrecondition,
             "too old",
             reason: .tooOld,
             serverTimeMilliseconds: n1.world.wall.milliseconds
         )
-        error.callFloorMilliseconds = floor
+        error.callCutoffMilliseconds = cutoff
         return error
     }
 
@@ -103,11 +103,11 @@ import Testing
     @Test func aCallThatIsTooOldBeginsAnewUnlessItIsInDoubt() throws {
         let write = n2.submit(SetRequest(key: [1], value: [1]))
         let first = try nextAttempt()
-        first.sent.complete(.failure(tooOld(floor: 5_000_000)))
+        first.sent.complete(.failure(tooOld(cutoff: 5_000_000)))
         let second = try nextAttempt()
         #expect(second.set.call.began == 5_000_001 && second.set.call.firstOpen > first.set.call.number)
         second.sent.complete(.failure(.connectionLost))
-        try nextAttempt().sent.complete(.failure(tooOld(floor: 6_000_000)))
+        try nextAttempt().sent.complete(.failure(tooOld(cutoff: 6_000_000)))
         #expect(write.error?.code == .unknown)
     }
 

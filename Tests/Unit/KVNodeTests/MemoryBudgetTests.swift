@@ -19,7 +19,7 @@ import Testing
         replicas.settleCommits()
         for server in replicas.all {
             server.maintain(milliseconds: 2 * Housekeeping.period)
-            #expect(server.node.budget.streams.load(ordering: .relaxed) == 0)
+            #expect(server.node.budget.replication.load(ordering: .relaxed) == 0)
         }
     }
 
@@ -108,7 +108,7 @@ import Testing
     }
 
     @Test func aClientGivesBackTheRoomOfABurst() {
-        var table = CallTable(seed: 1)
+        var table = DeduplicationTable(seed: 1)
         func note(_ number: UInt64, firstOpen: UInt64) {
             table.note(
                 CallID(client: 1, number: number, firstOpen: firstOpen, began: 9),
@@ -118,7 +118,7 @@ import Testing
         }
         for number in 0..<2000 as Range<UInt64> { note(number, firstOpen: 0) }
         note(2000, firstOpen: 2000)
-        table.raiseFloor(to: 1)
+        table.raiseCutoff(to: 1)
         let bytes = table.bytes
         #expect(bytes < 2000)
     }
@@ -137,7 +137,7 @@ import Testing
         }
         func tidy(after milliseconds: UInt64) {
             replicas.pass(milliseconds: milliseconds)
-            n1.node.replicas.withStream(1) { $0.runHousekeeping(n1.node.context.streamContext) }
+            n1.node.replicas.withReplica(1) { $0.runHousekeeping(n1.node.context.replicaContext) }
         }
         n1.node.budget.peerHasCrowdedCalls.store(true, ordering: .relaxed)
         let first = lock(1)

@@ -1,3 +1,4 @@
+import KVMembership
 import KVCluster
 import KVCore
 import KVDiskLog
@@ -46,9 +47,9 @@ import Testing
         #expect(try load(1, of: replicas).positions == [1: CopyPosition(version: Version(view: 2, count: 2))])
         replicas.publish(replicas.all)
         replicas.settle()
-        let opening = CopyPosition(version: Version(view: 3, count: 1))
-        #expect(replicas.n2.position == opening)
-        #expect(try (load(1, of: replicas).positions == [1: opening]) == (rule == nil))
+        let noOp = CopyPosition(version: Version(view: 3, count: 1))
+        #expect(replicas.n2.position == noOp)
+        #expect(try (load(1, of: replicas).positions == [1: noOp]) == (rule == nil))
     }
 
     @Test(arguments: [false, true]) func aStartLoadsNoDeletedKeys(hasCheckpoint: Bool) throws {
@@ -63,10 +64,10 @@ import Testing
             copy.position == CopyPosition(version: last)
                 && copy.position == replicas.n2.node.replicas.keptCopy(of: 1)?.position
         )
-        #expect(copy.store.statistics == ShardStatistics() && copy.store.horizon == last)
+        #expect(copy.store.statistics == ShardStatistics() && copy.store.purgeVersion == last)
     }
 
-    @Test(arguments: [nil, Ablation.erasedMark]) func anErasedCopyStaysErased(without rule: Ablation?) throws {
+    @Test(arguments: [nil, Ablation.erasedRecord]) func anErasedCopyStaysErased(without rule: Ablation?) throws {
         let replicas = Replicas(hasDisks: true, ablations: Ablations(only: rule))
         write(1, 1, to: replicas)
         replicas.n2.node.replicas.drop(1)
@@ -75,22 +76,24 @@ import Testing
         #expect(!replicas.n2.node.advanceCheckpoint())
     }
 
-    @Test(arguments: [nil, Ablation.mixedMark])
-    func aReplicaThatReturnsIsMixedUntilItIsCompleteAndFlushed(without rule: Ablation?) throws {
+    @Test(arguments: [nil, Ablation.inconsistentRecord])
+    func aReplicaThatReturnsIsInconsistentUntilItIsCompleteAndFlushed(without rule: Ablation?) throws {
         let replicas = Replicas(hasDisks: true, ablations: Ablations(only: rule))
         let (n1, n2, n3) = (replicas.n1, replicas.n2, replicas.n3)
         for key: UInt8 in 1...3 { write(key, 1, to: replicas) }
-        let mixed = CopyPosition(version: n3.last, isMixed: true)
+        let inconsistent = CopyPosition(version: n3.last, isInconsistent: true)
         n3.node.replicas.drop(1)
         replicas.publish([n1, n2])
         write(1, nil, to: replicas)
         replicas.publish([n1, n2], joining: [n3])
         write(2, 2, to: replicas)
-        #expect(try n3.position == mixed && (load(2, of: replicas).positions[1] == mixed) == (rule == nil))
+        #expect(
+            try n3.position == inconsistent && (load(2, of: replicas).positions[1] == inconsistent) == (rule == nil)
+        )
 
         n3.node.membership.copy(1, joined: replicas.view, from: "n2", id: 1)
         for _ in 0..<4 { replicas.settle() }
-        #expect(n3.position == mixed && n3.record([1])?.value == nil)
+        #expect(n3.position == inconsistent && n3.record([1])?.value == nil)
         let found = try load(2, of: replicas)
         let exact = CopyPosition(version: n1.last)
         #expect(n3.position == exact && found.positions[1] == exact && found.liveCounts[1] == 2)
@@ -110,10 +113,12 @@ import Testing
         let bytes = try #require(disk.contents(of: file))
         disk.flipBit(8 * (bytes.count - 8), of: file)
         let found = try load(disk, shardCount: 2)
-        #expect(!found.wasClosed && found.positions[1] == CopyPosition(isMixed: true) && found.positions[2] == nil)
+        #expect(
+            !found.wasClosed && found.positions[1] == CopyPosition(isInconsistent: true) && found.positions[2] == nil
+        )
         try disk.remove(file)
         let positions = try load(disk, shardCount: 2).positions
-        #expect(positions == [1: CopyPosition(isMixed: true), 2: CopyPosition(isMixed: true)])
+        #expect(positions == [1: CopyPosition(isInconsistent: true), 2: CopyPosition(isInconsistent: true)])
     }
 
     @Test func aRenewalRevivesAValueWhoseDeadlineHasPassed() throws {
@@ -142,5 +147,5 @@ import Testing
 }
 
 extension Server {
-    fileprivate var position: CopyPosition { node.replicas.withStream(1) { $0.position } }
+    fileprivate var position: CopyPosition { node.replicas.withReplica(1) { $0.position } }
 }

@@ -78,7 +78,7 @@ import Testing
     @Test func onlyAWriteWithAnIDAndItsShardIsValid() {
         let replicas = Replicas()
         let valid = ReplicateRequest(replicas.set([1], [1]), shard: 1)
-        var invalid = [Method.get, .store, .run, .replicate].map {
+        var invalid = [Method.get, .appendEntries, .run, .replicate].map {
             ReplicateRequest(shard: 1, writeMethod: Int($0.rawValue), write: valid.write)
         }
         invalid.append(ReplicateRequest(shard: 1, writeMethod: 0x10001, write: valid.write))

@@ -87,10 +87,10 @@ final class Replicas {
                 replicaState.role = ReplicaRole(isMember: isMember, isPrimary: isFirst && isReady)
                 replicaState.view = view
                 replicaState.joined = server.node.directory.replicaState(of: shard)?.joined ?? view
-                replicaState.streamStart = 2
+                replicaState.logStart = 2
                 replicaState.isFirstMember = isFirst
                 replicaState.others = (members + joining).filter { $0 !== server }.map(\.node.name)
-                if !disks.isEmpty { replicaState.flushes = max(members.count - 1, min(members.count, 2)) }
+                if !disks.isEmpty { replicaState.flushQuorum = max(members.count - 1, min(members.count, 2)) }
                 change(&replicaState)
                 if server.node.table.store(shard) == nil { server.node.replicas.host(shard) }
                 server.node.replicas.publish(shard, replicaState)
@@ -131,7 +131,7 @@ final class Replicas {
     /// `settle`, and then the commits that nobody has asked for arrive too.
     func settleCommits() {
         settle()
-        pass(milliseconds: StreamSender.commitDelay.upperBound)
+        pass(milliseconds: ReplicationSender.commitDelay.upperBound)
         settle()
     }
 
@@ -164,8 +164,8 @@ final class Replicas {
     func store(_ key: [UInt8], _ value: [UInt8], ttl: Int64 = 0) {
         let write = n1.submit(set(key, value, ttl: ttl))
         settle()
-        n1.node.replicas.withStream(key.withUnsafeBytes(n1.node.cluster.routing.shard(of:))) {
-            _ = $0.wantMarks(through: $0.last)
+        n1.node.replicas.withReplica(key.withUnsafeBytes(n1.node.cluster.routing.shard(of:))) {
+            _ = $0.wantWatermarks(through: $0.last)
         }
         while all.map({ deliver(from: $0, to: all) }).contains(true) {}
         precondition(write.response != nil, "a write to a shard that is well succeeds")
@@ -174,9 +174,9 @@ final class Replicas {
 
 extension Server {
     /// Of shard 1.
-    var last: Version { node.replicas.withStream(1) { $0.last } }
-    var commit: Version { node.replicas.withStream(1) { $0.commit } }
-    var tailBytes: Int { node.replicas.withStream(1) { $0.tail.byteCount } }
+    var last: Version { node.replicas.withReplica(1) { $0.last } }
+    var commit: Version { node.replicas.withReplica(1) { $0.commit } }
+    var tailBytes: Int { node.replicas.withReplica(1) { $0.tail.byteCount } }
 
     func setLease(_ isHeld: Bool, of shard: Int = 1) {
         node.table.gate(shard).pointee.readsUntil.store(isHeld ? .max : .zero, ordering: .relaxed)
@@ -186,8 +186,8 @@ extension Server {
     func record(_ key: [UInt8]) -> (value: [UInt8]?, version: Version, deadline: UInt64)? {
         key.withUnsafeBytes { key in
             let hash = node.pool.hash(key)
-            return node.replicas.withStream(1) { stream in
-                stream.store?.stripe(hash).find(key, hash: hash).map {
+            return node.replicas.withReplica(1) { replica in
+                replica.store?.stripe(hash).find(key, hash: hash).map {
                     ($0.kind == .live ? Array($0.value) : nil, $0.version, $0.expiresAt)
                 }
             }

@@ -99,7 +99,7 @@ struct RequestIDTests {
         let earlier = increment(id())
         #expect(send(earlier).response?.counter == 1)
         n1.node.replicas.drop(1)
-        replicas.publish([n1]) { ($0.streamStart, $0.hasEarlierStream, $0.isAfterGap) = ($0.view, true, hasGap) }
+        replicas.publish([n1]) { ($0.logStart, $0.hasEarlierLog, $0.isAfterGap) = ($0.view, true, hasGap) }
         let retry = send(earlier).error
         #expect(retry?.code == .unknown && retry?.reason == .tooOld)
         if hasGap {

@@ -1,3 +1,4 @@
+import KVMembership
 import KVCluster
 import KVServing
 import KVCore

@@ -1,3 +1,4 @@
+import KVMembership
 import KVCluster
 import KVCore
 import KVDiskLog
@@ -17,7 +18,7 @@ import Testing
         TouchRequest(key: key, withValue: true, ttlMilliseconds: 900_000, view: replicas.view, call: replicas.call())
     }
 
-    private func callBytes(_ server: Server) -> Int { server.node.replicas.withStream(1) { $0.calls.bytes } }
+    private func callBytes(_ server: Server) -> Int { server.node.replicas.withReplica(1) { $0.calls.bytes } }
 
     @Test func aGetThatTouchesSendsAndKeepsNoValue() {
         let replicas = Replicas()

@@ -1,3 +1,4 @@
+import KVMembership
 import KVCore
 import KVWire
 import Testing

@@ -11,7 +11,7 @@ import Testing
     /// The beginning of 2026, in milliseconds since 1970.
     private let newYear: UInt64 = 1_767_225_600_000
 
-    private func view(of server: Server) -> UInt64 { server.node.replicas.withStream(1) { $0.view } }
+    private func view(of server: Server) -> UInt64 { server.node.replicas.withReplica(1) { $0.view } }
 
     @Test func aPrimaryThatHasUsedAQuarterOfTheCountGetsANewView() throws {
         let server = Server(shardCount: 1)
@@ -25,7 +25,7 @@ import Testing
         }
         let first = view(of: server)
         let quarter = Version.maxCount / 4
-        server.node.replicas.withStream(1) { $0.tail.skip(to: Version(view: first, count: quarter - 1)) }
+        server.node.replicas.withReplica(1) { $0.tail.skip(to: Version(view: first, count: quarter - 1)) }
         let atQuarter = try write()
         keepHouse()
         #expect(atQuarter == Version(view: first, count: quarter) && view(of: server) == first)

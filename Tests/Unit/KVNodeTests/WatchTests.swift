@@ -133,7 +133,7 @@ extension Server {
         #expect(try watch.drain() == ["k=1"])
     }
 
-    @Test(arguments: [false, true]) func aCursorBelowTheHorizonBeginsAgain(isPrefix: Bool) throws {
+    @Test(arguments: [false, true]) func aCursorBelowThePurgeVersionBeginsAgain(isPrefix: Bool) throws {
         let server = Server(shardCount: 1)
         server.set("k", "1")
         let watch = Watch("k", isPrefix: isPrefix, at: server)
@@ -148,7 +148,7 @@ extension Server {
         let replicas = Replicas(members: 1)
         let watch = Watch("k", isPrefix: isPrefix, at: replicas.n1)
         try watch.next()
-        replicas.publish([replicas.n1]) { $0.streamStart = 3 }
+        replicas.publish([replicas.n1]) { $0.logStart = 3 }
         replicas.pass(milliseconds: 100)
         #expect(watch.pending.response?.beginAgain == true)
     }
@@ -283,7 +283,7 @@ extension Server {
         let server = Server(shardCount: 1)
         let watch = Watch("k", at: server)
         let cursor = try #require(watch.pending.response).cursor
-        watch.request.cursor = cursor.dropLast() + [2] + StreamBytes.words(.max, 0, 0, 0) + [0, 0, 0, 0]
+        watch.request.cursor = cursor.dropLast() + [2] + ReplicationBytes.words(.max, 0, 0, 0) + [0, 0, 0, 0]
         #expect(server.submit(watch.request).response?.beginAgain == true)
         #expect(server.handler.waiting.existing?.isHolding(for: 1) == false)
     }

@@ -17,7 +17,7 @@ import Testing
         try Data(text.utf8).write(to: URL(filePath: path(name)))
     }
 
-    private func member(_ event: ShardMapFollower.Event) -> String? {
+    private func member(_ event: ShardMapReloader.Event) -> String? {
         guard case .changed(let map, _) = event else { return nil }
         return map.members(of: 1).first
     }

@@ -23,8 +23,8 @@ import Testing
             let number = MapEpoch.number(declared: nil, modifiedAtMilliseconds: modified, current: greatest, now: .max)
             #expect(number == greatest)
         }
-        var follower = ShardMapFollower()
-        func observe(_ text: String) -> ShardMapFollower.Event {
+        var follower = ShardMapReloader()
+        func observe(_ text: String) -> ShardMapReloader.Event {
             follower.observe(content: .success(Array(text.utf8)), modifiedAtMilliseconds: 1000, now: 5000)
         }
         guard case .changed(_, greatest) = observe(ShardMapFollowerTests.text("n1", epoch: greatest)),
@@ -43,14 +43,14 @@ import Testing
             """
     }
 
-    private var follower = ShardMapFollower()
+    private var follower = ShardMapReloader()
 
-    private mutating func observe(_ text: String, modified: UInt64 = 1000, now: UInt64 = 5000) -> ShardMapFollower.Event
+    private mutating func observe(_ text: String, modified: UInt64 = 1000, now: UInt64 = 5000) -> ShardMapReloader.Event
     {
         follower.observe(content: .success(Array(text.utf8)), modifiedAtMilliseconds: modified, now: now)
     }
 
-    private func changed(_ text: String, epoch: UInt64) throws -> ShardMapFollower.Event {
+    private func changed(_ text: String, epoch: UInt64) throws -> ShardMapReloader.Event {
         .changed(try map(text), epoch: epoch)
     }
 
@@ -101,7 +101,7 @@ import Testing
 
     @Test mutating func anUnreadableFileIsReportedOnce() throws {
         let error = ShardMapError(faults: [.init(place: "m.json", message: "gone")])
-        func look(_ follower: inout ShardMapFollower) -> ShardMapFollower.Event {
+        func look(_ follower: inout ShardMapReloader) -> ShardMapReloader.Event {
             follower.observe(content: .failure(error), modifiedAtMilliseconds: 0, now: 1)
         }
         #expect(look(&follower) == .refused(error))

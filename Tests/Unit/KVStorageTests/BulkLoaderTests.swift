@@ -12,7 +12,7 @@ import Testing
         let loaded = (0..<3).map { _ in ShardStore(pool: pool, stripeCount: 1) }
         let merged = (0..<3).map { _ in ShardStore(pool: pool, stripeCount: 1) }
         var last: [[UInt8]: Record] = [:]
-        var horizon = Version.none
+        var purgeVersion = Version.none
         for store in loaded { store.expect(expectedCount) }
         var loader = BulkLoader(stores: loaded, pool: pool)
         for _ in 0..<30_000 {
@@ -39,7 +39,7 @@ import Testing
                 continue
             }
             last[record.key] = record.kind == .live ? record : nil
-            if record.kind != .live { horizon = max(horizon, record.version) }
+            if record.kind != .live { purgeVersion = max(purgeVersion, record.version) }
             record.key.withUnsafeBytes { key in
                 record.value.withUnsafeBytes {
                     loader.add(
@@ -57,7 +57,7 @@ import Testing
         for record in last.values {
             merged[Int(record.key.withUnsafeBytes { RoutingHash.fnv1($0) }) % 3].merge(record, now: 100)
         }
-        #expect(loaded.map(\.horizon).max() == horizon)
+        #expect(loaded.map(\.purgeVersion).max() == purgeVersion)
         for (one, other) in zip(loaded, merged) {
             #expect(one.contents() == other.contents() && one.digests.read() == other.digests.read())
         }

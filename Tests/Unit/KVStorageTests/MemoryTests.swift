@@ -144,11 +144,11 @@ struct MemoryTests {
             #expect(store.sweepAll(now: 100_000, removable: removable).dropped == 0)
         }
         #expect(store.sweepAll(now: 61_000, removable: version).dropped == 0)
-        #expect(store.horizon == .none)
+        #expect(store.purgeVersion == .none)
         #expect(store.sweepAll(now: 61_001, removable: version).dropped == 1)
-        #expect(store.find([1]) == nil && store.horizon == version)
-        store.raiseHorizon(to: Version(rawValue: 6))
-        #expect(store.horizon == version)
+        #expect(store.find([1]) == nil && store.purgeVersion == version)
+        store.raisePurgeVersion(to: Version(rawValue: 6))
+        #expect(store.purgeVersion == version)
     }
 
     /// A replica waits for its primary's tombstone, however long that takes.

@@ -24,7 +24,7 @@ struct ModelTests {
                 let removable = Version(rawValue: now - UInt64.random(in: 0...4_000, using: &generator))
                 store.sweepAll(now: now, retention: retention, removable: removable)
                 model.sweep(now: now, retention: retention, removable: removable)
-                #expect(store.horizon == model.horizon)
+                #expect(store.purgeVersion == model.purgeVersion)
             case 1:
                 let maxBytes = Int.random(in: 1...20_000, using: &generator)
                 #expect(store.contents(maxBytes: maxBytes) == model.contents)
@@ -69,7 +69,7 @@ private struct Model {
     }
 
     var records: [[UInt8]: Kept] = [:]
-    var horizon = Version.none
+    var purgeVersion = Version.none
 
     mutating func merge(_ record: Record, now: UInt64) -> MergeOutcome {
         var record = record
@@ -87,7 +87,7 @@ private struct Model {
             var record = kept.record
             if record.kind == .deleted, now - kept.birth > retention, record.version <= removable {
                 records[key] = nil
-                horizon = max(horizon, record.version)
+                purgeVersion = max(purgeVersion, record.version)
             } else if record.expiresAt != 0, record.expiresAt <= now {
                 record.kind = .deleted
                 _ = merge(record, now: now)

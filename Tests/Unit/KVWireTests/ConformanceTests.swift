@@ -86,7 +86,7 @@ struct ConformanceTests {
         #expect("\(error.reason)" == vector.reason, comment)
         #expect(error.message == fields.text("message"), comment)
         #expect(error.serverTimeMilliseconds == fields.number("server_time_ms"), comment)
-        #expect(error.callFloorMilliseconds == fields.number("call_floor_ms"), comment)
+        #expect(error.callCutoffMilliseconds == fields.number("call_floor_ms"), comment)
         #expect(error.view == fields.message("view").map(VectorMessages.view), comment)
         guard vector.frame == "RESPONSE" else { return }
         #expect(error.retryAfterMilliseconds == vector.retryAfterMs, comment)

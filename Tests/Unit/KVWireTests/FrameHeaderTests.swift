@@ -68,7 +68,7 @@ struct FrameHeaderTests {
                     retryAfterMilliseconds: 65535,
                     serverTimeMilliseconds: 1_700_000_000_000,
                     view: reason == .none ? nil : view,
-                    callFloorMilliseconds: reason == .tooOld ? .max : 0
+                    callCutoffMilliseconds: reason == .tooOld ? .max : 0
                 )
                 let output = OutputBuffer(capacity: 16)
                 let writer = ResponseFrames()
@@ -108,7 +108,7 @@ struct MethodTests {
             (.getPlan, "kv.AdminService.GetPlan"), (.run, "kv.Kv.Run"), (.replicate, "kv.Kv.Replicate"),
             (.rebuildRegistry, "kv.AdminService.RebuildRegistry"),
             (.introduce, "kv.PeerService.Introduce"), (.heartbeat, "kv.PeerService.Heartbeat"),
-            (.store, "kv.PeerService.Store"),
+            (.appendEntries, "kv.PeerService.Store"),
             (.gather, "kv.PeerService.Gather"),
             (.getPositions, "kv.PeerService.GetPositions"),
             (.getCommits, "kv.PeerService.GetCommits"),

@@ -68,12 +68,13 @@ struct HostileMessageTests {
     @Test func aStoreWithTheViewsOfThousandsOfShardsFits() {
         let view = HeartbeatResponse.ViewEntry(key: "shard/1000", value: .init(repeating: 32, count: 80), revision: 1)
         let decoder = RequestDecoder()
-        StoreRequest(runs: [1], now: 1, views: .init(repeating: view, count: 10_000)).encoded().withUnsafeBytes {
-            decoder.reset(firstPayloadBytes: $0.count)
-            let views = kv__store_request__unpack(decoder.allocator, $0.count, $0.start).map {
-                StoreRequest($0.pointee).views
+        AppendEntriesRequest(batches: [1], now: 1, views: .init(repeating: view, count: 10_000)).encoded()
+            .withUnsafeBytes {
+                decoder.reset(firstPayloadBytes: $0.count)
+                let views = kv__store_request__unpack(decoder.allocator, $0.count, $0.start).map {
+                    AppendEntriesRequest($0.pointee).views
+                }
+                #expect(views?.count == 10_000 && views?.last == view)
             }
-            #expect(views?.count == 10_000 && views?.last == view)
-        }
     }
 }

@@ -108,11 +108,11 @@ struct MessageTests {
         MutationResponse(isConditionFailed: true, version: version).encoded().withUnsafeBytes {
             frames.response(3, encoded: $0, to: output)
         }
-        frames.response(4, StoreResponse(positions: [1]), to: output)
+        frames.response(4, AppendEntriesResponse(positions: [1]), to: output)
         let messages: [any Message] = [
             GetResponse(value: Self.everyByte, wasFound: true, ttlMillisecondsRemaining: 8, version: version),
             GetResponse(wasFound: false), MutationResponse(isConditionFailed: true, version: version),
-            StoreResponse(positions: [1]),
+            AppendEntriesResponse(positions: [1]),
         ]
         let written = try Frame.all(in: Array(output.bytes))
         #expect(written.map(\.payload) == messages.map { $0.encoded() })
@@ -139,7 +139,7 @@ struct MessageTests {
             GetShardContentsResponse(
                 values: values,
                 nextPageToken: token,
-                horizon: Version(rawValue: 4),
+                purgeVersion: Version(rawValue: 4),
                 digests: [0, .max, 1],
                 calls: token.reversed(),
                 wallMilliseconds: 5
@@ -213,9 +213,9 @@ struct MessageTests {
 
     @Test(arguments: byteStrings) func streams(bytes: [UInt8]) throws {
         let views = [HeartbeatResponse.ViewEntry(key: "shard/1", value: bytes, revision: .max)]
-        try roundTrip(StoreRequest(runs: bytes, now: 1))
-        try roundTrip(StoreRequest(runs: bytes, now: .max, views: views))
-        try roundTrip(StoreResponse(positions: bytes))
+        try roundTrip(AppendEntriesRequest(batches: bytes, now: 1))
+        try roundTrip(AppendEntriesRequest(batches: bytes, now: .max, views: views))
+        try roundTrip(AppendEntriesResponse(positions: bytes))
         try roundTrip(GatherRequest(shard: 300_000, view: .max, after: Version(rawValue: 2), views: views))
         try roundTrip(GatherResponse(entries: bytes, now: .max))
         try roundTrip(RaiseVersionsRequest(shard: 1, above: Version(rawValue: .max)))
@@ -256,7 +256,7 @@ struct MessageTests {
         // A length that reaches past the end; a group, which proto3 has not; a varint without end.
         for bytes: [UInt8] in [[0x0A, 5, 1], [0x0B], [0x08] + .init(repeating: 0xFF, count: 11)] {
             #expect(throws: RPCError.self) { try SetRequest(decoding: bytes) }
-            #expect(throws: RPCError.self) { try StoreRequest(decoding: bytes) }
+            #expect(throws: RPCError.self) { try AppendEntriesRequest(decoding: bytes) }
         }
     }
 }

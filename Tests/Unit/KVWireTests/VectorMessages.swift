@@ -52,7 +52,7 @@ enum VectorMessages {
             GetShardContentsResponse(
                 values: fields.messages("values").map(shardValue),
                 nextPageToken: fields.bytes("next_page_token"),
-                horizon: Version(rawValue: fields.number("horizon")),
+                purgeVersion: Version(rawValue: fields.number("horizon")),
                 digests: fields.texts("digests").compactMap { UInt64($0) },
                 calls: fields.bytes("calls"),
                 wallMilliseconds: fields.number("wall_ms")
@@ -171,7 +171,7 @@ enum VectorMessages {
     static let peerTypes: [String: any Message.Type] = [
         "IntroduceRequest": IntroduceRequest.self, "IntroduceResponse": IntroduceResponse.self,
         "HeartbeatRequest": HeartbeatRequest.self, "HeartbeatResponse": HeartbeatResponse.self,
-        "StoreRequest": StoreRequest.self, "StoreResponse": StoreResponse.self,
+        "StoreRequest": AppendEntriesRequest.self, "StoreResponse": AppendEntriesResponse.self,
         "GatherRequest": GatherRequest.self, "GatherResponse": GatherResponse.self,
         "GetPositionsRequest": GetPositionsRequest.self, "GetPositionsResponse": GetPositionsResponse.self,
         "GetCommitsRequest": GetCommitsRequest.self, "GetCommitsResponse": GetCommitsResponse.self,

@@ -16,7 +16,7 @@ import Testing
             let cluster = story.cluster
             let client = LibraryClient("c1", cluster: cluster, map: story.map, replicatesWrites: false)
             if isRuleOff { client.leaveOut(.onlyCopy) }
-            cluster.network.holds = { $0.method == .store && $0.isAnswer }
+            cluster.network.holds = { $0.method == .appendEntries && $0.isAnswer }
             var end: WriteEnd?
             let request = SetRequest(key: Array("a".utf8), value: Array("1".utf8))
             client.write(request, isDelete: false, timeoutMilliseconds: 20_000) { end = $0 }

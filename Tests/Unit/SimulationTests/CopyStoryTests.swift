@@ -50,7 +50,7 @@ import Testing
         let story = try Story(["n1", "n2"], without: rule) { ($0.hasDisks, $0.unaskedCheckpoints) = (true, []) }
         let cluster = story.cluster
         #expect(cluster.set("key", "old", on: "n1") == "done")
-        story.hold(.store, to: "n2")
+        story.hold(.appendEntries, to: "n2")
         story.ask(story.request("key", "never"), "n1")
         story.ask(story.request("new", "never", client: 2), "n1")
         cluster.run(milliseconds: 100)
@@ -67,8 +67,9 @@ import Testing
     }
 
     /// R9
-    @Test(arguments: [nil, Ablation.markHorizon]) func aMarkBelowTheHorizonDoesNotCount(without rule: Ablation?) throws
-    {
+    @Test(arguments: [nil, Ablation.catchUpPurge]) func aCatchUpPointBelowThePurgeVersionDoesNotCount(
+        without rule: Ablation?
+    ) throws {
         let story = try Story(["n1", "n2"], without: rule)
         #expect(story.cluster.set("key", "value", on: "n1") == "done")
         drop("n2", story)
@@ -81,8 +82,8 @@ import Testing
     }
 
     /// R9, R16: the operator gives up a paused replica, which has committed a write that the member's disk lacks.
-    @Test(arguments: [[], [Ablation.setAside], [.setAside, .markStream]])
-    func aMarkOfAnEarlierStreamDoesNotCount(without rules: Set<Ablation>) throws {
+    @Test(arguments: [[], [Ablation.quarantine], [.quarantine, .catchUpLog]])
+    func aCatchUpPointOfAnEarlierLogDoesNotCount(without rules: Set<Ablation>) throws {
         let story = try Story(["n1", "n2"]) {
             ($0.hasDisks, $0.isDurableByDefault, $0.ablations) = (true, false, rules)
         }
@@ -101,12 +102,12 @@ import Testing
         settle(story)
         cluster.run(milliseconds: 500)
         #expect(story.peek("key", on: "n1") == "nothing", story.log)
-        #expect(story.peek("key", on: "n2") == (rules.contains(.markStream) ? "value" : "nothing"), story.log)
-        #expect(try cluster.keysSetAside(on: "n2") == (rules.isEmpty ? ["key"] : []), story.log)
+        #expect(story.peek("key", on: "n2") == (rules.contains(.catchUpLog) ? "value" : "nothing"), story.log)
+        #expect(try cluster.keysQuarantined(on: "n2") == (rules.isEmpty ? ["key"] : []), story.log)
     }
 
     /// R16: the nodes stop in turn, and the last one has all that the first one has.
-    @Test func aCopyThatIsOnlyOlderIsNotSetAside() throws {
+    @Test func aCopyThatIsOnlyOlderIsNotQuarantined() throws {
         let story = try Story(["n1", "n2"]) { $0.hasDisks = true }
         let cluster = story.cluster
         for key in ["changed", "deleted", "same"] { #expect(cluster.set(key, "old", on: "n1") == "done") }
@@ -116,7 +117,7 @@ import Testing
         cluster.run(milliseconds: 100_000)
         story.restart(["n1", "n2"])
         settle(story)
-        #expect(try cluster.keysSetAside(on: "n2") == [], story.log)
+        #expect(try cluster.keysQuarantined(on: "n2") == [], story.log)
     }
 
     /// R9: the node reads its disk while its clock is an hour ahead.
@@ -241,7 +242,7 @@ import Testing
     }
 
     /// R14: n2 has erased its copy, but its log still has the record when the shard begins empty.
-    @Test(arguments: [nil, Ablation.erasedMark]) func erasedRecordsDoNotComeBack(without rule: Ablation?) throws {
+    @Test(arguments: [nil, Ablation.erasedRecord]) func erasedRecordsDoNotComeBack(without rule: Ablation?) throws {
         let story = try Story(["n1", "n2"], without: rule) { ($0.hasDisks, $0.unaskedCheckpoints) = (true, []) }
         let cluster = story.cluster
         #expect(cluster.set("key", "value", on: "n1") == "done")
@@ -293,7 +294,7 @@ import Testing
     }
 
     /// R15, R16: n1 sets its copy aside, and then the shard's only member loses its disk.
-    @Test func aCopyThatWasSetAsideStaysUntilItHasCaughtUp() throws {
+    @Test func aCopyThatWasQuarantinedStaysUntilItHasCaughtUp() throws {
         let story = try startWithoutVolumes(without: nil)
         let cluster = story.cluster
         #expect(cluster.recover(1, without: "", on: "n1").contains("begins EMPTY"))
@@ -303,7 +304,7 @@ import Testing
         cluster.mount("n1")
         cluster.start("n1")
         cluster.run(milliseconds: 3000)
-        #expect(try cluster.keysSetAside(on: "n1") == ["key"], story.log)
+        #expect(try cluster.keysQuarantined(on: "n1") == ["key"], story.log)
         cluster.crash("n2")
         cluster.replaceDisk("n2")
         cluster.start("n2")
@@ -315,17 +316,18 @@ import Testing
     }
 
     /// R16: the operator was wrong.
-    @Test(arguments: [nil, Ablation.setAside]) func aVolumeThatWasGivenUpIsSetAside(without rule: Ablation?) throws {
+    @Test(arguments: [nil, Ablation.quarantine]) func aVolumeThatWasGivenUpIsQuarantined(without rule: Ablation?) throws
+    {
         let story = try startWithoutVolumes(without: rule)
         #expect(story.cluster.recover(1, without: "", on: "n1").contains("begins EMPTY"))
         settle(story)
         for _ in 1...2 { mountInTurn(story) }
         #expect(story.cluster.get("key", on: "n1") == "nothing")
         for name in ["n1", "n2"] {
-            #expect(try story.cluster.keysSetAside(on: name) == (rule == nil ? ["key"] : []), story.log)
-            #expect(problem(.copySetAside, on: name, story)?.shards == (rule == nil ? [1] : nil))
+            #expect(try story.cluster.keysQuarantined(on: name) == (rule == nil ? ["key"] : []), story.log)
+            #expect(problem(.copyQuarantined, on: name, story)?.shards == (rule == nil ? [1] : nil))
         }
-        let count = story.cluster.reports.count { if case .setAside = $0.event { true } else { false } }
+        let count = story.cluster.reports.count { if case .quarantine = $0.event { true } else { false } }
         #expect(count == (rule == nil ? 2 : 0), "a later start sets nothing aside")
     }
 
@@ -377,7 +379,7 @@ import Testing
         #expect(cluster.recover(1, without: "", on: "n1").contains("what it lacks is lost"), story.log)
         cluster.run(milliseconds: 2000)
         #expect(cluster.set("key", "new", on: "n1") == "done", story.log)
-        #expect(cluster.view(of: 1)?.loss?.kind == .mixedCopy)
+        #expect(cluster.view(of: 1)?.loss?.kind == .inconsistentCopy)
     }
 
     // MARK: The sick node goes
@@ -556,7 +558,7 @@ import Testing
     @Test func oneLateStoreDropsNobody() throws {
         let story = try Story(["n1", "n2"])
         let views = story.cluster.viewCount
-        story.hold(.store)
+        story.hold(.appendEntries)
         let answer = story.ask(story.request("key", "value"), "n1")
         story.cluster.run(milliseconds: 400)
         story.cluster.network.holds = { _ in false }

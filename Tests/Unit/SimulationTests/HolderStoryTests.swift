@@ -105,7 +105,7 @@ import Testing
         let said = cluster.recover(1, without: "", on: "n3")
         #expect(said.contains("OLDER ones, from the copy of n3") && said.contains("n1 and n2 has newer"), "\(said)")
         #expect(outcome(on: all, story) == "precious" && cluster.view(of: 1)?.loss?.kind == .olderCopy, story.log)
-        #expect(try cluster.keysSetAside(on: "n1") == ["key"])
+        #expect(try cluster.keysQuarantined(on: "n1") == ["key"])
     }
 
     /// n3 has dropped the others, and reaches the registry until just before they resume without it.

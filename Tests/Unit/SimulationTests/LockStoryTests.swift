@@ -23,7 +23,7 @@ import Testing
         cluster.run(milliseconds: 100)
         cluster.registry.cutOff = ["n3"]
         let (first, second) = (acquire(story, for: 1), acquire(story, for: 2))
-        story.hold(.store, to: "n2")
+        story.hold(.appendEntries, to: "n2")
         #expect(story.ask(first, "n1").result == nil)
         cluster.crash("n1")
         var hasAsked = false

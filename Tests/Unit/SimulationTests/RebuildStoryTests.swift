@@ -1,3 +1,4 @@
+import KVMembership
 import KVCluster
 import KVCore
 import KVNode
@@ -263,7 +264,7 @@ import Testing
         for name in ["n1", "n2"] { cluster.start(name) }
         settle(story)
         #expect(cluster.get("key", on: "n1") == (wasDropped ? "old" : "new"))
-        #expect(cluster.view(of: 1)?.loss?.kind == .olderCopy && cluster.view(of: 1)?.streamStart ?? 0 > lastView)
+        #expect(cluster.view(of: 1)?.loss?.kind == .olderCopy && cluster.view(of: 1)?.logStart ?? 0 > lastView)
     }
 
     // MARK: Snapshots
@@ -281,7 +282,7 @@ import Testing
         cluster.registry.table = registry
         for restore in disks { restore() }
         story.restart(Self.all)
-        #expect(cluster.view(of: 1)?.streamStart ?? 0 > lastView, story.log)
+        #expect(cluster.view(of: 1)?.logStart ?? 0 > lastView, story.log)
     }
 
     @Test func oneClockThatIsAheadRaisesNoViewNumber() throws {

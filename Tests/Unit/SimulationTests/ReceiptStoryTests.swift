@@ -1,3 +1,4 @@
+import KVMembership
 import KVClient
 import KVCore
 import KVNode
@@ -81,7 +82,9 @@ import Testing
     /// The new primary has not fetched the entry yet.
     @Test(arguments: [nil, Ablation.receiptView]) func aNewPrimaryMayLackIt(without rule: Ablation?) throws {
         let story = try Story(all, without: rule, isLocal: true)
-        story.cluster.network.holds = { $0.isStore && $0.link.to == "n2" || $0.method == .gather && $0.isAnswer }
+        story.cluster.network.holds = {
+            $0.isAppendEntries && $0.link.to == "n2" || $0.method == .gather && $0.isAnswer
+        }
         let request = write(story)
         story.cluster.crash("n1")
         story.waitForMembers(["n2", "n3"])
@@ -115,7 +118,7 @@ import Testing
             let client = LibraryClient("c1", cluster: story.cluster, map: story.map, replicatesWrites: true)
             if isRuleOff { client.leaveOut(.allReceipts) }
             _ = set("old", by: client, story)
-            story.hold(.store, to: "n3")
+            story.hold(.appendEntries, to: "n3")
             #expect((set("new", by: client, story) != nil) == isRuleOff, story.log)
             #expect(story.peek("a", on: "n3") == "old", story.log)
         }

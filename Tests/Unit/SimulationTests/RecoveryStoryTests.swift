@@ -159,7 +159,7 @@ import Testing
         story.restart([])
         #expect(cluster.get("key", on: "n1") == "nothing", story.log)
         #expect(cluster.view(of: 1)?.loss?.kind == (rule == nil ? .recentWrites : nil), story.log)
-        #expect(cluster.run(atMost: 2000) { cluster.view(of: 1)?.copies == 2 }, story.log)
+        #expect(cluster.run(atMost: 2000) { cluster.view(of: 1)?.durableCopies == 2 }, story.log)
     }
 
     @Test func aLossOfLoggedWritesIsReportedUntilItIsAcknowledged() throws {

@@ -1,3 +1,4 @@
+import KVMembership
 import KVCore
 import KVHistory
 import KVNode
@@ -15,7 +16,7 @@ import Testing
         let story = try Story(both)
         #expect(story.cluster.set("{db0}:a", "1", on: "n1") == "done")
         story.cluster.run(milliseconds: 1000)
-        story.hold(.store)
+        story.hold(.appendEntries)
         for name in both { #expect(story.ask(readBoth, name).response?.bulkReplies == [one, nil], story.log) }
     }
 
@@ -29,7 +30,7 @@ import Testing
 
     @Test func aForwardedRunTakesEffectOnceThroughAFailover() throws {
         let story = try Story(both, isLocal: true)
-        story.cluster.network.holds = { $0.method == .store && $0.isAnswer }
+        story.cluster.network.holds = { $0.method == .appendEntries && $0.isAnswer }
         let run = story.ask(RunRequest([["INCR", "a"], ["GET", "a"]]), "n2")
         #expect(run.response == nil)
         story.cluster.crash("n1")

@@ -1,3 +1,4 @@
+import KVMembership
 import KVCluster
 import KVCore
 import KVNode
@@ -102,8 +103,8 @@ struct Story {
 }
 
 extension Network.Packet {
-    var isStore: Bool { method == .store && !isAnswer }
+    var isAppendEntries: Bool { method == .appendEntries && !isAnswer }
 
     /// A Store of one shard with more than its view and its commit.
-    var hasEntries: Bool { isStore && (request as! StoreRequest).runs.count > 64 }
+    var hasEntries: Bool { isAppendEntries && (request as! AppendEntriesRequest).batches.count > 64 }
 }

@@ -1,3 +1,4 @@
+import KVMembership
 import KVCluster
 import KVCore
 import KVNode
@@ -22,7 +23,7 @@ import Testing
         #expect(cluster.run(atMost: 20_000) { cluster.view(of: 1)?.primary?.node == "n1" })
         cluster.run(milliseconds: 1000)
         let cursor = try poll([], cluster).cursor
-        cluster.network.holds = { $0.method == .store }
+        cluster.network.holds = { $0.method == .appendEntries }
         cluster.send(SetRequest(key: Array("key".utf8)), from: "client", to: "n1", timeoutMilliseconds: 3000) { _ in }
         cluster.run(milliseconds: 20)
         #expect(try poll(cursor, cluster).changes.count == (isRuleOff ? 1 : 0))
@@ -30,7 +31,7 @@ import Testing
 
     /// W3.
     @Test(arguments: [false, true]) func aDeleteIsNotLeftOutSilently(isRuleOff: Bool) throws {
-        let (cluster, _) = try makeCluster([["n1"]], ["n1"]) { $0.ablations = isRuleOff ? [.watchHorizon] : [] }
+        let (cluster, _) = try makeCluster([["n1"]], ["n1"]) { $0.ablations = isRuleOff ? [.watchPurge] : [] }
         #expect(cluster.set("key", "value", on: "n1") == "done")
         let cursor = try poll([], cluster).cursor
         #expect(cluster.delete("key", on: "n1") == "done")

@@ -37,6 +37,8 @@ CALL_ANNOTATIONS |= {f"needs={need}" for need in NEEDS} | {f"cost={cost}" for co
 SELF_CHECKED_WRITES = {"Run"}
 # The keys of these calls are those of the write that they carry.
 CARRIERS = {"Replicate"}
+# These calls keep their released names only in the protocol and in the metrics.
+SWIFT_NAMES = {"Store": "AppendEntries"}
 # The numbers from here to 0x01ff are those of peer.proto.
 FIRST_PEER_NUMBER = 0x100
 
@@ -46,7 +48,8 @@ class Call:
 
     def __init__(self, service, rpc, types):
         _, self.name, request, _, self.response = rpc.words
-        self.full_name, self.case = f"kv.{service.words[1]}.{self.name}", camel(snake(self.name))
+        self.full_name = f"kv.{service.words[1]}.{self.name}"
+        self.case = camel(snake(SWIFT_NAMES.get(self.name, self.name)))
         self.request = types[request]
         number = rpc.annotations.pop(0) if rpc.annotations else ""
         self.needs, self.cost = rpc.setting("needs"), rpc.setting("cost")

@@ -22,6 +22,8 @@ TYPE_NAMES = {
     "Policy": "PolicyReport",
     "RegistryEntry": "HeartbeatResponse.ViewEntry",
     "Settings": "SettingsReport",
+    "StoreRequest": "AppendEntriesRequest",
+    "StoreResponse": "AppendEntriesResponse",
     "WriteResponse": "MutationResponse",
 }
 # Messages without a generated type. CallID is written by hand, and has `.none` in place of nil.
@@ -29,9 +31,11 @@ NOT_GENERATED = {"CallId": "CallID", "SetResponse": "MutationResponse", "DeleteR
 # Two words are an argument's label and its name.
 FIELD_NAMES = {
     "ChangePolicyRequest.dry_run": "isDryRun",
+    "Error.call_floor_ms": "callCutoffMilliseconds",
     "GatherResponse.now_ms": "now",
     "GetPlanResponse.planned": "isPlanned",
-    "GetPositionsResponse.Position.mixed": "isMixed",
+    "GetPositionsResponse.Position.mixed": "isInconsistent",
+    "GetShardContentsResponse.horizon": "purgeVersion",
     "GetStatusResponse.draining": "isDraining",
     "GetStatusResponse.num_shards": "shardCount",
     "HeartbeatResponse.copying": "isCopying",
@@ -53,6 +57,7 @@ FIELD_NAMES = {
     "RemovalReport.in_force": "isInForce",
     "ShardStatus.epoch": "view",
     "StoreRequest.now_ms": "now",
+    "StoreRequest.runs": "batches",
     "View.epoch": "number",
     "WatchResponse.existing_complete": "isExistingComplete",
     "WriteResponse.condition_failed": "isConditionFailed",

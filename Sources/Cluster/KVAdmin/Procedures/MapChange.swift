@@ -1,3 +1,4 @@
+import KVPlanner
 package import KVCluster
 package import KVSharding
 package import KVStatus

@@ -2441,33 +2441,33 @@ package struct HeartbeatResponse: GeneratedMessage, Hashable {
 }
 
 /// A primary sends the streams of its shards to another replica. docs/replication.md has the format of the bytes.
-package struct StoreRequest: GeneratedMessage, Hashable {
+package struct AppendEntriesRequest: GeneratedMessage, Hashable {
     /// For each shard: its view, how far it is delivered and committed, and its next entries.
-    package var runs: [UInt8]
+    package var batches: [UInt8]
     /// The sender's monotonic clock, which the entries' deadlines refer to.
     package var now: UInt64
     /// The views that the recipient may not know yet.
     package var views: [HeartbeatResponse.ViewEntry]
 
     package init(
-        runs: [UInt8] = [],
+        batches: [UInt8] = [],
         now: UInt64 = 0,
         views: [HeartbeatResponse.ViewEntry] = []
     ) {
-        self.runs = runs
+        self.batches = batches
         self.now = now
         self.views = views
     }
 
     package init(_ message: Kv__StoreRequest) {
-        self.runs = [UInt8](message.runs.view)
+        self.batches = [UInt8](message.runs.view)
         self.now = message.now_ms
         self.views = UnsafeBufferPointer(start: message.views, count: message.n_views).map { HeartbeatResponse.ViewEntry($0!.pointee) }
     }
 
     package var maxEncodedBytes: Int {
         var count = 24
-        count += self.runs.count
+        count += self.batches.count
         count += 7 * self.views.count
         for element in self.views { count += element.maxEncodedBytes }
         return count
@@ -2485,7 +2485,7 @@ package struct StoreRequest: GeneratedMessage, Hashable {
     @inline(__always)
     package func cMessage(in arena: inout Arena) -> Kv__StoreRequest {
         var message = Self.blank
-        message.runs = self.runs.viewed
+        message.runs = self.batches.viewed
         message.now_ms = self.now
         message.n_views = self.views.count
         message.views = arena.list(self.views) { element, arena in element.stored(in: &arena) }
@@ -2493,7 +2493,7 @@ package struct StoreRequest: GeneratedMessage, Hashable {
     }
 }
 
-package struct StoreResponse: GeneratedMessage, Hashable {
+package struct AppendEntriesResponse: GeneratedMessage, Hashable {
     /// For each run: the recipient's view, and how far it has applied and flushed the stream.
     package var positions: [UInt8]
 
@@ -2891,26 +2891,26 @@ extension GetPositionsResponse {
         /// The version of the copy's last entry, or 0 if there is no copy or the copy is damaged.
         package var version: Version
         /// The copy was catching up or is damaged, so it is not exactly the shard after that entry.
-        package var isMixed: Bool
+        package var isInconsistent: Bool
         /// The version of the copy's newest record or entry.
         package var newestVersion: Version
 
         package init(
             shard: Int = 0,
             version: Version = .none,
-            isMixed: Bool = false,
+            isInconsistent: Bool = false,
             newestVersion: Version = .none
         ) {
             self.shard = shard
             self.version = version
-            self.isMixed = isMixed
+            self.isInconsistent = isInconsistent
             self.newestVersion = newestVersion
         }
 
         package init(_ message: Kv__GetPositionsResponse__Position) {
             self.shard = Int(clamping: message.shard)
             self.version = Version(rawValue: message.version)
-            self.isMixed = message.mixed != 0
+            self.isInconsistent = message.mixed != 0
             self.newestVersion = Version(rawValue: message.newest_version)
         }
 
@@ -2932,7 +2932,7 @@ extension GetPositionsResponse {
             var message = Self.blank
             message.shard = Int32(clamping: self.shard)
             message.version = self.version.rawValue
-            message.mixed = self.isMixed ? 1 : 0
+            message.mixed = self.isInconsistent ? 1 : 0
             message.newest_version = self.newestVersion.rawValue
             return message
         }
@@ -3264,9 +3264,9 @@ extension HeartbeatRequest: RequestMessage {
     package static var method: Method { .heartbeat }
 }
 
-extension StoreRequest: RequestMessage {
-    package typealias Response = StoreResponse
-    package static var method: Method { .store }
+extension AppendEntriesRequest: RequestMessage {
+    package typealias Response = AppendEntriesResponse
+    package static var method: Method { .appendEntries }
 }
 
 extension ReportFlushesRequest: RequestMessage {

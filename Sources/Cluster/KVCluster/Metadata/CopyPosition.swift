@@ -6,10 +6,10 @@ package struct CopyPosition: Sendable, Hashable {
     package var version: Version
     /// Whether the copy was catching up or is damaged, so that it may hold later records and partial transactions.
     /// Otherwise the copy is exactly the state of the shard at `version`.
-    package var isMixed: Bool
+    package var isInconsistent: Bool
 
-    package init(version: Version = .none, isMixed: Bool = false) {
+    package init(version: Version = .none, isInconsistent: Bool = false) {
         self.version = version
-        self.isMixed = isMixed
+        self.isInconsistent = isInconsistent
     }
 }

@@ -40,26 +40,26 @@ package struct ShardView: Sendable, Hashable {
         package var leftIn: UInt64
         /// When the replica left, in milliseconds since 1970.
         package var wallMilliseconds: UInt64
-        /// The replica's `Holder.floor` while it is still a holder, and otherwise nil.
-        package var floor: Version?
+        /// The replica's `Holder.minPosition` while it is still a holder, and otherwise nil.
+        package var minPosition: Version?
         package var unknownFields = UnknownFields()
 
-        package var isHolder: Bool { floor != nil }
+        package var isHolder: Bool { minPosition != nil }
 
-        package init(replica: Replica, leftIn: UInt64, wallMilliseconds: UInt64, floor: Version? = nil) {
-            self.floor = floor
+        package init(replica: Replica, leftIn: UInt64, wallMilliseconds: UInt64, minPosition: Version? = nil) {
+            self.minPosition = minPosition
             self.replica = replica
             self.leftIn = leftIn
             self.wallMilliseconds = wallMilliseconds
         }
     }
 
-    /// A replica whose disk counts towards the view's `copies`: a member, or a former member that the remaining ones
+    /// A replica whose disk counts towards the view's `durableCopies`: a member, or a former member that the remaining ones
     /// are not yet known to have made up for (R18).
     package struct Holder: Sendable, Hashable {
         package let replica: Replica
         /// The position that the disk had when the replica became a member. A disk that shows less has lost records.
-        package let floor: Version
+        package let minPosition: Version
         /// The number of the first view without this replica, or `.max` for a member.
         package let leftIn: UInt64
     }
@@ -86,7 +86,7 @@ package struct ShardView: Sendable, Hashable {
             /// The shard was rolled back to a consistent but older copy.
             case olderCopy
             /// The shard continued with a copy that was damaged or catching up, so transactions may be torn.
-            case mixedCopy
+            case inconsistentCopy
             /// The shard began empty.
             case everything
         }
@@ -127,7 +127,7 @@ package struct ShardView: Sendable, Hashable {
     /// Whether a commit in this view needs flushes. The primary sets it by the cluster's durability level (R18).
     package var isDurable = false
     /// Every committed entry is on the disks of this many `holders`. With 0 the view promises nothing (R18).
-    package var copies = 0
+    package var durableCopies = 0
     /// The number of the last view whose opening entry is known to have been committed on disks, or 0. A copy from
     /// before that view lacks committed entries, whatever else speaks for it (R10).
     package var lastCommitted: UInt64 = 0
@@ -136,12 +136,12 @@ package struct ShardView: Sendable, Hashable {
     package var needsPause = false
 
     /// The number of the view in which the shard's stream began: its first view, or that of its last recovery.
-    package private(set) var streamStart: UInt64
-    /// The `Holder.floor` of the members with which the current stream started, or `.none` if it started empty.
+    package private(set) var logStart: UInt64
+    /// The `Holder.minPosition` of the members with which the current stream started, or `.none` if it started empty.
     package private(set) var base = Version.none
     /// Whether the shard has been recovered, and so has lost the call ids that deduplicate retries of earlier writes
     /// (S5).
-    package private(set) var hasEarlierStream = false
+    package private(set) var hasEarlierLog = false
     /// The recoveries that may have left records behind, oldest first.
     package private(set) var gaps: [Gap] = []
     /// A possible data loss. Every later view carries it until an operator acknowledges it.
@@ -169,7 +169,7 @@ package struct ShardView: Sendable, Hashable {
         self.number = number
         self.members = members
         self.joining = joining
-        streamStart = number
+        logStart = number
     }
 
     /// Returns the view in which `member` alone begins a new stream from its copy. The view's number is
@@ -182,9 +182,9 @@ package struct ShardView: Sendable, Hashable {
         next.number = member.joined
         next.members = [member]
         next.joining = []
-        next.streamStart = member.joined
+        next.logStart = member.joined
         next.base = position
-        next.hasEarlierStream = true
+        next.hasEarlierLog = true
         if leavesGap {
             // Drop the gaps that begin at or after `position`, because the new gap covers them.
             let earlier = gaps.filter { $0.position < position }.suffix(Self.maxGaps - 1)
@@ -197,7 +197,7 @@ package struct ShardView: Sendable, Hashable {
     /// Whether a copy whose newest record has this version may hold records that the shard has abandoned: those in a
     /// gap, or from before the shard's first view. Such a copy must be backed up before it rejoins (R16).
     package func hasAbandoned(_ newest: Version) -> Bool {
-        if !hasEarlierStream { return !newest.isNone && newest.view < streamStart }
+        if !hasEarlierLog { return !newest.isNone && newest.view < logStart }
         return gaps.contains { $0.position < newest && newest.view < $0.view }
     }
 
@@ -207,29 +207,31 @@ package struct ShardView: Sendable, Hashable {
 
     /// How many members must have flushed an entry before it is committed: all but one, but at least the minimum of
     /// members, and both of two. It is 0 unless the view is durable.
-    package var flushes: Int { isDurable ? max(members.count - 1, minMembers, min(members.count, 2)) : 0 }
+    package var flushQuorum: Int { isDurable ? max(members.count - 1, minMembers, min(members.count, 2)) : 0 }
 
     package var holders: [Holder] {
         let current = members.map { member in
-            let floor = member.joined == streamStart ? base : Version(view: member.joined, count: 0)
-            return Holder(replica: member, floor: floor, leftIn: .max)
+            let minPosition = member.joined == logStart ? base : Version(view: member.joined, count: 0)
+            return Holder(replica: member, minPosition: minPosition, leftIn: .max)
         }
         return current
-            + former.compactMap { old in old.floor.map { Holder(replica: old.replica, floor: $0, leftIn: old.leftIn) } }
+            + former.compactMap { old in
+                old.minPosition.map { Holder(replica: old.replica, minPosition: $0, leftIn: old.leftIn) }
+            }
     }
 
     /// Whether a recovery could replace this view without hearing from any of its members. Their leases then also
     /// depend on the registry (R7).
-    package var readsNeedRegistry: Bool { hasTooFewMembers && copies > 0 }
+    package var readsNeedRegistry: Bool { hasTooFewMembers && durableCopies > 0 }
 
     /// Whether `noteCommit` would change the view.
-    package var awaitsCommit: Bool { copies != flushes || needsPause || former.contains(where: \.isHolder) }
+    package var awaitsCommit: Bool { durableCopies != flushQuorum || needsPause || former.contains(where: \.isHolder) }
 
     /// Records that this view's opening entry is committed, so that its members' disks have all earlier entries (R18).
     package mutating func noteCommit() {
-        copies = flushes
+        durableCopies = flushQuorum
         needsPause = false
-        for index in former.indices { former[index].floor = nil }
+        for index in former.indices { former[index].minPosition = nil }
     }
 
     package func holder(_ node: String) -> Holder? { holders.first { $0.replica.node == node } }
@@ -249,13 +251,13 @@ extension ShardView: RegistryValue {
         minMembers = try fields.take("minMembers")
         lastWritable = try fields.take("lastWritable")
         isDurable = try fields.take("durable")
-        copies = try fields.take("copies")
+        durableCopies = try fields.take("copies")
         lastCommitted = try fields.takeIfPresent("lastCommitted") ?? 0
         needsPause = try fields.takeIfPresent("needsPause") ?? false
-        streamStart = try fields.take("streamStart")
+        logStart = try fields.take("streamStart")
         if let position: UInt64 = try fields.takeIfPresent("restartedAt") {
             base = Version(rawValue: position)
-            hasEarlierStream = true
+            hasEarlierLog = true
         }
         gaps = try fields.takeIfPresent("gaps") ?? []
         loss = try fields.takeIfPresent("loss")
@@ -272,11 +274,11 @@ extension ShardView: RegistryValue {
         fields.put("minMembers", minMembers)
         fields.put("lastWritable", lastWritable)
         fields.put("durable", isDurable)
-        fields.put("copies", copies)
+        fields.put("copies", durableCopies)
         fields.put("lastCommitted", lastCommitted > 0 ? lastCommitted : nil)
         fields.put("needsPause", needsPause ? true : nil)
-        fields.put("streamStart", streamStart)
-        fields.put("restartedAt", hasEarlierStream ? base.rawValue : nil)
+        fields.put("streamStart", logStart)
+        fields.put("restartedAt", hasEarlierLog ? base.rawValue : nil)
         fields.put("gaps", gaps.isEmpty ? nil : gaps)
         fields.put("loss", loss)
     }
@@ -305,14 +307,14 @@ extension ShardView.Former: RegistryObject {
         replica = try fields.take("replica")
         leftIn = try fields.take("leftIn")
         wallMilliseconds = try fields.take("leftAtMs")
-        if let position: UInt64 = try fields.takeIfPresent("holderFloor") { floor = Version(rawValue: position) }
+        if let position: UInt64 = try fields.takeIfPresent("holderFloor") { minPosition = Version(rawValue: position) }
     }
 
     package func write(to fields: inout RegistryWriter) {
         fields.put("replica", replica)
         fields.put("leftIn", leftIn)
         fields.put("leftAtMs", wallMilliseconds)
-        fields.put("holderFloor", floor?.rawValue)
+        fields.put("holderFloor", minPosition?.rawValue)
     }
 }
 

@@ -1,3 +1,4 @@
+import KVCluster
 import KVPlanner
 import KVSharding
 import KVStatus

@@ -2,18 +2,17 @@ public import ArgumentParser
 import Glibc
 import KVCluster
 import KVCore
+import KVEventLoop
+import KVNode
 import KVRegistries
 import KVRegistry
-import KVEventLoop
 import KVSharding
 public import Logging
 import ShardKV
 import ShardKVServer
 
 #if ABLATIONS
-    public import KVNode
-#else
-    import KVNode
+    public import KVMembership
 #endif
 
 struct ServerCommand: AsyncParsableCommand {

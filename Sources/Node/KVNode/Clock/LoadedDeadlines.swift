@@ -51,7 +51,7 @@ final class LoadedDeadlines: Sendable {
 
     init(_ node: NodeContext, copies: [Int: KeptCopy]) {
         self.node = node
-        let timed = copies.filter(\.value.mark.hasDiskDeadlines).sorted { $0.key < $1.key }
+        let timed = copies.filter(\.value.catchUpPoint.hasDiskDeadlines).sorted { $0.key < $1.key }
         state = Mutex(State(stores: timed.map { ($0.key, $0.value.store, Provisional()) }))
     }
 
@@ -140,7 +140,7 @@ final class LoadedDeadlines: Sendable {
                 }
                 let stopped = max(0, agreed.lowerBound - provisional.offset)
                 let next = replicas.withStores {
-                    replicas.withStream(shard) { _ in
+                    replicas.withReplica(shard) { _ in
                         change(store, from: cursor) { provisional.contains($0) ? Self.shift($0, by: -stopped) : nil }
                     }
                 }

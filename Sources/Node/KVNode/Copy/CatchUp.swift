@@ -19,7 +19,7 @@ import Synchronization
 /// includes it. The source is a member of that view, so it already has the correct record for every suspect's key.
 final class CatchUp: Sendable {
     private let copier: ShardCopier
-    private let mark: CopyMark
+    private let catchUpPoint: CatchUpPoint
     /// The view of the opening entry.
     private let view: UInt64
     /// The suspects' keys and versions.
@@ -28,27 +28,31 @@ final class CatchUp: Sendable {
     private let buckets = Mutex(BucketSet(bits: []))
     /// The version of the newest tombstone that the member has removed. The replica may lack tombstones up to this
     /// version.
-    private let horizon = Mutex(Version.none)
+    private let purgeVersion = Mutex(Version.none)
     /// Whether the digests were compared. The replica may then also lack tombstones up to its mark.
     private let hasComparedDigests = Atomic(false)
     /// Whether the expiry times from the disk may be late, so that the member's replace them.
     private let hasWrongDeadlines: Bool
 
-    private var node: NodeContext { copier.replica.node }
+    private var node: NodeContext { copier.handle.node }
 
-    init(_ copier: ShardCopier, _ mark: CopyMark, view: UInt64) {
+    init(_ copier: ShardCopier, _ catchUpPoint: CatchUpPoint, view: UInt64) {
         self.copier = copier
-        self.mark = mark
+        self.catchUpPoint = catchUpPoint
         self.view = view
-        hasWrongDeadlines = mark.hasDiskDeadlines && copier.replica.replicas.deadlines.areUncertain
-        suspects = ShardStore(pool: copier.replica.node.pool, stripeCount: 1, bucketCount: 16)
+        hasWrongDeadlines = catchUpPoint.hasDiskDeadlines && copier.handle.replicas.deadlines.areUncertain
+        suspects = ShardStore(pool: copier.handle.node.pool, stripeCount: 1, bucketCount: 16)
     }
 
     /// Runs the catch-up. After a failure, another attempt can start from the same mark.
     func run(_ completion: @escaping ShardCopier.Completion) {
-        for (key, version) in mark.suspects where !node.ablations.contains(.tailSuspects) { suspect(key, version) }
+        for (key, version) in catchUpPoint.suspects where !node.ablations.contains(.tailSuspects) {
+            suspect(key, version)
+        }
         let steps: [ShardCopier.Step] = [
-            { [self] in copier.copy(ShardCopy(part: .records, view: view, since: mark.version), visit: settle, $0) },
+            { [self] in
+                copier.copy(ShardCopy(part: .records, view: view, since: catchUpPoint.version), visit: settle, $0)
+            },
             { [self] in findSuspects($0) },
             { [self] in forEachSlice(of: suspects, addBucket, $0) },
             { [self] next in
@@ -58,12 +62,12 @@ final class CatchUp: Sendable {
             },
             { [self] in forEachSlice(of: suspects, discard, $0) },
             { [self] next in
-                let least = hasComparedDigests.load(ordering: .relaxed) ? mark.version : .none
-                next(copier.raiseHorizon(to: max(least, horizon.withLock { $0 })))
+                let least = hasComparedDigests.load(ordering: .relaxed) ? catchUpPoint.version : .none
+                next(copier.raisePurgeVersion(to: max(least, purgeVersion.withLock { $0 })))
             },
         ]
         ShardCopier.run(steps[...]) { [self] result in
-            copier.replica.replicas.reclamation.retire(suspects)
+            copier.handle.replicas.reclamation.retire(suspects)
             completion(result)
         }
     }
@@ -71,10 +75,11 @@ final class CatchUp: Sendable {
     // MARK: Suspects
 
     private func findSuspects(_ completion: @escaping ShardCopier.Completion) {
-        let hasAllTombstones = horizon.withLock { $0 <= mark.version } || node.ablations.contains(.markHorizon)
-        if mark.isExact && hasAllTombstones { return completion(.success(())) }
+        let hasAllTombstones =
+            purgeVersion.withLock { $0 <= catchUpPoint.version } || node.ablations.contains(.catchUpPurge)
+        if catchUpPoint.isExact && hasAllTombstones { return completion(.success(())) }
         RareBranch.digestsCompared.reach()
-        if mark.isExact { RareBranch.markBelowHorizon.reach() }
+        if catchUpPoint.isExact { RareBranch.catchUpPointIsPurged.reach() }
         if hasWrongDeadlines { RareBranch.uncertainDeadlines.reach() }
         // Digests cover only live records, so comparing them does not reveal missing tombstones.
         hasComparedDigests.store(true, ordering: .relaxed)
@@ -82,7 +87,7 @@ final class CatchUp: Sendable {
             [self] result in
             let buckets = buckets.withLock { $0 }
             guard case .success = result, !buckets.isEmpty || hasWrongDeadlines else { return completion(result) }
-            guard let store = copier.replica.withStore({ $0 }) else { return completion(.failure(.replicaEnded)) }
+            guard let store = copier.handle.withStore({ $0 }) else { return completion(.failure(.replicaEnded)) }
             forEachSlice(
                 of: store,
                 where: { [copier, hasWrongDeadlines] record in
@@ -96,7 +101,7 @@ final class CatchUp: Sendable {
     }
 
     private func compare(_ page: GetShardContentsResponse) {
-        guard let differences = copier.replica.withStore({ $0.differences(from: page.digests) }) else { return }
+        guard let differences = copier.handle.withStore({ $0.differences(from: page.digests) }) else { return }
         buckets.withLock { $0 = differences }
     }
 
@@ -130,19 +135,25 @@ final class CatchUp: Sendable {
     /// Resolves the suspects in a page from the member. The page is already merged, so a suspect that is still stored
     /// is either correct, or has prevented the merge of the member's record and must be replaced by it.
     @Sendable private func settle(_ page: GetShardContentsResponse) {
-        horizon.withLock { $0 = max($0, page.horizon) }
-        let context = node.streamContext
+        purgeVersion.withLock { $0 = max($0, page.purgeVersion) }
+        let context = node.replicaContext
         // These will be exact once the time is agreed, which the member's may never be.
-        let provisional = copier.replica.replicas.deadlines.provisional(in: copier.replica.shard)
+        let provisional = copier.handle.replicas.deadlines.provisional(in: copier.handle.shard)
         for value in page.values {
             guard let version = withStripe(of: value.key, in: suspects, { $0.remove($1, hash: $2) }) else { continue }
-            _ = copier.replica.change { stream, store in
+            _ = copier.handle.change { replica, store in
                 let isRemoved = remove(value.key, version, from: store) { own in
                     own.version != value.version || own.kind != value.kind
                         || hasWrongDeadlines && own.expiresAt != 0 && provisional?.contains(own) != true
                 }
                 guard isRemoved else { return }
-                let isStored = stream.put(value, in: store, ignoresLimit: true, logs: stream.keeps(.suspects), context)
+                let isStored = replica.put(
+                    value,
+                    in: store,
+                    ignoresLimit: true,
+                    logs: replica.keeps(.suspects),
+                    context
+                )
                 precondition(isStored, "the system has no memory left")
             }
         }
@@ -150,10 +161,10 @@ final class CatchUp: Sendable {
 
     /// Removes a suspect for whose key the member has no record.
     @Sendable private func discard(_ key: [UInt8], _ version: Version, _: ShardStore) {
-        _ = copier.replica.change { stream, store in
-            guard remove(key, version, from: store, if: { _ in true }), stream.keeps(.suspects) else { return }
-            let log = stream.log
-            key.withUnsafeBytes { log?.append(StreamEntry.Record(key: $0), version) }
+        _ = copier.handle.change { replica, store in
+            guard remove(key, version, from: store, if: { _ in true }), replica.keeps(.suspects) else { return }
+            let log = replica.log
+            key.withUnsafeBytes { log?.append(ReplicationEntry.Record(key: $0), version) }
         }
     }
 
@@ -193,7 +204,7 @@ final class CatchUp: Sendable {
         _ completion: @escaping ShardCopier.Completion
     ) {
         var next: ScanCursor?
-        let done: Void? = copier.replica.withStore { store in
+        let done: Void? = copier.handle.withStore { store in
             var records: [(key: [UInt8], version: Version)] = []
             next = source.scan(from: cursor, maxBytes: .max, budget: ShardCopier.sliceBudget) { record in
                 if isChosen(record) { records.append((Array(record.key), record.version)) }

@@ -18,7 +18,7 @@ final class ContentsAnswer: LongAnswer {
     private let frame: NodeRequest
     private let store: ShardStore
     /// Identifies the local replica, to detect that it was dropped or replaced between two steps.
-    private let generation: UInt64
+    private let replicaID: UInt64
     private let first: ScanCursor
     /// The position at which the scan continues, or nil at the end of the shard.
     private var cursor: ScanCursor?
@@ -37,14 +37,14 @@ final class ContentsAnswer: LongAnswer {
         _ request: GetShardContentsRequest,
         _ frame: NodeRequest,
         store: ShardStore,
-        generation: UInt64,
+        replicaID: UInt64,
         from cursor: ScanCursor
     ) {
         self.loop = loop
         self.request = request
         self.frame = frame
         self.store = store
-        self.generation = generation
+        self.replicaID = replicaID
         first = cursor
         self.cursor = cursor
         let pageSteps = request.copy == nil ? 4 : 8
@@ -113,7 +113,7 @@ final class ContentsAnswer: LongAnswer {
 
     private var isStillThere: Bool {
         // Compare generations, because a later replica of the shard may reuse the same store.
-        loop.withStream(request.shard) { $0.generation == generation }
+        loop.withReplica(request.shard) { $0.replicaID == replicaID }
     }
 
     /// Restarts a page that has outgrown the response limit, this time with a single record.
@@ -130,9 +130,9 @@ final class ContentsAnswer: LongAnswer {
 
     private func finish(now: MonotonicTime, _ output: OutputBuffer) throws(RPCError) {
         guard isStillThere else { throw .stalePage(of: request.shard) }
-        let token = cursor.map { PageToken(incarnation: loop.node.process, store: generation, cursor: $0) }
+        let token = cursor.map { PageToken(incarnation: loop.node.process, store: replicaID, cursor: $0) }
         var end = GetShardContentsResponse(nextPageToken: token?.bytes ?? [])
-        if request.copy != nil { end.horizon = store.horizon }
+        if request.copy != nil { end.purgeVersion = store.purgeVersion }
         // `backup` and `restore` learn the cluster's time from such a page.
         if request.staleAllowed, loop.node.clock.vote.agreed != nil {
             end.wallMilliseconds = loop.node.clock.wall.milliseconds
@@ -140,8 +140,8 @@ final class ContentsAnswer: LongAnswer {
         end.append(to: output)
         loop.frames.endFrame(frame.requestID, from: start!, in: output)
         if request.staleAllowed { return }
-        let need: Hold.Need = request.copy == nil ? .read : .delivery
-        loop.holdPage(frame, from: start!, in: output, of: request.shard, generation, until: newest, need, now: now)
+        let need: Hold.Need = request.copy == nil ? .read : .replication
+        loop.holdPage(frame, from: start!, in: output, of: request.shard, replicaID, until: newest, need, now: now)
     }
 }
 

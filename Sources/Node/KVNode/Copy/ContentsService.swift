@@ -28,11 +28,11 @@ struct ContentsService {
             guard frame.isRouted else { throw refusal(.notHosted(shard: shard)) }
             throw RPCError(.invalidArgument, "there is no shard \(shard); the map has 1…\(node.shardCount)")
         }
-        if request.copy != nil, loop.access.verdict(on: .store, of: frame.connection) != .allowed {
+        if request.copy != nil, loop.access.verdict(on: .appendEntries, of: frame.connection) != .allowed {
             throw loop.access.denial(ofNonMember: frame.connection, "\(frame.method.name) with the field copy")
         }
-        let (store, generation, view, isMember) = loop.withStream(shard) {
-            ($0.store, $0.generation, $0.view, $0.role.isMember)
+        let (store, replicaID, view, isMember) = loop.withReplica(shard) {
+            ($0.store, $0.replicaID, $0.view, $0.role.isMember)
         }
         if let copy = request.copy {
             // The source of a copy must be in sync, and must already know the view (replica list) that added the
@@ -53,28 +53,28 @@ struct ContentsService {
         }
         guard let store else { throw node.directory.notReady(shard) }
         if request.snapshot, request.copy == nil {
-            try answerFromSnapshot(request, frame, generation: generation, now: now, output)
+            try answerFromSnapshot(request, frame, replicaID: replicaID, now: now, output)
             return nil
         }
-        let cursor = try cursor(request.pageToken, of: shard, generation: generation)
+        let cursor = try cursor(request.pageToken, of: shard, replicaID: replicaID)
         if request.copy?.part == .digests || request.copy?.part == .calls {
-            answerWithoutRecords(request, frame, cursor: cursor, generation: generation, now: now, output)
+            answerWithoutRecords(request, frame, cursor: cursor, replicaID: replicaID, now: now, output)
             return nil
         }
         if request.maxPageBytes == 0 && store.statistics.liveBytes > maxBytes {
             throw .shardTooLarge(shard, limit: maxBytes)
         }
         let bare = frame.with(payload: UnsafeRawBufferPointer(start: nil, count: 0))
-        return ContentsAnswer(loop, request, bare, store: store, generation: generation, from: cursor)
+        return ContentsAnswer(loop, request, bare, store: store, replicaID: replicaID, from: cursor)
     }
 
     /// Whether this replica may serve a client's page request itself, instead of forwarding or refusing it (S6).
     private func mayShow(_ request: GetShardContentsRequest, isRouted: Bool, now: MonotonicTime) -> Bool {
-        let isStale = request.staleAllowed && loop.withStream(request.shard) { $0.role.isMember }
+        let isStale = request.staleAllowed && loop.withReplica(request.shard) { $0.role.isMember }
         guard isStale || loop.table.hasLease(request.shard, now: now) else { return false }
         // A page token is valid only at the replica that issued it. So requests that nodes may forward (routed ones)
         // are always answered by the primary.
-        return !isRouted || loop.withStream(request.shard) { $0.role.isPrimary }
+        return !isRouted || loop.withReplica(request.shard) { $0.role.isPrimary }
     }
 
     /// Answers with a page of a snapshot. The page token has the snapshot's id and the number of pages so far. Each
@@ -82,21 +82,21 @@ struct ContentsService {
     private func answerFromSnapshot(
         _ request: GetShardContentsRequest,
         _ frame: NodeRequest,
-        generation: UInt64,
+        replicaID: UInt64,
         now: MonotonicTime,
         _ output: OutputBuffer
     ) throws(RPCError) {
         let token = try token(request.pageToken)
         let maxBytes = min(request.maxPageBytes == 0 ? .max : request.maxPageBytes, loop.settings.maxResponseBytes / 2)
         var response = GetShardContentsResponse()
-        let version = try loop.withStream(request.shard) { stream -> Result<Version, RPCError> in
-            guard stream.generation == generation else { return .failure(.stalePage(of: request.shard)) }
-            if token == nil, !stream.settings.hasRoomForSnapshots { return .failure(Overload.error) }
+        let version = try loop.withReplica(request.shard) { replica -> Result<Version, RPCError> in
+            guard replica.replicaID == replicaID else { return .failure(.stalePage(of: request.shard)) }
+            if token == nil, !replica.settings.hasRoomForSnapshots { return .failure(Overload.error) }
             let owner = frame.caller.id
             let found =
                 token == nil
-                ? stream.beginSnapshot(for: owner, now: now)
-                : stream.snapshots.first { $0.id == token?.store && $0.owner == owner }
+                ? replica.beginSnapshot(for: owner, now: now)
+                : replica.snapshots.first { $0.id == token?.store && $0.owner == owner }
             guard let snapshot = found else { return .failure(.stalePage(of: request.shard)) }
             var next: PageToken {
                 let cursor = ScanCursor(stripe: 0, position: snapshot.pageCount)
@@ -107,7 +107,7 @@ struct ContentsService {
             }
             response.values = snapshot.nextPage(maxBytes: maxBytes, now: now)
             if snapshot.isComplete {
-                stream.snapshots.removeAll { $0 === snapshot }
+                replica.snapshots.removeAll { $0 === snapshot }
             } else {
                 response.nextPageToken = next.bytes
             }
@@ -116,7 +116,7 @@ struct ContentsService {
         let start = output.count
         loop.frames.response(frame.requestID, response, to: output)
         if request.staleAllowed { return }
-        loop.holdPage(frame, from: start, in: output, of: request.shard, generation, until: version, now: now)
+        loop.holdPage(frame, from: start, in: output, of: request.shard, replicaID, until: version, now: now)
     }
 
     private func overflowed(_ shard: Int) -> RPCError {
@@ -134,36 +134,39 @@ struct ContentsService {
         _ request: GetShardContentsRequest,
         _ frame: NodeRequest,
         cursor: ScanCursor,
-        generation: UInt64,
+        replicaID: UInt64,
         now: MonotonicTime,
         _ output: OutputBuffer
     ) {
         var response = GetShardContentsResponse()
-        let last = loop.withStream(request.shard) { stream in
+        let last = loop.withReplica(request.shard) { replica in
             if request.copy?.part == .digests {
-                response.digests = stream.store?.allDigests ?? []
-                return stream.last
+                response.digests = replica.store?.allDigests ?? []
+                return replica.last
             }
             let count =
                 cursor.position > 0
                 ? Int(clamping: cursor.position)
-                : stream.calls.partCount(partBytes: min(4 << 20, loop.settings.maxResponseBytes / 4), in: stream.store)
-            response.calls = stream.calls.part(Int(cursor.stripe), of: count, in: stream.store)
+                : replica.calls.partCount(
+                    partBytes: min(4 << 20, loop.settings.maxResponseBytes / 4),
+                    in: replica.store
+                )
+            response.calls = replica.calls.part(Int(cursor.stripe), of: count, in: replica.store)
             if Int(cursor.stripe) + 1 < count {
                 let next = ScanCursor(stripe: cursor.stripe &+ 1, position: UInt64(count))
-                response.nextPageToken = PageToken(incarnation: node.process, store: generation, cursor: next).bytes
+                response.nextPageToken = PageToken(incarnation: node.process, store: replicaID, cursor: next).bytes
             }
-            return stream.last
+            return replica.last
         }
         let start = output.count
         loop.frames.response(frame.requestID, response, to: output)
-        loop.holdPage(frame, from: start, in: output, of: request.shard, generation, until: last, .delivery, now: now)
+        loop.holdPage(frame, from: start, in: output, of: request.shard, replicaID, until: last, .replication, now: now)
     }
 
     /// The position at which the requested page starts.
-    private func cursor(_ pageToken: [UInt8], of shard: Int, generation: UInt64) throws(RPCError) -> ScanCursor {
+    private func cursor(_ pageToken: [UInt8], of shard: Int, replicaID: UInt64) throws(RPCError) -> ScanCursor {
         guard let token = try token(pageToken) else { return .start }
-        guard token.incarnation == node.process && token.store == generation else { throw .stalePage(of: shard) }
+        guard token.incarnation == node.process && token.store == replicaID else { throw .stalePage(of: shard) }
         return token.cursor
     }
 

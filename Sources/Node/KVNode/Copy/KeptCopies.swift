@@ -8,7 +8,7 @@ import Synchronization
 
 /// How far the data that a node kept after leaving a shard can be trusted when the node rejoins (rule R9 of
 /// docs/replication.md).
-struct CopyMark: Sendable {
+struct CatchUpPoint: Sendable {
     /// The version above which a catch-up fetches all records. Older ones may be missing too, unless `isExact` is set.
     var version: Version
     /// Whether the replica was in sync, and `version` was its delivered version. If so, the copy has all records up to
@@ -32,7 +32,7 @@ struct KeptCopy: Sendable {
     let position: CopyPosition
     /// The version of the copy's newest record or entry.
     let newest: Version
-    var mark: CopyMark
+    var catchUpPoint: CatchUpPoint
 
     var state: CopyState { CopyState(position: position, newest: newest) }
 }
@@ -49,25 +49,27 @@ final class KeptCopies: Sendable {
     func set(_ copy: KeptCopy?, of shard: Int) { copies.withLock { $0[shard] = copy } }
 }
 
-extension ShardStream {
+extension ShardReplica {
     /// How up to date this replica is, or nil if the node has no replica.
     var copyState: CopyState? {
         guard let store else { return nil }
         // A joining replica may have copied records before it has received any entry from the primary.
-        let floor = last.isNone && store.statistics.liveCount > 0 ? Version(view: view, count: 0) : .none
-        return CopyState(position: position, newest: max(last, floor), commit: commit)
+        let least = last.isNone && store.statistics.liveCount > 0 ? Version(view: view, count: 0) : .none
+        return CopyState(position: position, newest: max(last, least), commit: commit)
     }
 
-    /// The current value for `CopyMark.callCeiling`. It is nil unless the replica is in sync and has applied the first
+    /// The current value for `CatchUpPoint.callCeiling`. It is nil unless the replica is in sync and has applied the first
     /// entry of a view that includes it, because only then has it seen all calls.
-    var callCeiling: UInt64? { role.isMember && !opening.isNone ? max(calls.floor, calls.newestBegan) : nil }
+    var callCeiling: UInt64? { role.isMember && !noOp.isNone ? max(calls.cutoff, calls.newestBegan) : nil }
 
-    /// The `CopyMark` to keep with this replica's records if it is dropped now.
-    var markAtEnd: CopyMark {
-        var next = role.isMember ? CopyMark(version: delivered, isExact: true) : mark ?? CopyMark(version: .none)
+    /// The `CatchUpPoint` to keep with this replica's records if it is dropped now.
+    var catchUpPointAtEnd: CatchUpPoint {
+        var next =
+            role.isMember
+            ? CatchUpPoint(version: replicated, isExact: true) : catchUpPoint ?? CatchUpPoint(version: .none)
         next.callCeiling = callCeiling
         guard let entries = tail.entries(maxBytes: .max)?.bytes else { return next }
-        StreamEntry.forEach(in: entries) { entry in
+        ReplicationEntry.forEach(in: entries) { entry in
             entry.forEachRecord { record, _ in next.suspects[Array(record.key)] = entry.header.version }
         }
         return next

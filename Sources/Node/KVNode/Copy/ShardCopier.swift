@@ -21,7 +21,7 @@ struct ShardCopier: Sendable {
     /// How long to delay a page while the disk is behind. Otherwise a fast network would overflow the log's buffer.
     private static let busyDiskMilliseconds: UInt64 = 5
 
-    let replica: ReplicaHandle
+    let handle: ReplicaHandle
     private let source: String
     /// The view in which the replica joined. The source must have adopted this view or a later one.
     let view: UInt64
@@ -30,18 +30,18 @@ struct ShardCopier: Sendable {
     private let copies: Copies
     private let urgency: Urgency
 
-    private var node: NodeContext { replica.node }
-    private var shard: Int { replica.shard }
+    private var node: NodeContext { handle.node }
+    private var shard: Int { handle.shard }
 
     init(
-        _ replica: ReplicaHandle,
+        _ handle: ReplicaHandle,
         from source: String,
         view: UInt64,
         id: UInt64,
         copies: Copies,
         urgency: @escaping Urgency
     ) {
-        self.replica = replica
+        self.handle = handle
         self.source = source
         self.view = view
         self.id = id
@@ -58,20 +58,20 @@ struct ShardCopier: Sendable {
     func fill(_ completion: @escaping Completion) {
         copies.begin(shard, id: id, from: source, now: node.environment.now)
         let fetch: [Step] = [
-            { replica.wait(until: { $0.isCaughtUp }, $0) },
+            { handle.wait(until: { $0.isCaughtUp }, $0) },
             { copyRecords($0) },
             { next in
                 if node.ablations.contains(.copyCalls) { return next(.success(())) }
                 copy(ShardCopy(part: .calls, view: view), next)
             },
-            { next in next(replica.update { $0.hasAllPages = true }) },
+            { next in next(handle.update { $0.hasAllPages = true }) },
         ]
         let finish: [Step] = [
-            { next in next(replica.update { $0.complete() }) },
-            { replica.flush($0) },
-            { next in next(replica.update { $0.completionIsFlushed() }) },
+            { next in next(handle.update { $0.complete() }) },
+            { handle.flush($0) },
+            { next in next(handle.update { $0.completionIsFlushed() }) },
         ]
-        let steps = (replica.replicas.withStream(shard) { $0.hasAllPages } ? [] : fetch) + finish
+        let steps = (handle.replicas.withReplica(shard) { $0.hasAllPages } ? [] : fetch) + finish
         Self.run(steps[...]) { result in
             copies.end(shard, id: id)
             completion(result)
@@ -80,15 +80,15 @@ struct ShardCopier: Sendable {
 
     /// Copies all records, or only the differences if the node still has an older copy of the shard.
     private func copyRecords(_ completion: @escaping Completion) {
-        let (kept, opening, streamStart) = replica.replicas.withStream(shard) {
-            ($0.mark, $0.opening, $0.replicaState?.streamStart ?? 0)
+        let (kept, noOp, logStart) = handle.replicas.withReplica(shard) {
+            ($0.catchUpPoint, $0.noOp, $0.replicaState?.logStart ?? 0)
         }
-        let view = max(view, opening.view)
-        guard var mark = kept else { return copyAll(view: view, completion) }
+        let view = max(view, noOp.view)
+        guard var catchUpPoint = kept else { return copyAll(view: view, completion) }
         // R9: if the shard has been recovered since the copy was kept, even the copy's committed records may be wrong.
         // Mark it as inexact, so that the catch-up compares digests.
-        if mark.version.view < streamStart, !node.ablations.contains(.markStream) { mark.isExact = false }
-        CatchUp(self, mark, view: view).run(completion)
+        if catchUpPoint.version.view < logStart, !node.ablations.contains(.catchUpLog) { catchUpPoint.isExact = false }
+        CatchUp(self, catchUpPoint, view: view).run(completion)
     }
 
     /// Fetches all pages of one part of the shard, within the rate limit, and merges them.
@@ -101,7 +101,7 @@ struct ShardCopier: Sendable {
     ) {
         guard isCurrent else { return completion(.failure(.replicaEnded)) }
         if let log = node.log, log.records.isBusy {
-            guard replica.exists else { return completion(.failure(.replicaEnded)) }
+            guard handle.exists else { return completion(.failure(.replicaEnded)) }
             RareBranch.copyWaitsForDisk.reach()
             log.flushSoon()
             return node.environment.after(milliseconds: Self.busyDiskMilliseconds) {
@@ -148,17 +148,17 @@ struct ShardCopier: Sendable {
     func copyAll(view: UInt64, _ completion: @escaping Completion) {
         copy(
             ShardCopy(part: .records, view: view),
-            visit: { if $0.nextPageToken.isEmpty { _ = raiseHorizon(to: $0.horizon) } },
+            visit: { if $0.nextPageToken.isEmpty { _ = raisePurgeVersion(to: $0.purgeVersion) } },
             completion
         )
     }
 
     /// Raises the replica's horizon, the version up to which tombstones may have been removed (R11).
-    func raiseHorizon(to version: Version) -> Result<Void, RPCError> {
-        let isRaised: Void? = replica.change { stream, store in
-            guard version > store.horizon else { return }
-            store.raiseHorizon(to: version)
-            stream.log?.append(.horizon(version))
+    func raisePurgeVersion(to version: Version) -> Result<Void, RPCError> {
+        let isRaised: Void? = handle.change { replica, store in
+            guard version > store.purgeVersion else { return }
+            store.raisePurgeVersion(to: version)
+            replica.log?.append(.purgeVersion(version))
         }
         return isRaised == nil ? .failure(.replicaEnded) : .success(())
     }
@@ -166,21 +166,21 @@ struct ShardCopier: Sendable {
     /// Merges a page into the replica. For each key, the greater version wins.
     func take(_ page: GetShardContentsResponse) throws(RPCError) {
         if !page.calls.isEmpty {
-            let isMerged = replica.replicas.withStream(shard) { stream in
-                guard stream.generation == replica.generation else { return false }
+            let isMerged = handle.replicas.withReplica(shard) { replica in
+                guard replica.replicaID == handle.replicaID else { return false }
                 return page.calls.withUnsafeBytes {
-                    stream.calls.merge($0, in: stream.store) { node.budget.admitsLargeResult }
+                    replica.calls.merge($0, in: replica.store) { node.budget.admitsLargeResult }
                 }
             }
             guard isMerged else { throw .replicaEnded }
         }
-        let context = node.streamContext
+        let context = node.replicaContext
         let pool = node.pool
         for value in page.values {
             // Let the copy exceed the memory limit by 12.5 %. The source may be slightly over its own limit, and a full
             // shard could otherwise never be copied (R13).
             let hasRoom = pool.allocatedBytes < pool.limitBytes + pool.limitBytes / 8
-            guard let isStored = replica.change({ $0.put(value, in: $1, ignoresLimit: hasRoom, context) }) else {
+            guard let isStored = handle.change({ $0.put(value, in: $1, ignoresLimit: hasRoom, context) }) else {
                 throw .replicaEnded
             }
             if isStored { continue }
@@ -199,14 +199,14 @@ struct ShardCopier: Sendable {
     }
 }
 
-extension ShardStream {
+extension ShardReplica {
     /// Merges one record of a page. Returns false if there is no memory for it.
     mutating func put(
         _ value: ShardValue,
         in store: ShardStore,
         ignoresLimit: Bool,
         logs: Bool = true,
-        _ context: StreamContext
+        _ context: ReplicaContext
     )
         -> Bool
     {
@@ -216,7 +216,7 @@ extension ShardStream {
         )
         return value.key.withUnsafeBytes { key in
             value.value.withUnsafeBytes { bytes in
-                var record = StreamEntry.Record(key: key)
+                var record = ReplicationEntry.Record(key: key)
                 if value.kind == .live {
                     record = .init(key: key, value: bytes, deadline: min(deadline, TimeToLive.latest), kind: .live)
                 }

@@ -79,7 +79,7 @@ final class Checkpointer: Sendable {
                 if try !advance(&run!) { return true }
                 // The checkpoint may contain part of a multi-key write that is still being applied. Taking each shard's
                 // lock waits until all of that write is in the log.
-                for shard in 1...node.shardCount { replicas.withStream(shard) { _ in } }
+                for shard in 1...node.shardCount { replicas.withReplica(shard) { _ in } }
                 try run!.files.finish()
                 log.clock.checkpointIsInstalled()
             } catch {
@@ -166,7 +166,7 @@ final class Checkpointer: Sendable {
         // every position logged since the checkpoint began.
         if let copy = membership.copy(of: run.shard) {
             run.appender.append(ShardEvent(copy.loggedPosition), of: run.shard)
-            run.appender.append(.horizon(copy.store.horizon), of: run.shard)
+            run.appender.append(.purgeVersion(copy.store.purgeVersion), of: run.shard)
             run.appender.endFrame()
         }
         return false

@@ -31,7 +31,7 @@ struct CleanStop: Sendable {
     /// The incarnation that began the current unbroken series of clean shutdowns.
     let intactSince: UInt64
     /// For each shard, an upper bound on the times at which clients began the writes that it has applied (see
-    /// `CopyMark.callCeiling`).
+    /// `CatchUpPoint.callCeiling`).
     var callCeilings: [UInt64?] = []
 
     var bytes: [UInt8] { NodeNote.bytes([intactSince] + callCeilings.map { $0 ?? .max }) }

@@ -21,8 +21,8 @@ package struct FoundRecords: Sendable {
             if deadline != 0 { hasDeadlines = true }
             newest = max(newest, version)
             // A checkpoint stores a shard's position after its records, so the copy counts as inconsistent until then.
-            let known = position ?? CopyPosition(isMixed: true)
-            position = known.isMixed ? known : CopyPosition(version: max(known.version, version))
+            let known = position ?? CopyPosition(isInconsistent: true)
+            position = known.isInconsistent ? known : CopyPosition(version: max(known.version, version))
         }
 
         mutating func note(_ next: CopyPosition) {
@@ -95,8 +95,9 @@ package struct FoundRecords: Sendable {
                     guard traces.indices.contains(index) else { return }
                     switch event {
                     case .isAt(let version): traces[index].note(CopyPosition(version: version))
-                    case .isMixed(let version): traces[index].note(CopyPosition(version: version, isMixed: true))
-                    case .horizon(let version): loader.stores[index].raiseHorizon(to: version)
+                    case .isInconsistent(let version):
+                        traces[index].note(CopyPosition(version: version, isInconsistent: true))
+                    case .purgeVersion(let version): loader.stores[index].raisePurgeVersion(to: version)
                     case .isErased:
                         traces[index] = Trace()
                         loader.replaceStore(at: index, with: makeStore(at: index))
@@ -111,21 +112,23 @@ package struct FoundRecords: Sendable {
         var copies: [Int: KeptCopy] = [:]
         for (index, trace) in traces.enumerated() {
             let isDamaged = report.damagedShards.contains(index + 1)
-            guard let position = isDamaged ? CopyPosition(isMixed: true) : trace.position else { continue }
-            let mark = CopyMark(
-                version: position.isMixed ? trace.newest : position.version,
+            guard let position = isDamaged ? CopyPosition(isInconsistent: true) : trace.position else { continue }
+            let catchUpPoint = CatchUpPoint(
+                version: position.isInconsistent ? trace.newest : position.version,
                 hasDiskDeadlines: trace.hasDeadlines
             )
             copies[index + 1] = KeptCopy(
                 store: loader.stores[index],
                 position: position,
                 newest: trace.newest,
-                mark: mark
+                catchUpPoint: catchUpPoint
             )
         }
         let stop =
             report.wasClosed && report.damagedShards != .all ? CleanStop(logReplay.notes[NodeNote.cleanStop]) : nil
-        for (shard, ceiling) in zip(1..., stop?.callCeilings ?? []) { copies[shard]?.mark.callCeiling = ceiling }
+        for (shard, ceiling) in zip(1..., stop?.callCeilings ?? []) {
+            copies[shard]?.catchUpPoint.callCeiling = ceiling
+        }
         self.copies = copies
         incarnation = DiskLabel(logReplay.notes[NodeNote.label])?.incarnation ?? 0
         registry = RegistryCopy(notes: logReplay.notes)

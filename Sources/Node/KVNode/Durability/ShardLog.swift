@@ -18,7 +18,7 @@ struct ShardLog {
     }
 
     @inline(__always)
-    func append(_ record: StreamEntry.Record, _ version: Version) {
+    func append(_ record: ReplicationEntry.Record, _ version: Version) {
         appender._withUnsafeGuaranteedRef { appender in
             if record.renewed.isNone { return appender.append(logged(record, version), of: shard) }
             appender.append(entry: entry(record, version), of: shard)
@@ -30,15 +30,15 @@ struct ShardLog {
 
     /// Puts all records of one atomic write into one log frame, so that a crash leaves all of them or none.
     @inline(never)
-    func appendRecords(of streamEntry: StreamEntry) {
+    func appendRecords(of replicationEntry: ReplicationEntry) {
         var entries: [LogEntry] = []
-        streamEntry.forEachRecord { record, _ in entries.append(entry(record, streamEntry.header.version)) }
+        replicationEntry.forEachRecord { record, _ in entries.append(entry(record, replicationEntry.header.version)) }
         appender.takeUnretainedValue().append(together: entries, of: shard)
     }
 
     func flushSoon() { log.takeUnretainedValue().flushSoon() }
 
-    private func entry(_ record: StreamEntry.Record, _ version: Version) -> LogEntry {
+    private func entry(_ record: ReplicationEntry.Record, _ version: Version) -> LogEntry {
         let logged = logged(record, version)
         if record.renewed.isNone { return .record(logged) }
         return .renewal(
@@ -47,7 +47,7 @@ struct ShardLog {
     }
 
     @inline(__always)
-    private func logged(_ record: StreamEntry.Record, _ version: Version) -> LogRecord {
+    private func logged(_ record: ReplicationEntry.Record, _ version: Version) -> LogRecord {
         let deadline = log._withUnsafeGuaranteedRef { $0.clock.convert(record.deadline) }
         return LogRecord(
             key: record.key,
@@ -60,5 +60,7 @@ struct ShardLog {
 }
 
 extension ShardEvent {
-    init(_ position: CopyPosition) { self = position.isMixed ? .isMixed(position.version) : .isAt(position.version) }
+    init(_ position: CopyPosition) {
+        self = position.isInconsistent ? .isInconsistent(position.version) : .isAt(position.version)
+    }
 }

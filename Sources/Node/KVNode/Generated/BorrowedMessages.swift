@@ -560,7 +560,7 @@ extension HeartbeatResponse.ViewEntry {
     }
 }
 
-extension StoreRequest {
+extension AppendEntriesRequest {
     /// Reads the message in place. It is valid only as long as the memory into which it was unpacked.
     struct Borrowed {
         private let pointer: UnsafePointer<Kv__StoreRequest>
@@ -573,11 +573,11 @@ extension StoreRequest {
             self.init(message)
         }
 
-        @inline(__always) var runs: UnsafeRawBufferPointer { pointer.pointee.runs.view }
+        @inline(__always) var batches: UnsafeRawBufferPointer { pointer.pointee.runs.view }
         @inline(__always) var now: UInt64 { pointer.pointee.now_ms }
         @inline(__always) var views: some RandomAccessCollection<HeartbeatResponse.ViewEntry.Borrowed> { UnsafeBufferPointer(start: pointer.pointee.views, count: pointer.pointee.n_views).lazy.map { HeartbeatResponse.ViewEntry.Borrowed($0.unsafelyUnwrapped) } }
 
-        func copied() -> StoreRequest { StoreRequest(pointer.pointee) }
+        func copied() -> AppendEntriesRequest { AppendEntriesRequest(pointer.pointee) }
     }
 }
 

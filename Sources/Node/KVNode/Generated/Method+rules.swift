@@ -93,7 +93,7 @@ extension Method {
         case get
         case replicate
         case run
-        case store
+        case appendEntries
     }
 
     @inline(__always) var path: Path {
@@ -107,7 +107,7 @@ extension Method {
         case 0x000E: .write  // Lock
         case 0x0017: .replicate  // Replicate
         case 0x0016: .run  // Run
-        case 0x0102: .store  // Store
+        case 0x0102: .appendEntries  // Store
         default: .cold
         }
     }

@@ -28,7 +28,7 @@ final class MembershipDriver: Sendable {
     private let node: NodeContext
     private let replicas: LocalReplicas
     private let copies: Copies
-    private let aside: AsideWriter
+    private let quarantine: QuarantineWriter
     private let coordinator: Mutex<ReplicationCoordinator>
     /// Whether the process has had to wait for a stale registry.
     private let hasRecalledRegistry = Atomic(false)
@@ -38,7 +38,7 @@ final class MembershipDriver: Sendable {
         _ node: NodeContext,
         replicas: LocalReplicas,
         copies: Copies,
-        aside: AsideWriter,
+        quarantine: QuarantineWriter,
         registry: RegistryCopy,
         intactSince: UInt64?,
         now: MonotonicTime
@@ -46,7 +46,7 @@ final class MembershipDriver: Sendable {
         self.node = node
         self.replicas = replicas
         self.copies = copies
-        self.aside = aside
+        self.quarantine = quarantine
         gate = RegistryGate(node, copy: registry)
         coordinator = Mutex(
             ReplicationCoordinator(
@@ -54,7 +54,7 @@ final class MembershipDriver: Sendable {
                 process: node.process,
                 shardCount: node.shardCount,
                 times: node.times,
-                disabled: node.ablations.ofMembership,
+                disabled: node.ablations,
                 intactSince: intactSince,
                 now: now,
                 copies: { replicas.copyState(of: $0) }
@@ -80,9 +80,9 @@ final class MembershipDriver: Sendable {
     func copy(of shard: Int) -> (store: ShardStore, loggedPosition: CopyPosition)? {
         coordinator.withLock { _ in
             replicas.keptCopy(of: shard).map { ($0.store, $0.position) }
-                ?? replicas.withStream(shard) { stream in
-                    let position = stream.loggedPosition
-                    return stream.store.map { ($0, position) }
+                ?? replicas.withReplica(shard) { replica in
+                    let position = replica.loggedPosition
+                    return replica.store.map { ($0, position) }
                 }
         }
     }
@@ -218,7 +218,7 @@ final class MembershipDriver: Sendable {
             outcome.heartbeat = response
         case .answerPositions(let response): outcome.positions = response
         case .answerRecover(let response): outcome.recovery = response
-        case .report, .askForGrant, .askForPositions, .replace, .readRegistry, .findEnded, .copy, .gather, .setAside:
+        case .report, .askForGrant, .askForPositions, .replace, .readRegistry, .findEnded, .copy, .gather, .quarantine:
             return false
         }
         return true
@@ -255,25 +255,25 @@ final class MembershipDriver: Sendable {
             }
         case .copy(let shard, let joined, let source, let id): copy(shard, joined: joined, from: source, id: id)
         case .gather(let shard, let view, let name): gather(shard, view: view, from: name)
-        case .setAside(let shard, let view, let incarnation):
-            let name = AsideName(shard: shard, view: view, incarnation: incarnation)
-            if !aside.enqueue(name) { step(.setAside(shard: shard)) }
+        case .quarantine(let shard, let view, let incarnation):
+            let name = QuarantineName(shard: shard, view: view, incarnation: incarnation)
+            if !quarantine.enqueue(name) { step(.quarantine(shard: shard)) }
         case .host, .eraseCopy, .drop, .publish, .lease, .answerHeartbeat, .answerPositions, .answerRecover: break
         }
     }
 
-    private func replica(_ shard: Int) -> ReplicaHandle { ReplicaHandle(shard, in: replicas, of: node) }
+    private func handle(_ shard: Int) -> ReplicaHandle { ReplicaHandle(shard, in: replicas, of: node) }
 
     /// Copies the shard from the in-sync replica on `source` into the local replica, which joined in view `joined`
     /// (S8).
     func copy(_ shard: Int, joined: UInt64, from source: String, id: UInt64) {
         let urgency: ShardCopier.Urgency = { self.read { $0.urgency(of: shard) } }
-        ShardCopier(replica(shard), from: source, view: joined, id: id, copies: copies, urgency: urgency)
+        ShardCopier(handle(shard), from: source, view: joined, id: id, copies: copies, urgency: urgency)
             .fill { self.step(.copied(shard: shard, id: id, $0)) }
     }
 
     /// As the new primary of `view`, fetches the entries that another replica has and this one lacks (S7).
     func gather(_ shard: Int, view: UInt64, from source: String) {
-        TailGatherer(replica(shard), from: source, view: view) { self.step($0) }.fetch()
+        TailGatherer(handle(shard), from: source, view: view) { self.step($0) }.fetch()
     }
 }

@@ -28,7 +28,7 @@ final class DraftKeyspace: Keyspace {
     /// The most bytes that are charged for finding a value. A command that uses more charges for that itself.
     private static var maxFoundBytes: Int { 64 << 10 }
 
-    private let settings: StreamSettings
+    private let settings: ReplicaSettings
     private let budget: WorkBudget
     /// For each database, the prefix that its keys have in ACLs.
     private let aclPrefixes = (0..<RedisPartition.databaseCount).map { RecordSpace.key.prefix(in: .init(whole: $0)) }
@@ -40,7 +40,7 @@ final class DraftKeyspace: Keyspace {
     /// rounding causes, so that PEXPIRETIME returns what PEXPIREAT has set.
     @exclusivity(unchecked) private var wallOffset: UInt64 = 0
 
-    init(_ settings: StreamSettings, budget: WorkBudget) {
+    init(_ settings: ReplicaSettings, budget: WorkBudget) {
         self.settings = settings
         self.budget = budget
     }

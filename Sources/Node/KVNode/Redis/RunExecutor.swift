@@ -20,7 +20,7 @@ final class RunExecutor {
         let tag: Bytes
         let shard: Int
 
-        init(_ partition: RedisPartition, _ settings: StreamSettings) {
+        init(_ partition: RedisPartition, _ settings: ReplicaSettings) {
             let key = RecordSpace.layout.prefix(in: partition)
             let memory = UnsafeMutableRawBufferPointer.allocate(byteCount: key.count, alignment: 1)
             memory.copyBytes(from: key)

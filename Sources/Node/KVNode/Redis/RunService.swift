@@ -1,3 +1,5 @@
+import KVMembership
+import KVCluster
 import KVServing
 import KVCore
 import KVWire
@@ -50,17 +52,17 @@ final class RunService {
         let now = exchange.now
         let start = exchange.output.count
         var hold: Hold?
-        let refusal = loop.withStream(shard) { stream -> Refusal? in
+        let refusal = loop.withReplica(shard) { replica -> Refusal? in
             do throws(Refusal) {
-                let reading = try stream.read(
+                let reading = try replica.read(
                     hasLease: loop.table.hasLease(shard, now: now),
                     heldBytes: responder.heldBytes(of: shard, .read) + request.payload.count,
-                    StreamContext(now: now),
+                    ReplicaContext(now: now),
                     reply: Reply(frames: frames, output: exchange.output, requestID: exchange.id),
                     runs.run
                 )
                 guard case .answered(let version) = reading else { return .wrongView(shard: shard) }
-                if stream.keeps(.holdRead) { hold = stream.hold(until: version, .read, for: loop.loopBit) }
+                if replica.keeps(.holdRead) { hold = replica.hold(until: version, .read, for: loop.loopBit) }
                 return nil
             } catch { return error }
         }
@@ -74,7 +76,7 @@ final class RunService {
         loop.look(at: shard)
         // If the Run has no id, assign one, so that this node can retry it at the primary if the local replica is
         // dropped while the response is held.
-        let call = options.hasID ? CallID.none : responder.nameCall(of: shard, .read, began: 0)
+        let call = options.hasID ? CallID.none : responder.assignID(of: shard, .read, began: 0)
         responder.hold(
             request,
             key: runs.tag,

@@ -71,15 +71,15 @@ final class TreeSweeper {
     }
 
     /// Begins a pass over a shard's collections, if it has any and one is due.
-    func notice(_ stream: borrowing ShardStream, now: MonotonicTime) {
-        let shard = stream.shard
-        guard stream.role.isPrimary, let count = stream.store?.bookmarks.withLock({ $0.keys.count }), count > 0,
+    func notice(_ replica: borrowing ShardReplica, now: MonotonicTime) {
+        let shard = replica.shard
+        guard replica.role.isPrimary, let count = replica.store?.bookmarks.withLock({ $0.keys.count }), count > 0,
             !passes.contains(where: { $0.shard == shard })
         else { return }
-        let newest = stream.last
+        let newest = replica.last
         let allocated = loop.pool.allocatedBytes
         let limit = loop.pool.limitBytes
-        let isShort = stream.role.isFull || limit > 0 && allocated > limit - limit / 4
+        let isShort = replica.role.isFull || limit > 0 && allocated > limit - limit / 4
         let isDue = pauses[shard]?.isOver(now: now, newest: newest, allocatedBytes: allocated, isShortOfMemory: isShort)
         if isDue ?? true { passes.append(Pass(shard: shard, start: newest, remaining: count)) }
     }
@@ -88,20 +88,20 @@ final class TreeSweeper {
     func slice(now: MonotonicTime) -> Int? {
         if passes.isEmpty { return nil }
         var pass = passes.removeFirst()
-        let pause = loop.withStream(pass.shard) { stream -> Int in
-            guard stream.mayAppend, let store = stream.store else { return 1 }
+        let pause = loop.withReplica(pass.shard) { replica -> Int in
+            guard replica.mayAppend, let store = replica.store else { return 1 }
             // Wait while too many entries of the background work are not committed.
-            guard stream.maySweep else {
+            guard replica.maySweep else {
                 passes.append(pass)
                 return 20
             }
-            let records = advance(&pass, in: store, stream.settings)
-            if !records.isEmpty { stream.append(swept: records, StreamContext(now: now)) }
+            let records = advance(&pass, in: store, replica.settings)
+            if !records.isEmpty { replica.append(swept: records, ReplicaContext(now: now)) }
             let count = store.bookmarks.withLock { $0.keys.count }
             if pass.remaining > 0 {
                 passes.append(pass)
             } else if pass.repeats {
-                passes.append(Pass(shard: pass.shard, start: stream.last, remaining: count))
+                passes.append(Pass(shard: pass.shard, start: replica.last, remaining: count))
             } else {
                 pauses[pass.shard] = Pause(collections: count, checked: pass.start, now: now)
             }
@@ -111,7 +111,7 @@ final class TreeSweeper {
     }
 
     /// Gives the next collections one step each, and returns their writes as the records of an entry.
-    private func advance(_ pass: inout Pass, in store: ShardStore, _ settings: StreamSettings) -> [UInt8] {
+    private func advance(_ pass: inout Pass, in store: ShardStore, _ settings: ReplicaSettings) -> [UInt8] {
         var records: [UInt8] = []
         for _ in 0..<Self.maxChecks where records.count < min(Self.sliceBytes, settings.maxEntryBytes / 4) {
             let key = store.bookmarks.withLock { bookmarks in
@@ -122,7 +122,7 @@ final class TreeSweeper {
             let start = records.count
             var needsMore = step(root: key, in: store, settings, records: &records)
             // Only forged records can cause an entry that no replica would accept.
-            if StreamEntry.headerBytes + records.count > settings.maxEntryBytes {
+            if ReplicationEntry.headerBytes + records.count > settings.maxEntryBytes {
                 records.removeLast(records.count - start)
                 needsMore = false
             }
@@ -138,7 +138,7 @@ final class TreeSweeper {
     }
 
     /// Returns whether the collection needs another step.
-    private func step(root key: [UInt8], in store: ShardStore, _ settings: StreamSettings, records: inout [UInt8])
+    private func step(root key: [UInt8], in store: ShardStore, _ settings: ReplicaSettings, records: inout [UInt8])
         -> Bool
     {
         func value(of key: [UInt8]) -> Bytes? {
@@ -154,8 +154,8 @@ final class TreeSweeper {
             value(of: ($1 == .key ? keyPrefix : treePrefix) + $0)
         } write: { name, value in
             (treePrefix + name).withUnsafeBytes { key in
-                let record = value.map { StreamEntry.Record(key: key, value: $0, kind: .live) }
-                records.append(record ?? StreamEntry.Record(key: key))
+                let record = value.map { ReplicationEntry.Record(key: key, value: $0, kind: .live) }
+                records.append(record ?? ReplicationEntry.Record(key: key))
             }
         }
     }

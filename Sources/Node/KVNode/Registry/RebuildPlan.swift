@@ -100,7 +100,7 @@ struct RebuildPlan {
     private func suspects(in view: ShardView, of shard: Int) -> [ShardView.Replica] {
         // Views that claim no copies may have successors that the disks lack. A recovery allows for that, but a member
         // that still runs does not.
-        let needsMemory = view.copies == 0 && view.members.contains { reports[$0.node]?.isRegistered == true }
+        let needsMemory = view.durableCopies == 0 && view.members.contains { reports[$0.node]?.isRegistered == true }
         func mayHaveForgotten(_ node: String) -> Bool {
             !isWitness(node) || needsMemory && reports[node]?.isRegistered == false
         }
@@ -130,8 +130,8 @@ struct RebuildPlan {
             next.former = earlier + dropped.filter { new in !earlier.contains { $0.replica.node == new.replica.node } }
             next.members = suspects
             next.joining = []
-            next.copies = 0
-            for index in next.former.indices { next.former[index].floor = nil }
+            next.durableCopies = 0
+            for index in next.former.indices { next.former[index].minPosition = nil }
             for index in suspects.indices where !isWitness(suspects[index].node) { next.members[index].disk = nil }
         }
         if !suspects.isEmpty || next.members.count >= next.minMembers { next.lastWritable = next.number }

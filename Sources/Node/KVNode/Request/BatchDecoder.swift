@@ -70,7 +70,9 @@ final class BatchDecoder {
             return locate(get.key) { .get(get, $0) }
         case .write: return write(request.method, request.payload, verdict, on: request.connection)
         case .replicate: return replicate(request.payload, verdict, on: request.connection)
-        case .store: return StoreRequest.Borrowed(request.payload, decoder).map { .store($0) } ?? .refused(.malformed)
+        case .appendEntries:
+            return AppendEntriesRequest.Borrowed(request.payload, decoder).map { .appendEntries($0) }
+                ?? .refused(.malformed)
         case .run: return .run
         case .cold: return .cold
         }

@@ -1,3 +1,4 @@
+import KVServing
 import KVCluster
 import KVCore
 import KVMembership
@@ -67,11 +68,11 @@ struct ClusterService {
     func gather(_ request: GatherRequest, now: MonotonicTime) throws(RPCError) -> GatherResponse {
         try node.check(shard: request.shard)
         node.membership.take(views: request.views)
-        let entries = loop.withStream(request.shard) { stream -> [UInt8]? in
-            guard stream.view == request.view else { return nil }
-            let found = stream.tail.entries(
-                from: stream.tail.position(after: request.after),
-                maxBytes: stream.settings.messageBytes
+        let entries = loop.withReplica(request.shard) { replica -> [UInt8]? in
+            guard replica.view == request.view else { return nil }
+            let found = replica.tail.entries(
+                from: replica.tail.position(after: request.after),
+                maxBytes: replica.settings.messageBytes
             )
             return found.map { Array($0.bytes) } ?? []
         }
@@ -85,10 +86,12 @@ struct ClusterService {
     func commits(_ request: GetCommitsRequest) -> GetCommitsResponse {
         var response = GetCommitsResponse()
         for wanted in request.shards where node.isShard(wanted.shard) {
-            loop.withStream(wanted.shard) { stream in
-                guard stream.role.isPrimary else { return }
-                if wanted.version > stream.readable { stream.wantMarks(through: min(wanted.version, stream.last)) }
-                response.commits.append(.init(shard: wanted.shard, view: stream.view, version: stream.readable))
+            loop.withReplica(wanted.shard) { replica in
+                guard replica.role.isPrimary else { return }
+                if wanted.version > replica.readable {
+                    replica.wantWatermarks(through: min(wanted.version, replica.last))
+                }
+                response.commits.append(.init(shard: wanted.shard, view: replica.view, version: replica.readable))
             }
         }
         return response
@@ -97,7 +100,7 @@ struct ClusterService {
     /// Counts another replica's flushes towards the commits of this node's shards (R14).
     func take(_ report: ReportFlushesRequest) -> ReportFlushesResponse {
         for flush in report.flushes where node.isShard(flush.shard) {
-            loop.withStream(flush.shard) { $0.noteFlush(through: flush.version, at: report.node) }
+            loop.withReplica(flush.shard) { $0.noteFlush(through: flush.version, at: report.node) }
         }
         return ReportFlushesResponse()
     }
@@ -148,7 +151,7 @@ struct ClusterService {
     /// clock; a number many years ahead of that is implausible, and is rejected.
     func raiseVersions(_ request: RaiseVersionsRequest) throws(RPCError) -> RaiseVersionsResponse {
         try node.check(shard: request.shard)
-        let (view, isPrimary) = node.replicas.withStream(request.shard) { ($0.view, $0.role.isPrimary) }
+        let (view, isPrimary) = node.replicas.withReplica(request.shard) { ($0.view, $0.role.isPrimary) }
         guard isPrimary else { throw Refusal.wrongView(shard: request.shard).error(method: .raiseVersions, node: node) }
         if view > request.above.view { return RaiseVersionsResponse() }
         let present = ShardView.leastNumber(wallMilliseconds: node.clock.wall.milliseconds)

@@ -20,7 +20,7 @@ enum Command {
     case replicate(Mutation, shard: Int)
     /// A batch of Redis commands, which is decoded only when it is executed.
     case run
-    case store(StoreRequest.Borrowed)
+    case appendEntries(AppendEntriesRequest.Borrowed)
     /// A method off the hot path, whose request is decoded when it is executed.
     case cold
     case refused(Refusal)
@@ -35,7 +35,7 @@ enum Command {
         case .get(let get, _): get.key
         case .write(let mutation, _): mutation.key
         case .elsewhere(let key, _): key
-        case .replicate, .run, .store, .cold, .refused, .denied: UnsafeRawBufferPointer(start: nil, count: 0)
+        case .replicate, .run, .appendEntries, .cold, .refused, .denied: UnsafeRawBufferPointer(start: nil, count: 0)
         }
     }
 
@@ -43,7 +43,7 @@ enum Command {
     var target: Target? {
         switch self {
         case .get(_, let target), .write(_, let target): target
-        case .replicate, .run, .store, .cold, .refused, .elsewhere, .denied: nil
+        case .replicate, .run, .appendEntries, .cold, .refused, .elsewhere, .denied: nil
         }
     }
 }

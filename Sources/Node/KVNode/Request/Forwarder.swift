@@ -137,7 +137,7 @@ final class Forwarder: Sendable {
     private struct ForwardedWrite<Request: MutationRequest>: Sendable {
         var request: Request
         /// Whether this node assigned the write's id. The caller then cannot retry it safely; only this node can.
-        let isNamedHere: Bool
+        let hasAssignedID: Bool
         /// Whether an earlier attempt may have been executed, or may still be.
         var isInDoubt: Bool
         var lastError: RPCError?
@@ -149,9 +149,9 @@ final class Forwarder: Sendable {
     /// - Parameter repeated: the write's id, if this node already executed it while it was the primary.
     func write<Request: MutationRequest>(_ request: Request, repeating repeated: CallID? = nil, for origin: Origin) {
         charge(origin.bytes + Self.requestBytes, to: origin.caller)
-        var write = ForwardedWrite(request: request, isNamedHere: request.callerID.isNone, isInDoubt: repeated != nil)
+        var write = ForwardedWrite(request: request, hasAssignedID: request.callerID.isNone, isInDoubt: repeated != nil)
         write.request.view = View.Number.unknown
-        if write.isNamedHere { write.request.call = repeated ?? beginCall(of: origin.shard) }
+        if write.hasAssignedID { write.request.call = repeated ?? beginCall(of: origin.shard) }
         if Request.method == .lock, let lock = request as? LockRequest {
             write.waitEnd = environment.now + UInt64(clamping: lock.waitMilliseconds)
         }
@@ -169,12 +169,12 @@ final class Forwarder: Sendable {
             lock.waitMilliseconds = Int(waitEnd.milliseconds(since: environment.now))
             request = lock as? Request ?? request
         }
-        send(request, hasNodeCall: write.isNamedHere, origin) { [self] result, origin in
+        send(request, hasNodeCall: write.hasAssignedID, origin) { [self] result, origin in
             var write = write
             switch result {
             case .success(let response):
                 endCall(write, of: origin.shard)
-                if write.waitEnd != nil, write.isNamedHere, release(write.request.key, after: response, origin) {
+                if write.waitEnd != nil, write.hasAssignedID, release(write.request.key, after: response, origin) {
                     return end(origin, directory.notReady(origin.shard))
                 }
                 return end(origin, response)
@@ -182,7 +182,7 @@ final class Forwarder: Sendable {
                 var origin = origin
                 origin.attempts = 0
                 return attempt(write, origin)
-            case .failure(let error) where error.reason == .tooOld && write.isNamedHere && !write.isInDoubt:
+            case .failure(let error) where error.reason == .tooOld && write.hasAssignedID && !write.isInDoubt:
                 endCall(write, of: origin.shard)
                 write.request.call = beginCall(of: origin.shard, after: error)
             case .failure(let error) where error.isWorthRetrying:
@@ -211,7 +211,7 @@ final class Forwarder: Sendable {
         endCall(write, of: origin.shard)
         // `idReused` proves that no attempt has run, and UNKNOWN already says that one may have.
         guard write.isInDoubt, error.reason != .idReused, error.code != .unknown else { return end(origin, error) }
-        let mayRepeat = !write.isNamedHere && error.code == .unavailable
+        let mayRepeat = !write.hasAssignedID && error.code == .unavailable
         end(origin, .inDoubt(error.message, mayRepeat: mayRepeat, view: directory.view(of: origin.shard)))
     }
 
@@ -220,8 +220,8 @@ final class Forwarder: Sendable {
         return series.withLock { series in
             if let refusal {
                 let time = refusal.serverTimeMilliseconds
-                let floor = refusal.callFloorMilliseconds
-                series[shard, default: CallSeries()].adjust(serverTime: time, floor: floor, now: wall)
+                let cutoff = refusal.callCutoffMilliseconds
+                series[shard, default: CallSeries()].adjust(serverTime: time, cutoff: cutoff, now: wall)
             }
             return series[shard, default: CallSeries()].begin(client: client, now: wall)
         }
@@ -229,7 +229,7 @@ final class Forwarder: Sendable {
 
     private func endCall<Request>(_ write: ForwardedWrite<Request>, of shard: Int) {
         let call = write.request.call
-        if write.isNamedHere, call.client == client { series.withLock { $0[shard]?.end(call) } }
+        if write.hasAssignedID, call.client == client { series.withLock { $0[shard]?.end(call) } }
     }
 
     // MARK: Attempts

@@ -63,8 +63,8 @@ final class LoopContext {
 
     /// Runs `body` under the shard's lock, and then notifies the event loops that wait for its changes.
     @inline(__always)
-    func withStream<Result>(_ shard: Int, _ body: (inout ShardStream) -> Result) -> Result {
-        let (result, loops) = table.withStream(shard, body)
+    func withReplica<Result>(_ shard: Int, _ body: (inout ShardReplica) -> Result) -> Result {
+        let (result, loops) = table.withReplica(shard, body)
         if loops & loopBit != 0 { look(at: shard) }
         // With more than 64 loops, another loop may have the same bit as this one.
         if loops & ~loopBit != 0 || loops != 0 && node.replicas.inboxes.hasSharedBits {
@@ -131,16 +131,16 @@ final class LoopContext {
         from start: Int,
         in output: OutputBuffer,
         of shard: Int,
-        _ generation: UInt64,
+        _ replicaID: UInt64,
         until version: Version,
         _ need: Hold.Need = .read,
         now: MonotonicTime
     ) {
-        let hold = withStream(shard) { stream -> Hold? in
-            guard stream.generation == generation else {
-                return Hold(shard: shard, generation: generation, version: version, need: need)
+        let hold = withReplica(shard) { replica -> Hold? in
+            guard replica.replicaID == replicaID else {
+                return Hold(shard: shard, replicaID: replicaID, version: version, need: need)
             }
-            return stream.keeps(.holdPage) ? stream.hold(until: version, need, for: loopBit) : nil
+            return replica.keeps(.holdPage) ? replica.hold(until: version, need, for: loopBit) : nil
         }
         guard let hold else { return }
         guard node.budget.admits(shardBytes: responder.heldBytes(of: shard, need) + output.count - start) else {

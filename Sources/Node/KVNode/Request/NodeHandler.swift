@@ -1,4 +1,4 @@
-package import KVCluster
+import KVCluster
 package import KVServing
 package import KVCore
 import KVDiskLog
@@ -27,9 +27,9 @@ package final class NodeHandler: RequestHandler {
     private let runs: RunService
     /// Nil on a node without a disk.
     private let flushes: FlushWatch?
-    private let receiver: StreamReceiver
+    private let receiver: ReplicationReceiver
     /// Replicates the node's writes. It is nil on all event loops but the first.
-    private let sender: StreamSender?
+    private let sender: ReplicationSender?
     private let commitQuestions: CommitQuestions
     private let maintenance: LoopMaintenance
     @exclusivity(unchecked) private var observer: LoadObserver
@@ -64,8 +64,8 @@ package final class NodeHandler: RequestHandler {
         let runExecutor = RunExecutor(node.redis, node.table)
         runs = RunService(loop, executor: runExecutor, writes: writes, router: router)
         flushes = FlushWatch(loop)
-        receiver = StreamReceiver(loop, flushes: flushes)
-        sender = loop.index == 0 ? StreamSender(loop) : nil
+        receiver = ReplicationReceiver(loop, flushes: flushes)
+        sender = loop.index == 0 ? ReplicationSender(loop) : nil
         commitQuestions = CommitQuestions(loop)
         maintenance = LoopMaintenance(loop)
         let seed = node.context.secretNumber(for: "samples of loop \(loop.index)")
@@ -148,7 +148,7 @@ package final class NodeHandler: RequestHandler {
             receipts.receive(mutation, of: shard, exchange)
             refusal = nil
         case .run: refusal = runs.run(exchange)
-        case .store(let store): refusal = receiver.receive(store, exchange)
+        case .appendEntries(let store): refusal = receiver.receive(store, exchange)
         case .refused(let found): refusal = found
         case .elsewhere(_, let shard): refusal = .notHosted(shard: shard)
         case .denied:
@@ -226,13 +226,13 @@ package final class NodeHandler: RequestHandler {
     private func visit(_ shard: Int, now: MonotonicTime) {
         let isHolding = responder.isHolding(for: shard)
         let isWatched = waiting.existing?.isHolding(for: shard) ?? false
-        let progress = loop.withStream(shard) { stream in
-            stream.loops.noteLook(by: loop.loopBit)
-            if isHolding || isWatched { stream.loops.waiting |= loop.loopBit }
-            if isWatched || isHolding, !stream.role.isPrimary { commitQuestions.ask(for: &stream) }
-            if stream.role.isPrimary, stream.needsFlush { flushes?.follow(&stream) }
-            sender?.collect(from: &stream, now: now)
-            return stream.progress
+        let progress = loop.withReplica(shard) { replica in
+            replica.loops.noteLook(by: loop.loopBit)
+            if isHolding || isWatched { replica.loops.waiting |= loop.loopBit }
+            if isWatched || isHolding, !replica.role.isPrimary { commitQuestions.ask(for: &replica) }
+            if replica.role.isPrimary, replica.needsFlush { flushes?.follow(&replica) }
+            sender?.collect(from: &replica, now: now)
+            return replica.progress
         }
         receipts.visit(shard, now: now)
         if isWatched { waiting.existing?.release(shard, by: progress) }

@@ -40,7 +40,7 @@ struct NumericCursor {
 
     /// Returns a nonzero 16-bit id for a replica's hash table. Successive tables of one process get different ids;
     /// those of two processes collide once in 65,535 times.
-    static func identity(process: UInt64, generation: UInt64) -> UInt64 { (process &+ generation) % 0xFFFF + 1 }
+    static func identity(process: UInt64, replicaID: UInt64) -> UInt64 { (process &+ replicaID) % 0xFFFF + 1 }
 
     /// Rounds `cursor` up to a position whose low bits are zero, and visits the few records in between. Encoding drops
     /// those bits, which would otherwise move the cursor back and return keys twice.

@@ -56,7 +56,7 @@ final class ReadService {
     @inline(never)
     private func readUnsettled(_ get: GetRequest.Borrowed, at target: Target, _ exchange: Exchange) -> Refusal? {
         let start = exchange.output.count
-        switch loop.withStream(target.shard, { read(get, target.place, in: &$0, exchange) }) {
+        switch loop.withReplica(target.shard, { read(get, target.place, in: &$0, exchange) }) {
         case .refused(let refusal): return refusal
         case .answered(nil): return nil
         case .answered(let hold?):
@@ -85,35 +85,35 @@ final class ReadService {
     private func read(
         _ get: GetRequest.Borrowed,
         _ place: KeyPlace,
-        in stream: inout ShardStream,
+        in replica: inout ShardReplica,
         _ exchange: Exchange
     ) -> Reading {
-        guard let stripe = stream.store?.stripe(place.hash) else { return .refused(.notHosted(shard: stream.shard)) }
+        guard let stripe = replica.store?.stripe(place.hash) else { return .refused(.notHosted(shard: replica.shard)) }
         let key = get.key
         let now = exchange.now
-        let hasLease = loop.table.hasLease(stream.shard, now: now)
-        let isExpired = stream.value(of: key, place, now: now).isExpired && stream.keeps(.primaryExpires)
+        let hasLease = loop.table.hasLease(replica.shard, now: now)
+        let isExpired = replica.value(of: key, place, now: now).isExpired && replica.keeps(.primaryExpires)
         var needed = Version.none
-        if stream.role.isPrimary, isExpired || !hasLease && stream.keeps(.emptyEntry) {
-            guard stream.mayAppend else { return .refused(stream.refusalToAppend) }
+        if replica.role.isPrimary, isExpired || !hasLease && replica.keeps(.emptyEntry) {
+            guard replica.mayAppend else { return .refused(replica.refusalToAppend) }
             // Append an entry: a tombstone if the value has expired, and otherwise an empty one. Its commit proves that
             // this replica is still the primary.
             if isExpired {
-                stream.expire([Array(key)], StreamContext(now: now))
+                replica.expire([Array(key)], ReplicaContext(now: now))
             } else {
-                stream.append(StreamContext(now: now))
+                replica.append(ReplicaContext(now: now))
             }
-            needed = stream.last
+            needed = replica.last
         }
         stripe.lock()
         defer { stripe.unlock() }
         let record = stripe.find(key, hash: place.hash)
-        guard stream.role.isPrimary || hasLease && !isExpired else {
+        guard replica.role.isPrimary || hasLease && !isExpired else {
             return .forPrimary(valueBytes: record?.value.count ?? 0)
         }
         needed = max(needed, record?.version ?? .none)
-        let hold = stream.keeps(.holdRead) ? stream.hold(until: needed, .read, for: loop.loopBit) : nil
-        let heldBytes = responder.heldBytes(of: stream.shard, .read) + (record?.value.count ?? 0)
+        let hold = replica.keeps(.holdRead) ? replica.hold(until: needed, .read, for: loop.loopBit) : nil
+        let heldBytes = responder.heldBytes(of: replica.shard, .read) + (record?.value.count ?? 0)
         guard hold == nil || loop.node.budget.admits(shardBytes: heldBytes) else { return .refused(.overloaded) }
         respond(to: get, with: record, exchange)
         return .answered(hold)

@@ -1,3 +1,4 @@
+import KVCluster
 import KVServing
 import KVCore
 import KVMembership
@@ -47,8 +48,8 @@ enum Refusal: Error {
     case lockIsHeld
     case overflow(counter: Int64)
     /// The shard can no longer tell whether this call is a retry, or the call's start time is in the future. The shard
-    /// accepts new calls that began after `floor` (rule S5 of docs/replication.md).
-    case tooOld(floor: UInt64)
+    /// accepts new calls that began after `cutoff` (rule S5 of docs/replication.md).
+    case tooOld(cutoff: UInt64)
     /// The two cases of `tooOld` for a `request_id`, with the id's time in milliseconds since 1970.
     case forgotten(idTime: UInt64)
     case clockAhead(idTime: UInt64)
@@ -113,7 +114,7 @@ enum Refusal: Error {
         case .lockIsHeld: .lockIsHeld
         case .overflow(let counter):
             RPCError(.outOfRange, "the counter is \(counter), and the sum would not fit into a signed 64-bit integer")
-        case .tooOld(let floor): Self.tooOld(floor: floor, node)
+        case .tooOld(let cutoff): Self.tooOld(cutoff: cutoff, node)
         case .forgotten(let time): Self.forgotten(idTime: time, node)
         case .clockAhead(let time): Self.clockAhead(idTime: time, node)
         case .idReused:
@@ -166,16 +167,16 @@ enum Refusal: Error {
         }
     }
 
-    private static func tooOld(floor: UInt64, _ node: Node) -> RPCError {
+    private static func tooOld(cutoff: UInt64, _ node: Node) -> RPCError {
         let time = node.clock.wall.milliseconds
         var error = RPCError(
             .failedPrecondition,
-            "the call is closed, or its began_ms is not above \(floor), or ahead of the server's clock, \(time): "
+            "the call is closed, or its began_ms is not above \(cutoff), or ahead of the server's clock, \(time): "
                 + "if no earlier attempt is in doubt, begin a new call",
             reason: .tooOld,
             serverTimeMilliseconds: time
         )
-        error.callFloorMilliseconds = floor
+        error.callCutoffMilliseconds = cutoff
         return error
     }
 

@@ -29,7 +29,7 @@ final class Responder {
     private let held = UnsafeMutablePointer<HeldAnswers>.allocate(capacity: 1)
     @exclusivity(unchecked) private var deadlineCheckAt = MonotonicTime.zero
 
-    /// - Parameter client: a random number for the ids that `nameCall` makes.
+    /// - Parameter client: a random number for the ids that `assignID` makes.
     init(_ node: Node, answers: any LateAnswers, client: UInt64) {
         self.node = node
         self.answers = answers
@@ -78,8 +78,8 @@ final class Responder {
 
     /// Makes an id for a call that came without one, so that this node can retry it safely (S5).
     @inline(__always)
-    func nameCall(of shard: Int, _ need: Hold.Need, began: UInt64) -> CallID {
-        var call = held.pointee.nameCall(of: shard, need, began: began)
+    func assignID(of shard: Int, _ need: Hold.Need, began: UInt64) -> CallID {
+        var call = held.pointee.assignID(of: shard, need, began: began)
         call.owner = .nodes
         return call
     }
@@ -98,13 +98,13 @@ final class Responder {
     ) {
         let answer = HeldAnswers.Held(
             version: hold.version,
-            generation: hold.generation,
+            replicaID: hold.replicaID,
             connection: request.connection,
             caller: request.caller,
             heldAt: now,
             deadline: deadline(of: request, now: now),
             start: batchStart,
-            namedCall: named,
+            assignedID: named,
             requestID: request.requestID,
             method: request.method.rawValue,
             loggedBytes: loggedBytes
@@ -120,8 +120,12 @@ final class Responder {
     /// succeed.
     /// - Parameter observe: called for each of these answers.
     @inline(__always)
-    func release(_ shard: Int, by progress: StreamProgress, now: MonotonicTime, observe: (HeldAnswers.Released) -> Void)
-    {
+    func release(
+        _ shard: Int,
+        by progress: ReplicaProgress,
+        now: MonotonicTime,
+        observe: (HeldAnswers.Released) -> Void
+    ) {
         held.pointee.release(shard, by: progress, now: now) { released, outcome in
             observe(released)
             let answer = released.held
@@ -162,7 +166,7 @@ final class Responder {
         address.observer = (meter, method, answer.start)
         let cause = node.directory.notReady(shard)
         guard let writeType = method.writeRequest else { return address.send(cause) }
-        if answer.namedCall.isNone { return address.send(.inDoubt(cause.message, mayRepeat: true, view: cause.view)) }
+        if answer.assignedID.isNone { return address.send(.inDoubt(cause.message, mayRepeat: true, view: cause.view)) }
         // S5: the caller cannot safely retry a write that had no id, so this node does.
         let origin = Forwarder.Origin(
             caller: answer.caller,
@@ -173,7 +177,7 @@ final class Responder {
             bytes: request.count
         )
         if let write = try? writeType.init(decoding: request) {
-            node.forwarder.write(write, repeating: answer.namedCall, for: origin)
+            node.forwarder.write(write, repeating: answer.assignedID, for: origin)
         } else {
             address.send(.inDoubt(cause.message, mayRepeat: false, view: cause.view))
         }

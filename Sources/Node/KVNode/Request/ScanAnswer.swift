@@ -12,10 +12,10 @@ struct ScanToken {
     /// Whether another node has forwarded the request, in which case its recipient must not forward it again.
     var isForwarded = false
 
-    func isOfTable(process: UInt64, generation: UInt64) -> Bool {
+    func isOfTable(process: UInt64, replicaID: UInt64) -> Bool {
         guard let page else { return false }
-        let identity = NumericCursor.identity(process: process, generation: generation)
-        return (page.incarnation, page.store) == (process, generation)
+        let identity = NumericCursor.identity(process: process, replicaID: replicaID)
+        return (page.incarnation, page.store) == (process, replicaID)
             || (page.incarnation, page.store) == (identity, 0)
     }
 
@@ -43,7 +43,7 @@ final class ScanAnswer: LongAnswer {
     struct Place {
         let shard: Int
         let store: ShardStore
-        let generation: UInt64
+        let replicaID: UInt64
         /// The position at which the scan continues, or nil at the end of the shard.
         var cursor: ScanCursor?
     }
@@ -110,7 +110,7 @@ final class ScanAnswer: LongAnswer {
     /// current shard must already be committed.
     private func beginNextShard(now: MonotonicTime) -> Bool {
         guard place.shard < lastShard,
-            loop.withStream(place.shard, { $0.generation == place.generation && $0.isReadable(newest) }),
+            loop.withReplica(place.shard, { $0.replicaID == place.replicaID && $0.isReadable(newest) }),
             let next = service.scanPlace(ScanToken(shard: place.shard + 1), now: now)
         else { return false }
         place = next
@@ -175,9 +175,9 @@ final class ScanAnswer: LongAnswer {
         var next = place.shard < lastShard ? ScanToken(shard: place.shard + 1) : nil
         if let cursor = place.cursor {
             var process = loop.node.process
-            var store = place.generation
+            var store = place.replicaID
             if numeric != nil {
-                process = NumericCursor.identity(process: process, generation: store)
+                process = NumericCursor.identity(process: process, replicaID: store)
                 store = 0
             }
             let page = PageToken(incarnation: process, store: store, cursor: cursor)
@@ -187,6 +187,6 @@ final class ScanAnswer: LongAnswer {
             ScanResponse(nextPageToken: numeric?.encode(next) ?? next.bytes, nextShard: next.shard).append(to: output)
         }
         loop.frames.endFrame(frame.requestID, from: start!, in: output)
-        loop.holdPage(frame, from: start!, in: output, of: place.shard, place.generation, until: newest, now: now)
+        loop.holdPage(frame, from: start!, in: output, of: place.shard, place.replicaID, until: newest, now: now)
     }
 }

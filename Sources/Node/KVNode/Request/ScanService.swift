@@ -53,12 +53,12 @@ struct ScanService {
     /// A cursor is valid only in the hash table that it came from. So the scan of each shard starts at its primary, and
     /// a token from another table restarts the shard.
     func scanPlace(_ token: ScanToken, now: MonotonicTime) -> ScanAnswer.Place? {
-        loop.withStream(token.shard) { stream in
-            guard let store = stream.store, loop.table.hasLease(token.shard, now: now) else { return nil }
-            let isOwn = token.isOfTable(process: node.process, generation: stream.generation)
-            guard isOwn || stream.role.isPrimary else { return nil }
+        loop.withReplica(token.shard) { replica in
+            guard let store = replica.store, loop.table.hasLease(token.shard, now: now) else { return nil }
+            let isOwn = token.isOfTable(process: node.process, replicaID: replica.replicaID)
+            guard isOwn || replica.role.isPrimary else { return nil }
             let cursor = isOwn ? token.page?.cursor : nil
-            return .init(shard: token.shard, store: store, generation: stream.generation, cursor: cursor ?? .start)
+            return .init(shard: token.shard, store: store, replicaID: replica.replicaID, cursor: cursor ?? .start)
         }
     }
 }

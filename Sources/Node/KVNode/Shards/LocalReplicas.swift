@@ -8,10 +8,10 @@ import KVWire
 import Synchronization
 
 /// The shard data on this node. For each shard it has a replica, a copy that it has kept from an earlier replica, or
-/// nothing. A replica's stream (`ShardStream`) is its replication state, and a view is the shard's list of replicas.
+/// nothing. A replica's stream (`ShardReplica`) is its replication state, and a view is the shard's list of replicas.
 ///
 /// Only `MembershipDriver` creates, changes and drops replicas, and requests continue meanwhile. Event loops reach the
-/// replicas through their `LoopContext`; other threads use `withStream` and `withStores`. Rules such as R15 are those
+/// replicas through their `LoopContext`; other threads use `withReplica` and `withStores`. Rules such as R15 are those
 /// of docs/replication.md.
 final class LocalReplicas: Sendable {
     let table: ShardTable
@@ -36,7 +36,7 @@ final class LocalReplicas: Sendable {
         deadlines = LoadedDeadlines(node, copies: copies)
         directory = ShardDirectory(node: node.name, shardCount: node.shardCount)
         readSection = Mutex(reclamation.makeReadSection())
-        let streams = StreamSettings(
+        let settings = ReplicaSettings(
             pool: node.pool,
             budget: node.budget,
             log: node.log,
@@ -45,16 +45,16 @@ final class LocalReplicas: Sendable {
             routing: node.cluster.routing,
             cluster: node.settings,
             clock: node.clock,
-            observer: node.environment.streamObserver
+            observer: node.environment.replicaObserver
         )
-        table = ShardTable(shardCount: node.shardCount, settings: streams)
+        table = ShardTable(shardCount: node.shardCount, settings: settings)
     }
 
     deinit { table.deallocate() }
 
     /// Runs `body` under the shard's lock, and then wakes the event loops that wait for its changes.
-    func withStream<Result>(_ shard: Int, _ body: (inout ShardStream) -> Result) -> Result {
-        let (result, loops) = table.withStream(shard, body)
+    func withReplica<Result>(_ shard: Int, _ body: (inout ShardReplica) -> Result) -> Result {
+        let (result, loops) = table.withReplica(shard, body)
         if loops != 0 { inboxes.tell(loops, of: shard) }
         return result
     }
@@ -70,7 +70,7 @@ final class LocalReplicas: Sendable {
 
     /// A number that changes whenever the shard's replica is created or dropped. Long-running work compares it to
     /// detect such a change.
-    func generation(of shard: Int) -> UInt64 { withStream(shard) { $0.generation } }
+    func replicaID(of shard: Int) -> UInt64 { withReplica(shard) { $0.replicaID } }
 
     // MARK: The life of a replica
 
@@ -87,10 +87,10 @@ final class LocalReplicas: Sendable {
     /// Applies a new view and role to the shard. After this returns, no request uses the old ones.
     func publish(_ shard: Int, _ replicaState: ReplicaState) {
         directory.set(replicaState, of: shard)
-        let context = node.streamContext
-        let store = withStream(shard) { stream in
-            if stream.store != nil { stream.adoptView(replicaState, context) }
-            return stream.store
+        let context = node.replicaContext
+        let store = withReplica(shard) { replica in
+            if replica.store != nil { replica.adoptView(replicaState, context) }
+            return replica.store
         }
         store?.fence()
     }
@@ -107,29 +107,34 @@ final class LocalReplicas: Sendable {
 
     /// Gives the shard a new stream over `store`, and returns the data of the previous replica, if there was one.
     private func replace(_ shard: Int, with store: ShardStore?, from copy: KeptCopy? = nil) -> KeptCopy? {
-        withStream(shard) { stream in
-            let gate = stream.gate
-            let generation = stream.generation + 1
-            let loops = stream.loops
+        withReplica(shard) { replica in
+            let gate = replica.gate
+            let replicaID = replica.replicaID + 1
+            let loops = replica.loops
             var old: KeptCopy?
-            if let store = stream.store, let state = stream.copyState {
-                old = KeptCopy(store: store, position: state.position, newest: state.newest, mark: stream.markAtEnd)
+            if let store = replica.store, let state = replica.copyState {
+                old = KeptCopy(
+                    store: store,
+                    position: state.position,
+                    newest: state.newest,
+                    catchUpPoint: replica.catchUpPointAtEnd
+                )
             }
-            stream.countBytes(isEnding: true)
-            stream = ShardStream(
+            replica.countBytes(isEnding: true)
+            replica = ShardReplica(
                 shard: shard,
                 settings: table.settings,
                 gate: gate,
-                generation: generation,
+                replicaID: replicaID,
                 store: store,
                 position: copy?.position ?? CopyPosition()
             )
-            stream.mark = copy?.mark
+            replica.catchUpPoint = copy?.catchUpPoint
             let address = store.map { UInt(bitPattern: Unmanaged.passUnretained($0).toOpaque()) } ?? 0
             gate.pointee.store.store(address, ordering: .sequentiallyConsistent)
             // Wake the waiting event loops, so that they fail the answers that they hold back for the old replica (S4).
-            stream.loops = loops
-            stream.loops.notifyWaiting()
+            replica.loops = loops
+            replica.loops.notifyWaiting()
             return old
         }
     }
@@ -140,27 +145,27 @@ final class LocalReplicas: Sendable {
     func keptCopy(of shard: Int) -> KeptCopy? { kept[shard] }
 
     /// How up to date the shard's replica or kept copy is, or nil if the node has neither.
-    func copyState(of shard: Int) -> CopyState? { kept[shard]?.state ?? withStream(shard) { $0.copyState } }
+    func copyState(of shard: Int) -> CopyState? { kept[shard]?.state ?? withReplica(shard) { $0.copyState } }
 
     /// Erases a kept copy. `LoopMaintenance` frees its records later, in slices.
     func eraseCopy(_ shard: Int) {
         guard let copy = kept[shard] else { return }
         kept.set(nil, of: shard)
         reclamation.retire(copy.store)
-        if !node.ablations.contains(.erasedMark) { withStream(shard) { $0.log?.append(.isErased) } }
+        if !node.ablations.contains(.erasedRecord) { withReplica(shard) { $0.log?.append(.isErased) } }
     }
 
     // MARK: Timers
 
     /// Runs the timers of all streams, and calls `step` when a shard needs a new view.
     func tick(notifying step: (ReplicationInput) -> Void) {
-        let context = node.streamContext
+        let context = node.replicaContext
         guard beginHousekeeping(now: context.now) else { return }
         table.settings.interests.forgetUnused(now: context.now)
         for shard in 1...node.shardCount where table.store(shard) != nil {
-            let usedUpView = withStream(shard) { stream in
-                stream.runHousekeeping(context)
-                return stream.needsNewView ? stream.view : nil
+            let usedUpView = withReplica(shard) { replica in
+                replica.runHousekeeping(context)
+                return replica.needsNewView ? replica.view : nil
             }
             if let usedUpView { step(.raiseView(shard: shard, above: usedUpView)) }
         }

@@ -1,3 +1,4 @@
+import KVServing
 import KVCluster
 import KVCore
 import KVMembership
@@ -58,16 +59,16 @@ final class LoopMaintenance {
 
     /// Sweeps a part of a shard. It holds the shard's lock, because it moves records that a write might be using.
     private func sweep(_ shard: Int, lag: UInt64, budget: Int, now: MonotonicTime) -> SweepResult? {
-        loop.withStream(shard) { stream in
+        loop.withReplica(shard) { replica in
             let isCrowded = node.budget.hasCrowdedTombstones
-            let mayExpire = stream.maySweep
+            let mayExpire = replica.maySweep
             var keys = [[UInt8]]()
             var bytes = 0
-            let result = stream.store?.sweep(
+            let result = replica.store?.sweep(
                 now: now.milliseconds,
                 tombstoneRetentionMilliseconds: isCrowded ? 0 : Sweeper.tombstoneRetentionMilliseconds,
-                removable: stream.removableTombstones,
-                maxExpiryLagMilliseconds: isCrowded || stream.settings.interests.wantsRemovals ? 0 : lag,
+                removable: replica.removableTombstones,
+                maxExpiryLagMilliseconds: isCrowded || replica.settings.interests.wantsRemovals ? 0 : lag,
                 budget: budget
             ) { key in
                 guard mayExpire, bytes < Self.maxExpiredBytes else { return false }
@@ -75,8 +76,8 @@ final class LoopMaintenance {
                 bytes += key.count
                 return true
             }
-            if !keys.isEmpty { stream.expire(swept: keys, StreamContext(now: now)) }
-            if result?.finishedPass == true { trees.notice(stream, now: now) }
+            if !keys.isEmpty { replica.expire(swept: keys, ReplicaContext(now: now)) }
+            if result?.finishedPass == true { trees.notice(replica, now: now) }
             return result
         }
     }

@@ -12,36 +12,38 @@ struct ReplicaHandle: Sendable {
     let node: NodeContext
     let replicas: LocalReplicas
     let shard: Int
-    let generation: UInt64
+    let replicaID: UInt64
 
     init(_ shard: Int, in replicas: LocalReplicas, of node: NodeContext) {
         self.node = node
         self.replicas = replicas
         self.shard = shard
-        generation = replicas.generation(of: shard)
+        replicaID = replicas.replicaID(of: shard)
     }
 
     /// Whether the replica still exists, and has not been dropped.
-    var exists: Bool { replicas.generation(of: shard) == generation }
+    var exists: Bool { replicas.replicaID(of: shard) == replicaID }
 
     /// Runs `body` to put records copied from another node into the store and the write-ahead log. It holds the shard's
     /// lock, so the store and the log get the changes in the same order.
     /// - Returns: nil if the replica was dropped, or another copy has completed it.
-    func change<Result>(_ body: (inout ShardStream, ShardStore) -> Result) -> Result? {
-        replicas.withStream(shard) { stream in
-            guard stream.generation == generation, let store = stream.store, stream.beginMixing() else { return nil }
-            return body(&stream, store)
+    func change<Result>(_ body: (inout ShardReplica, ShardStore) -> Result) -> Result? {
+        replicas.withReplica(shard) { replica in
+            guard replica.replicaID == replicaID, let store = replica.store, replica.markInconsistent() else {
+                return nil
+            }
+            return body(&replica, store)
         }
     }
 
     /// Runs `body` under the shard's lock, unless the replica was dropped.
-    func update(_ body: (inout ShardStream) -> Void) -> Result<Void, RPCError> {
-        replicas.withStream(shard) { $0.generation == generation ? .success(body(&$0)) : .failure(.replicaEnded) }
+    func update(_ body: (inout ShardReplica) -> Void) -> Result<Void, RPCError> {
+        replicas.withReplica(shard) { $0.replicaID == replicaID ? .success(body(&$0)) : .failure(.replicaEnded) }
     }
 
     /// Runs `body` without the shard's lock. Returns nil if the replica was dropped.
     func withStore<Result>(_ body: (ShardStore) -> Result) -> Result? {
-        replicas.withStores { replicas.withStream(shard) { $0.generation == generation ? $0.store : nil }.map(body) }
+        replicas.withStores { replicas.withReplica(shard) { $0.replicaID == replicaID ? $0.store : nil }.map(body) }
     }
 
     /// Completes when all of the replica's records are on the disk (rule R14 of docs/replication.md). It retries while
@@ -58,13 +60,13 @@ struct ReplicaHandle: Sendable {
     /// Polls the replica's stream until `isReached` holds. It fails if the replica is dropped, or after the timeout
     /// `ReplicationTimes.silence`.
     func wait(
-        until isReached: @escaping @Sendable (borrowing ShardStream) -> Bool,
+        until isReached: @escaping @Sendable (borrowing ShardReplica) -> Bool,
         since start: MonotonicTime? = nil,
         _ completion: @escaping Completion
     ) {
         let now = node.environment.now
         let start = start ?? now
-        switch replicas.withStream(shard, { $0.generation == generation ? isReached($0) : nil }) {
+        switch replicas.withReplica(shard, { $0.replicaID == replicaID ? isReached($0) : nil }) {
         case nil: completion(.failure(.replicaEnded))
         case true?: completion(.success(()))
         case false? where now > start + node.times.silence:

@@ -10,7 +10,7 @@ struct ReadGate: ~Copyable {
     /// The end of the replica's lease. Until then it may serve reads without asking the other replicas (rule R7 of
     /// docs/replication.md).
     let readsUntil = Atomic(MonotonicTime.zero)
-    /// The raw value of `ShardStream.readable`.
+    /// The raw value of `ShardReplica.readable`.
     let readable = Atomic<UInt64>(0)
 }
 
@@ -21,32 +21,32 @@ struct ReadGate: ~Copyable {
 struct ShardTable: @unchecked Sendable {
     private struct Slot: ~Copyable {
         let lock = Mutex(())
-        var stream: ShardStream
+        var replica: ShardReplica
     }
 
     /// The lease end of a shard's only replica, whose lease never expires.
     static let alone = MonotonicTime.max
 
     let shardCount: Int
-    let settings: StreamSettings
+    let settings: ReplicaSettings
     private let gates: UnsafeMutablePointer<ReadGate>
     private let slots: UnsafeMutablePointer<Slot>
 
-    init(shardCount: Int, settings: StreamSettings) {
+    init(shardCount: Int, settings: ReplicaSettings) {
         self.shardCount = shardCount
         self.settings = settings
         gates = .allocate(capacity: shardCount)
         slots = .allocate(capacity: shardCount)
         for index in 0..<shardCount {
             (gates + index).initialize(to: ReadGate())
-            let stream = ShardStream(
+            let replica = ShardReplica(
                 shard: index + 1,
                 settings: settings,
                 gate: gates + index,
-                generation: 0,
+                replicaID: 0,
                 store: nil
             )
-            (slots + index).initialize(to: Slot(stream: stream))
+            (slots + index).initialize(to: Slot(replica: replica))
         }
     }
 
@@ -74,21 +74,21 @@ struct ShardTable: @unchecked Sendable {
     /// Prefetches a client's part of the shard's call table, which keeps results for retries. It does nothing if
     /// `client` is 0 or the shard is locked.
     @inline(__always)
-    func prefetchCall(_ part: CallTable.Prefetch, of client: UInt64, in shard: Int) {
+    func prefetchCall(_ part: DeduplicationTable.Prefetch, of client: UInt64, in shard: Int) {
         guard client != 0, case let slot = slots + (shard - 1), slot.pointee.lock._unsafeTryLock() else { return }
-        slot.pointee.stream.calls.prefetch(part, of: client)
+        slot.pointee.replica.calls.prefetch(part, of: client)
         slot.pointee.lock._unsafeUnlock()
     }
 
     /// Runs `body` under the shard's lock.
     /// - Returns: the result of `body`, and a bit mask of the event loops that the caller must notify about the shard.
     @inline(__always)
-    func withStream<Result>(_ shard: Int, _ body: (inout ShardStream) -> Result) -> (result: Result, loops: UInt64) {
+    func withReplica<Result>(_ shard: Int, _ body: (inout ShardReplica) -> Result) -> (result: Result, loops: UInt64) {
         let slot = slots + (shard - 1)
         slot.pointee.lock._unsafeLock()
         defer { slot.pointee.lock._unsafeUnlock() }
-        let result = body(&slot.pointee.stream)
-        slot.pointee.stream.countBytes()
-        return (result, slot.pointee.stream.loops.takeDue())
+        let result = body(&slot.pointee.replica)
+        slot.pointee.replica.countBytes()
+        return (result, slot.pointee.replica.loops.takeDue())
     }
 }

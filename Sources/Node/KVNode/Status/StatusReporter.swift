@@ -30,7 +30,7 @@ final class StatusReporter: Sendable {
     private let copies: Copies
     private let disk: NodeDisk
     private let damage: DamageWatch
-    private let aside: AsideWriter
+    private let quarantine: QuarantineWriter
     private let probe: ReadinessProbe
     private let inputs = Mutex(Inputs())
     private let nextMemoryReport = Atomic(MonotonicTime.zero)
@@ -44,7 +44,7 @@ final class StatusReporter: Sendable {
         copies: Copies,
         disk: NodeDisk,
         damage: DamageWatch,
-        aside: AsideWriter
+        quarantine: QuarantineWriter
     ) {
         self.node = node
         self.info = info
@@ -52,7 +52,7 @@ final class StatusReporter: Sendable {
         self.membership = membership
         self.copies = copies
         self.disk = disk
-        self.aside = aside
+        self.quarantine = quarantine
         self.redis = redis
         self.damage = damage
         probe = ReadinessProbe(node, membership: membership)
@@ -125,8 +125,8 @@ final class StatusReporter: Sendable {
     /// A shard's status without its digest and sizes, or nil if this node has no role in the shard.
     func status(of shard: Int, now: MonotonicTime) -> ShardStatus? {
         guard var status = membership.read({ $0.status(of: shard) }) else { return nil }
-        let (floor, last) = replicas.withStream(shard) { (WallTime(milliseconds: $0.calls.floor), $0.last) }
-        status.idsRefusedMilliseconds = floor.milliseconds(since: node.clock.wall)
+        let (cutoff, last) = replicas.withReplica(shard) { (WallTime(milliseconds: $0.calls.cutoff), $0.last) }
+        status.idsRefusedMilliseconds = cutoff.milliseconds(since: node.clock.wall)
         status.lastVersion = last
         if let copy = copies.progress(of: shard) {
             status.copiedKeys = UInt64(copy.keys)
@@ -167,7 +167,8 @@ final class StatusReporter: Sendable {
     var problems: [Problem] {
         let inputs = inputs.withLock { $0 }
         var problems = inputs.problems.sorted { $0.key < $1.key }.flatMap(\.value)
-        problems += [disk.problem, memoryProblem, probe.problem, redis.problem].compactMap(\.self) + aside.problems
+        problems +=
+            [disk.problem, memoryProblem, probe.problem, redis.problem].compactMap(\.self) + quarantine.problems
         problems += [damage.problem, replicas.deadlines.problem].compactMap(\.self) + node.clock.problems
         if node.budget.hasLastingRefusals, let largest = node.budget.parts.dropFirst(2).max(by: { $0.bytes < $1.bytes })
         {

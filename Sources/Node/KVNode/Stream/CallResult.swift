@@ -7,11 +7,11 @@ import Synchronization
 struct CallResult {
     /// The encoded WriteResponse, without the values of `references`.
     var response = UnsafeRawBufferPointer(start: nil, count: 0)
-    /// A sequence of encoded `StreamEntry.Reference` values.
+    /// A sequence of encoded `ReplicationEntry.Reference` values.
     var references = UnsafeRawBufferPointer(start: nil, count: 0)
 }
 
-/// A write's response, which a `CallTable` keeps to answer retries. Short responses are stored inline. The table must
+/// A write's response, which a `DeduplicationTable` keeps to answer retries. Short responses are stored inline. The table must
 /// call `release` to free the others.
 struct KeptResponse: BitwiseCopyable {
     private struct Loan {
@@ -70,14 +70,14 @@ struct KeptResponse: BitwiseCopyable {
         counting bytes: inout Int
     ) {
         var loanCount = 0
-        StreamEntry.Reference.forEach(in: result.references) { _ in loanCount += 1 }
+        ReplicationEntry.Reference.forEach(in: result.references) { _ in loanCount += 1 }
         let head = Block(lane: lane, loanCount: loanCount, responseBytes: result.response.count)
         let block = allocate(head.bytes, counting: &bytes).initializeMemory(as: Block.self, to: head)
         size = Self.large
         words.0 = UInt64(UInt(bitPattern: block))
         var next = UnsafeMutableRawPointer(block + 1)
         var isWhole = true
-        StreamEntry.Reference.forEach(in: result.references) { reference in
+        ReplicationEntry.Reference.forEach(in: result.references) { reference in
             let hash = store?.pool.hash(reference.key) ?? 0
             if store?.liveRecord(reference.key, hash: hash)?.version != reference.version { isWhole = false }
             let loan = Loan(place: reference.place, value: shared.share(reference.key, hash: hash))
@@ -158,7 +158,7 @@ struct KeptResponse: BitwiseCopyable {
         var references: [UInt8] = []
         for loan in loans {
             guard let record = loan.value.record(in: store) else { return whole(in: store).map { ($0, []) } }
-            let reference = StreamEntry.Reference(key: record.key, version: record.version, place: loan.place)
+            let reference = ReplicationEntry.Reference(key: record.key, version: record.version, place: loan.place)
             references += repeatElement(0, count: reference.bytes)
             references.withUnsafeMutableBytes { reference.write(to: $0.baseAddress! + $0.count - reference.bytes) }
         }

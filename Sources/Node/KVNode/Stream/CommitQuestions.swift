@@ -20,14 +20,15 @@ final class CommitQuestions: @unchecked Sendable {
 
     /// Queues a request for the primary to report once this replica's newest entry (write) is committed. The caller
     /// holds the shard's lock.
-    func ask(for stream: inout ShardStream) {
-        guard stream.last > stream.readable, let primary = stream.remotePrimary, stream.wantMarks(through: stream.last)
+    func ask(for replica: inout ShardReplica) {
+        guard replica.last > replica.readable, let primary = replica.remotePrimary,
+            replica.wantWatermarks(through: replica.last)
         else { return }
         if !waiting.contains(where: { $0.node == primary }) { waiting.append((primary, GetCommitsRequest())) }
         guard let index = waiting.firstIndex(where: { $0.node == primary }),
             waiting[index].request.shards.count < Self.maxShards
         else { return }
-        waiting[index].request.shards.append(.init(shard: stream.shard, version: stream.last))
+        waiting[index].request.shards.append(.init(shard: replica.shard, version: replica.last))
     }
 
     @inline(__always)
@@ -45,7 +46,7 @@ final class CommitQuestions: @unchecked Sendable {
             node.environment.send(request, to: primary, timeoutMilliseconds: timeout) { result in
                 self.asked.remove(primary)
                 for commit in (try? result.get())?.commits ?? [] where node.isShard(commit.shard) {
-                    self.loop.withStream(commit.shard) { $0.learn(readable: commit.version, in: commit.view) }
+                    self.loop.withReplica(commit.shard) { $0.learn(readable: commit.version, in: commit.view) }
                 }
             }
         }

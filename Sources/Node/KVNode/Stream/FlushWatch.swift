@@ -16,7 +16,7 @@ final class FlushWatch {
     private struct Answer {
         let flush: UInt64
         let address: ReplyAddress
-        var response: StoreResponse
+        var response: AppendEntriesResponse
     }
 
     private let loop: LoopContext
@@ -45,16 +45,16 @@ final class FlushWatch {
     /// lock.
     /// - Returns: the number of the flush that the stream waits for, or 0 if it waits for none.
     @inline(__always) @discardableResult
-    func follow(_ stream: inout ShardStream) -> UInt64 {
-        guard let flush = stream.follow(log) else { return 0 }
+    func follow(_ replica: inout ShardReplica) -> UInt64 {
+        guard let flush = replica.follow(log) else { return 0 }
         wanted = max(wanted, flush)
-        if !exchange(&isListed[stream.shard], with: true) { shards.append(stream.shard) }
+        if !exchange(&isListed[replica.shard], with: true) { shards.append(replica.shard) }
         return flush
     }
 
     /// Takes over the answer to a Store whose entries wait for a flush. Returns false if the disk is not quick; the
     /// caller must then answer at once.
-    func delay(_ response: StoreResponse, until flush: UInt64, _ exchange: Exchange) -> Bool {
+    func delay(_ response: AppendEntriesResponse, until flush: UInt64, _ exchange: Exchange) -> Bool {
         guard exchange.now < lateAt, log.averageFlushMilliseconds < Self.quickMilliseconds else {
             unreported = max(unreported, flush)
             return false
@@ -75,7 +75,7 @@ final class FlushWatch {
                 answer.address.sendFromLoop(answer.response.flushed)
             }
             answers.removeAll { $0.flush <= succeeded }
-            updateStreams(reporting: mustReport)
+            updateReplicas(reporting: mustReport)
         } else if now >= lateAt {
             for answer in exchange(&answers, with: []) {
                 unreported = max(unreported, answer.flush)
@@ -96,16 +96,16 @@ final class FlushWatch {
     }
 
     /// A failed report is not retried, because a primary that lacks one asks again with an empty run.
-    private func updateStreams(reporting: Bool) {
+    private func updateReplicas(reporting: Bool) {
         var reports: [String: [ReportFlushesRequest.Flush]] = [:]
         let count = shards.count
         for index in 0..<count {
             let shard = shards[index]
             isListed[shard] = false
-            loop.withStream(shard) { stream in
-                follow(&stream)
-                guard reporting, stream.flushed > stream.commit, let primary = stream.remotePrimary else { return }
-                reports[primary, default: []].append(.init(shard: shard, version: stream.flushed))
+            loop.withReplica(shard) { replica in
+                follow(&replica)
+                guard reporting, replica.flushed > replica.commit, let primary = replica.remotePrimary else { return }
+                reports[primary, default: []].append(.init(shard: shard, version: replica.flushed))
             }
         }
         shards.removeFirst(count)
@@ -117,15 +117,15 @@ final class FlushWatch {
     }
 }
 
-extension StoreResponse {
+extension AppendEntriesResponse {
     /// This answer once its entries are flushed. Primaries ignore that claim for the shards that need no flush here.
-    fileprivate var flushed: StoreResponse {
+    fileprivate var flushed: AppendEntriesResponse {
         var response = self
         response.positions.withUnsafeMutableBytes { bytes in
-            for offset in stride(from: 0, to: bytes.count, by: MemoryLayout<StreamPosition>.size) {
-                var position = bytes.loadUnaligned(fromByteOffset: offset, as: StreamPosition.self)
+            for offset in stride(from: 0, to: bytes.count, by: MemoryLayout<FollowerPosition>.size) {
+                var position = bytes.loadUnaligned(fromByteOffset: offset, as: FollowerPosition.self)
                 position.flushed = position.last
-                bytes.storeBytes(of: position, toByteOffset: offset, as: StreamPosition.self)
+                bytes.storeBytes(of: position, toByteOffset: offset, as: FollowerPosition.self)
             }
         }
         return response

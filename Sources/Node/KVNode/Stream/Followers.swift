@@ -2,9 +2,9 @@ import KVCore
 import KVMembership
 
 /// How far a shard's stream has come at all of its replicas (rule S3 of docs/replication.md).
-struct StreamMarks: BitwiseCopyable, Equatable {
+struct Watermarks: BitwiseCopyable, Equatable {
     /// All replicas have the entries up to this one in memory.
-    var delivered = Version.none
+    var replicated = Version.none
     /// The entries up to this one are delivered, and on as many disks as the view demands.
     var commit = Version.none
 }
@@ -24,14 +24,14 @@ struct Follower {
     let node: String
     /// False for a joining replica, whose disk does not count.
     let isMember: Bool
-    /// For the `StreamSender`: the index of the follower's link, and whether an empty run is queued on it.
+    /// For the `ReplicationSender`: the index of the follower's link, and whether an empty run is queued on it.
     var link: Int?
     var isQueued = false
 
     private(set) var state = State.unknown
     /// The newest entry and the marks that were sent.
     private(set) var sent = Version.none
-    private(set) var told = StreamMarks()
+    private(set) var told = Watermarks()
     /// The newest entries that the follower has reported in its memory and on its disk.
     private(set) var last = Version.none
     private(set) var flushed = Version.none
@@ -47,44 +47,44 @@ struct Follower {
     }
 
     /// Appends a run with the next entries that fit into `maxBytes`. Only the first entry of a message may exceed it.
-    mutating func appendRun(
+    mutating func appendBatch(
         shard: Int,
         view: UInt64,
-        _ marks: StreamMarks,
+        _ watermarks: Watermarks,
         from tail: borrowing Tail,
         maxBytes: Int,
-        to runs: inout [UInt8]
-    ) -> EntryRun {
+        to batches: inout [UInt8]
+    ) -> EntryBatch {
         var entries = UnsafeRawBufferPointer(start: nil, count: 0)
         if state == .unknown { state = .asked }
         if state == .streaming, maxBytes > 0, let next = tail.entries(from: position, maxBytes: maxBytes),
-            next.bytes.count <= maxBytes || runs.isEmpty
+            next.bytes.count <= maxBytes || batches.isEmpty
         {
             (entries, sent, position) = next
         }
-        told = marks
-        let run = EntryRun(
+        told = watermarks
+        let batch = EntryBatch(
             shard: UInt32(shard),
             entryBytes: UInt32(entries.count),
             view: view,
-            marks: marks,
+            watermarks: watermarks,
             sent: sent,
             round: round
         )
-        runs.append(bytesOf: run)
-        runs.append(contentsOf: entries)
-        return run
+        batches.append(bytesOf: batch)
+        batches.append(contentsOf: entries)
+        return batch
     }
 
     /// Records the follower's answer to a run, and returns whether its `state` has changed.
-    mutating func take(_ answer: StreamPosition, for run: EntryRun, tail: borrowing Tail) -> Bool {
-        let isAnswered = answer.view == run.view
+    mutating func take(_ answer: FollowerPosition, for batch: EntryBatch, tail: borrowing Tail) -> Bool {
+        let isAnswered = answer.view == batch.view
         if isAnswered {
             last = max(last, min(answer.last, tail.last))
             noteFlush(through: min(answer.flushed, last))
         }
-        guard run.round == round else { return false }
-        if !isAnswered || answer.last < run.sent {
+        guard batch.round == round else { return false }
+        if !isAnswered || answer.last < batch.sent {
             RareBranch.followerAskedAgain.reach()
             state = .unknown
             round += 1

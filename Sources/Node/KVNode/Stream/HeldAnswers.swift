@@ -11,7 +11,7 @@ struct HeldAnswers: ~Copyable {
         var version: Version
         /// Identifies the local replica that produced the response. If that replica is replaced, the response is
         /// abandoned.
-        var generation: UInt64
+        var replicaID: UInt64
         var connection: UInt64
         var caller: Caller
         var heldAt: MonotonicTime
@@ -21,7 +21,7 @@ struct HeldAnswers: ~Copyable {
         var start: StopwatchTime
         /// The id that this node assigned if the write had none. In that case the request is stored too, so that it can
         /// be retried.
-        var namedCall = CallID.none
+        var assignedID = CallID.none
         var requestID: UInt32
         var method: UInt16
         var keyBytes: UInt16 = 0
@@ -61,11 +61,11 @@ struct HeldAnswers: ~Copyable {
         var bytes = ByteFIFO()
         /// For the writes to which this loop assigns ids: the number of ids assigned, how many of those writes are
         /// still held, and the number of the first held one.
-        var namedCount: UInt64 = 0
-        var heldNamedCount = 0
+        var assignedCount: UInt64 = 0
+        var heldAssignedCount = 0
         var firstOpen: UInt64 = 0
         /// Since when the first response has been delivered and waiting only for disks, or `.max` before that.
-        var deliveredAt = MonotonicTime.max
+        var replicatedAt = MonotonicTime.max
     }
 
     private(set) var count = 0
@@ -100,18 +100,18 @@ struct HeldAnswers: ~Copyable {
     func bytes(of shard: Int, _ need: Hold.Need) -> Int { queue(shard, need).pointee.bytes.count }
 
     func isHolding(for shard: Int) -> Bool {
-        bytes(of: shard, .delivery) + bytes(of: shard, .read) + bytes(of: shard, .write) > 0
+        bytes(of: shard, .replication) + bytes(of: shard, .read) + bytes(of: shard, .write) > 0
     }
 
     /// Returns an id for a write that came without one, so that the node can retry it safely (S5). An id names a client
     /// and that client's oldest unfinished write. Each queue acts as one client, because its writes finish in order.
-    func nameCall(of shard: Int, _ need: Hold.Need, began: UInt64) -> CallID {
+    func assignID(of shard: Int, _ need: Hold.Need, began: UInt64) -> CallID {
         let queue = queue(shard, need)
-        queue.pointee.namedCount += 1
-        if queue.pointee.heldNamedCount == 0 { queue.pointee.firstOpen = queue.pointee.namedCount }
+        queue.pointee.assignedCount += 1
+        if queue.pointee.heldAssignedCount == 0 { queue.pointee.firstOpen = queue.pointee.assignedCount }
         return CallID(
             client: client + 1 + UInt64(need.rawValue),
-            number: queue.pointee.namedCount,
+            number: queue.pointee.assignedCount,
             firstOpen: queue.pointee.firstOpen,
             began: began
         )
@@ -128,7 +128,7 @@ struct HeldAnswers: ~Copyable {
     ) {
         var held = held
         held.frameBytes = frame.count
-        held.requestBytes = held.namedCall.isNone ? 0 : request.count
+        held.requestBytes = held.assignedID.isNone ? 0 : request.count
         held.keyBytes = UInt16(truncatingIfNeeded: min(key.count, RequestSamples.keyBytes))
         let queue = queue(shard, need)
         let capacity = queue.pointee.bytes.capacity
@@ -140,11 +140,11 @@ struct HeldAnswers: ~Copyable {
         if let source = key.baseAddress {
             (text + frame.count + held.requestBytes).copyMemory(from: source, byteCount: Int(held.keyBytes))
         }
-        if !held.namedCall.isNone {
+        if !held.assignedID.isNone {
             if let source = request.baseAddress {
                 (text + frame.count).copyMemory(from: source, byteCount: request.count)
             }
-            queue.pointee.heldNamedCount += 1
+            queue.pointee.heldAssignedCount += 1
         }
         count += 1
         loggedBytes += held.loggedBytes
@@ -155,7 +155,7 @@ struct HeldAnswers: ~Copyable {
     @inline(__always)
     mutating func release(
         _ shard: Int,
-        by progress: StreamProgress,
+        by progress: ReplicaProgress,
         now: MonotonicTime,
         _ body: (Released, Outcome) -> Void
     ) {
@@ -164,22 +164,22 @@ struct HeldAnswers: ~Copyable {
             let queue = queue(shard, need)
             let capacity = queue.pointee.bytes.capacity
             defer { book(queue, since: capacity) }
-            let deliveredAt = queue.pointee.deliveredAt
+            let replicatedAt = queue.pointee.replicatedAt
             while !queue.pointee.bytes.isEmpty {
                 let start = UnsafeRawPointer(queue.pointee.bytes.address(of: queue.pointee.bytes.start))
                 let held = start.loadUnaligned(as: Held.self)
                 guard let outcome = Self.outcome(of: held, need, progress, now: now) else {
-                    if held.version <= progress.marks.delivered {
-                        queue.pointee.deliveredAt = min(queue.pointee.deliveredAt, now)
+                    if held.version <= progress.watermarks.replicated {
+                        queue.pointee.replicatedAt = min(queue.pointee.replicatedAt, now)
                     }
                     break
                 }
-                queue.pointee.deliveredAt = .max
-                let diskWait = progress.isDurable ? now.milliseconds(since: deliveredAt) : nil
+                queue.pointee.replicatedAt = .max
+                let diskWait = progress.isDurable ? now.milliseconds(since: replicatedAt) : nil
                 body(Released(start: start, diskWaitMilliseconds: diskWait), outcome)
-                if !held.namedCall.isNone {
-                    queue.pointee.heldNamedCount -= 1
-                    queue.pointee.firstOpen = held.namedCall.number + 1
+                if !held.assignedID.isNone {
+                    queue.pointee.heldAssignedCount -= 1
+                    queue.pointee.firstOpen = held.assignedID.number + 1
                 }
                 queue.pointee.bytes.removeFirst(held.bytes)
                 count -= 1
@@ -190,10 +190,10 @@ struct HeldAnswers: ~Copyable {
 
     /// Returns the outcome of a held response, or nil if it must keep waiting.
     @inline(__always)
-    private static func outcome(of held: Held, _ need: Hold.Need, _ progress: StreamProgress, now: MonotonicTime)
+    private static func outcome(of held: Held, _ need: Hold.Need, _ progress: ReplicaProgress, now: MonotonicTime)
         -> Outcome?
     {
-        guard held.generation == progress.generation else { return .abandoned }
+        guard held.replicaID == progress.replicaID else { return .abandoned }
         if held.version <= progress.reached(need) { return .ready }
         let isFutile = need == .read && now.milliseconds(since: progress.blockedSince ?? now) >= blockedMilliseconds
         return isFutile || now >= held.deadline ? .abandoned : nil
@@ -212,6 +212,6 @@ struct HeldAnswers: ~Copyable {
     @inline(__always)
     private func book(_ queue: UnsafeMutablePointer<Queue>, since capacity: Int) {
         let change = queue.pointee.bytes.capacity - capacity
-        if change != 0 { budget.streams.add(change, ordering: .relaxed) }
+        if change != 0 { budget.replication.add(change, ordering: .relaxed) }
     }
 }

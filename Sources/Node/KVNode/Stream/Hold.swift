@@ -4,7 +4,7 @@ import KVCore
 struct Hold {
     enum Need: Int {
         /// A page for a joining replica waits until all replicas have its records in memory.
-        case delivery
+        case replication
         /// A client's read waits for the commit. In a shard that is not durable, the delivery suffices.
         case read
         /// A write waits for the commit.
@@ -13,15 +13,15 @@ struct Hold {
 
     let shard: Int
     /// Identifies the local replica that has produced the answer.
-    let generation: UInt64
+    let replicaID: UInt64
     let version: Version
     let need: Need
 }
 
 /// A replica's state at one moment, by which an event loop releases its held answers.
-struct StreamProgress {
-    let generation: UInt64
-    let marks: StreamMarks
+struct ReplicaProgress {
+    let replicaID: UInt64
+    let watermarks: Watermarks
     let isDurable: Bool
     /// Since when a durable shard has lacked the members or the working disks for a commit, or nil if it has them.
     let blockedSince: MonotonicTime?
@@ -30,9 +30,9 @@ struct StreamProgress {
     @inline(__always)
     func reached(_ need: Hold.Need) -> Version {
         switch need {
-        case .delivery: marks.delivered
-        case .read: isDurable ? marks.commit : marks.delivered
-        case .write: marks.commit
+        case .replication: watermarks.replicated
+        case .read: isDurable ? watermarks.commit : watermarks.replicated
+        case .write: watermarks.commit
         }
     }
 }

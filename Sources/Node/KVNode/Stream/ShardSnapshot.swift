@@ -33,7 +33,7 @@ final class ShardSnapshot {
     /// The version of the last write that the snapshot includes.
     let version: Version
     private let store: ShardStore
-    private let settings: StreamSettings
+    private let settings: ReplicaSettings
     /// The position of the scan, or nil once it has finished.
     private var cursor: ScanCursor? = .start
     /// The saved records that have not been returned to the reader yet, in no particular order.
@@ -49,7 +49,7 @@ final class ShardSnapshot {
         owner: CallerID,
         of store: ShardStore,
         at version: Version,
-        settings: StreamSettings,
+        settings: ReplicaSettings,
         now: MonotonicTime
     ) {
         self.id = id
@@ -133,7 +133,7 @@ final class ShardSnapshot {
     }
 }
 
-extension ShardStream {
+extension ShardReplica {
     /// Begins a snapshot of the newest records. At the limit, it evicts that caller's least recently read snapshot.
     mutating func beginSnapshot(for owner: CallerID, now: MonotonicTime) -> ShardSnapshot? {
         guard let store else { return nil }

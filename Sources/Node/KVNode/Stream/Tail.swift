@@ -8,7 +8,7 @@ struct Tail: ~Copyable {
     /// The newest entry's version, or `.none` if the replica has no place in the stream yet.
     private(set) var last = Version.none
     /// All replicas have the entries up to this one.
-    private(set) var delivered = Version.none
+    private(set) var replicated = Version.none
     private var bytes = ByteFIFO()
 
     var byteCount: Int { bytes.count }
@@ -31,12 +31,12 @@ struct Tail: ~Copyable {
     mutating func skip(to version: Version) {
         precondition(version >= last, "no entry is rolled back")
         last = version
-        deliver(through: version)
+        markReplicated(through: version)
     }
 
-    mutating func deliver(through version: Version) {
-        precondition(delivered <= version && version <= last, "a replica has all that is delivered")
-        delivered = version
+    mutating func markReplicated(through version: Version) {
+        precondition(replicated <= version && version <= last, "a replica has all that is delivered")
+        replicated = version
         if bytes.isEmpty { return }
         bytes.removeFirst(version == last ? bytes.count : position(after: version) - bytes.start)
     }
@@ -75,7 +75,7 @@ struct Tail: ~Copyable {
     /// Whether the tail holds exactly the undelivered entries. It reads all of them.
     var isContiguous: Bool {
         var position = bytes.start
-        var previous = delivered
+        var previous = replicated
         while position < bytes.end {
             let entry = entry(at: position)
             guard entry.header.previous == previous else { return false }
@@ -85,5 +85,5 @@ struct Tail: ~Copyable {
         return previous == last
     }
 
-    private func entry(at position: Int) -> StreamEntry { StreamEntry(start: bytes.address(of: position)) }
+    private func entry(at position: Int) -> ReplicationEntry { ReplicationEntry(start: bytes.address(of: position)) }
 }

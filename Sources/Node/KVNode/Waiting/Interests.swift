@@ -109,7 +109,7 @@ final class Interests: @unchecked Sendable {
 
     /// Notifies the waiters of a record that was just stored. The caller holds the shard's lock.
     @inline(__always)
-    func note(_ record: StreamEntry.Record, _ version: Version, hash: UInt64, shard: @autoclosure () -> Int) {
+    func note(_ record: ReplicationEntry.Record, _ version: Version, hash: UInt64, shard: @autoclosure () -> Int) {
         let lengths = lengths.load(ordering: .relaxed)
         if lengths != 0 { note(record, version, hash: hash, shard(), lengths) }
     }
@@ -127,7 +127,13 @@ final class Interests: @unchecked Sendable {
     }
 
     @inline(never)
-    private func note(_ record: StreamEntry.Record, _ version: Version, hash: UInt64, _ shard: Int, _ lengths: UInt64) {
+    private func note(
+        _ record: ReplicationEntry.Record,
+        _ version: Version,
+        hash: UInt64,
+        _ shard: Int,
+        _ lengths: UInt64
+    ) {
         var entry: Journal.Entry { .init(key: Array(record.key), version: version, isTombstone: record.kind != .live) }
         if mayMatch(record.key, hash: hash, lengths) { notify(record.key, hash: hash, of: entry, shard) }
         guard spanningFeeds.load(ordering: .relaxed) != 0 else { return }
@@ -216,13 +222,13 @@ final class Interests: @unchecked Sendable {
 
     /// Returns a shard's journal for a prefix, creating it on first use. The caller holds the shard's lock, and must
     /// drop the returned copy before unlocking.
-    func journal(of interest: Interest, in stream: borrowing ShardStream) -> Journal {
-        let index = stream.shard - interest.shards.lowerBound
-        let start = stream.start
-        let empty = Journal(generation: stream.generation, from: stream.lastChange)
+    func journal(of interest: Interest, in replica: borrowing ShardReplica) -> Journal {
+        let index = replica.shard - interest.shards.lowerBound
+        let start = replica.start
+        let empty = Journal(replicaID: replica.replicaID, from: replica.lastChange)
         return state.withLock { state in
             if interest.isForgotten { return empty }
-            if let known = interest.journals[index], known.generation == empty.generation, known.from >= start {
+            if let known = interest.journals[index], known.replicaID == empty.replicaID, known.from >= start {
                 return known
             }
             state.journalBytes -= interest.journals[index]?.bytes ?? 0

@@ -81,7 +81,7 @@ final class WaitingRoom {
     private var queues: [ObjectIdentifier: TurnQueue] = [:]
     /// For each shard, the waiters that need a version to be committed before they may answer (rule S4 of
     /// docs/replication.md).
-    private var holders: [Int: [(waiter: Int, version: Version, generation: UInt64)]] = [:]
+    private var holders: [Int: [(waiter: Int, version: Version, replicaID: UInt64)]] = [:]
     private var routes: [Route]
     private var routesDueAt = MonotonicTime.zero
     /// The earliest `dueAt` of any waiter, and the time of the last search for due waiters.
@@ -232,16 +232,16 @@ final class WaitingRoom {
     // MARK: Commits
 
     /// Runs the waiter once the version is committed (on all replicas), or the local replica has been dropped.
-    func hold(_ waiter: Waiter, until version: Version, of shard: Int, generation: UInt64) {
+    func hold(_ waiter: Waiter, until version: Version, of shard: Int, replicaID: UInt64) {
         loop.look(at: shard)
-        holders[shard, default: []].append((waiter.number, version, generation))
+        holders[shard, default: []].append((waiter.number, version, replicaID))
     }
 
     func isHolding(for shard: Int) -> Bool { !holders.isEmpty && holders[shard] != nil }
 
-    func release(_ shard: Int, by progress: StreamProgress) {
+    func release(_ shard: Int, by progress: ReplicaProgress) {
         holders[shard]?.removeAll { holder in
-            guard holder.version <= progress.reached(.read) || holder.generation != progress.generation else {
+            guard holder.version <= progress.reached(.read) || holder.replicaID != progress.replicaID else {
                 return false
             }
             if let waiter = waiters[holder.waiter] { schedule(waiter) }
@@ -265,8 +265,8 @@ final class WaitingRoom {
             var route = Route(view: view?.number ?? 0, members: view?.members.map(\.node) ?? [])
             if loop.table.store(shard) != nil {
                 let hasLease = loop.table.hasLease(shard, now: now)
-                (route.leased, route.isPrimary) = loop.withStream(shard) {
-                    (hasLease && $0.role.isMember ? $0.generation : nil, $0.role.isPrimary)
+                (route.leased, route.isPrimary) = loop.withReplica(shard) {
+                    (hasLease && $0.role.isMember ? $0.replicaID : nil, $0.role.isPrimary)
                 }
             }
             if exchange(&routes[shard - 1], with: route) != route { changed.append(shard) }

@@ -47,7 +47,7 @@ struct Draft {
     /// value.
     private struct Returned {
         let response: Response
-        let reference: StreamEntry.Reference
+        let reference: ReplicationEntry.Reference
     }
 
     /// The limit on the total size of the values that a call returns, because all replicas keep its result for retries.
@@ -187,7 +187,7 @@ struct Draft {
         guard returnedBytes <= Self.maxReturnedBytes else { throw .longResult(bytes: returnedBytes) }
         response.value = value
         guard !stored.isNone, value.count >= Self.minReferencedBytes else { return }
-        let reference = StreamEntry.Reference(key: item.key, version: stored, place: resultPlace)
+        let reference = ReplicationEntry.Reference(key: item.key, version: stored, place: resultPlace)
         (returned + returnedCount).initialize(to: Returned(response: response, reference: reference))
         returnedCount += 1
     }
@@ -211,7 +211,7 @@ struct Draft {
 
     /// Sets a new time to live on the key's value.
     func renew(_ item: Item, ttlMilliseconds: Int64) {
-        item.state.pointee.deadline = StreamEntry.Record.deadline(ttlMilliseconds: ttlMilliseconds, now: now)
+        item.state.pointee.deadline = ReplicationEntry.Record.deadline(ttlMilliseconds: ttlMilliseconds, now: now)
         item.state.pointee.version = version
         item.state.pointee.isWritten = true
     }
@@ -249,7 +249,7 @@ struct Draft {
     ///   already have.
     @inline(__always)
     func totals(_ response: Response, renews: Bool) -> Totals {
-        var totals = Totals(entryBytes: StreamEntry.headerBytes + maxBytes(of: response))
+        var totals = Totals(entryBytes: ReplicationEntry.headerBytes + maxBytes(of: response))
         for index in 0..<count where items[index].isWritten {
             let item = items[index]
             let growth = Self.recordOverhead + item.key.count + item.value.count - item.storedBytes
@@ -275,9 +275,10 @@ struct Draft {
     /// Encodes the entry: the header, a record for each written key, the references, and the result. As a side effect,
     /// it clears the referenced values in `response`.
     @inline(__always)
-    func write(_ header: StreamEntry.Header, _ response: Response, renews: Bool, to start: UnsafeMutableRawPointer) {
+    func write(_ header: ReplicationEntry.Header, _ response: Response, renews: Bool, to start: UnsafeMutableRawPointer)
+    {
         var header = header
-        var end = StreamEntry.headerBytes
+        var end = ReplicationEntry.headerBytes
         for index in 0..<count where items[index].isWritten {
             let record = record(of: items[index], renews: renews)
             record.write(to: start + end)
@@ -293,13 +294,13 @@ struct Draft {
         header.referenceBytes = UInt32(end - recordsEnd)
         header.resultBytes = UInt32(resultBytes)
         header.bytes = UInt32(end + resultBytes)
-        start.storeBytes(of: header, as: StreamEntry.Header.self)
+        start.storeBytes(of: header, as: ReplicationEntry.Header.self)
     }
 
     @inline(__always)
-    private func record(of item: ItemState, renews: Bool) -> StreamEntry.Record {
-        guard item.hasValue else { return StreamEntry.Record(key: item.key) }
-        var record = StreamEntry.Record(key: item.key, deadline: item.deadline, kind: .live)
+    private func record(of item: ItemState, renews: Bool) -> ReplicationEntry.Record {
+        guard item.hasValue else { return ReplicationEntry.Record(key: item.key) }
+        var record = ReplicationEntry.Record(key: item.key, deadline: item.deadline, kind: .live)
         if renews, !item.storedVersion.isNone { record.renewed = item.storedVersion } else { record.value = item.value }
         return record
     }

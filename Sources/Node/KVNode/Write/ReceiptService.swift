@@ -46,7 +46,7 @@ final class ReceiptService {
         var mayWait = hasRoom
         // A Touch with slack usually makes no entry that a copy could wait for.
         if case .touch(let touch) = mutation, touch.hasSlack { mayWait = false }
-        if let receipt = loop.withStream(shard, { answer(to: copy, in: &$0, mayWait: mayWait) }) {
+        if let receipt = loop.withReplica(shard, { answer(to: copy, in: &$0, mayWait: mayWait) }) {
             return loop.frames.response(exchange.id, receipt, to: exchange.output)
         }
         let address = loop.responder.address(of: exchange.request.pointee)
@@ -73,8 +73,8 @@ final class ReceiptService {
     @inline(never)
     private func release(_ shard: Int, now: MonotonicTime) {
         guard let all = waiters.removeValue(forKey: shard) else { return }
-        let answers = loop.withStream(shard) { stream in
-            all.map { answer(to: $0.copy, in: &stream, mayWait: now < $0.deadline) }
+        let answers = loop.withReplica(shard) { replica in
+            all.map { answer(to: $0.copy, in: &replica, mayWait: now < $0.deadline) }
         }
         for (waiter, receipt) in zip(all, answers) {
             if let receipt {
@@ -88,32 +88,32 @@ final class ReceiptService {
 
     /// Returns a receipt, which has no version if this replica declines, or nil if the copy must wait. In that case the
     /// loop is notified of the shard's progress.
-    private func answer(to copy: Copy, in stream: inout ShardStream, mayWait: Bool) -> Receipt? {
-        let declined = Receipt(view: stream.view)
-        guard copy.view == stream.view, Self.followersProveCommits(in: stream) else { return declined }
-        switch stream.calls.find(copy.call, digest: copy.digest) {
+    private func answer(to copy: Copy, in replica: inout ShardReplica, mayWait: Bool) -> Receipt? {
+        let declined = Receipt(view: replica.view)
+        guard copy.view == replica.view, Self.followersProveCommits(in: replica) else { return declined }
+        switch replica.calls.find(copy.call, digest: copy.digest) {
         case .tooOld, .reused: return declined
         case .new: break
         case .known(let version, let result):
             // The view's primary may still lack an entry of an earlier view (S7).
-            guard version.view == stream.view || !stream.keeps(.receiptView) else { return declined }
-            if stream.isDurable, version > stream.flushed, stream.keeps(.receiptFlush) { break }
-            guard let response = result.whole(in: stream.store), response.count <= Self.maxResultBytes else {
+            guard version.view == replica.view || !replica.keeps(.receiptView) else { return declined }
+            if replica.isDurable, version > replica.flushed, replica.keeps(.receiptFlush) { break }
+            guard let response = result.whole(in: replica.store), response.count <= Self.maxResultBytes else {
                 return declined
             }
-            return Receipt(view: stream.view, version: version, response: response)
+            return Receipt(view: replica.view, version: version, response: response)
         }
         guard mayWait else { return declined }
-        stream.loops.waiting |= loop.loopBit
+        replica.loops.waiting |= loop.loopBit
         return nil
     }
 
     /// Whether this replica is a follower, and an entry that all followers have flushed meets the commit rule (S3).
-    private static func followersProveCommits(in stream: borrowing ShardStream) -> Bool {
-        guard let state = stream.replicaState, state.role.isMember, !state.isFirstMember, stream.hasEnoughMembers
+    private static func followersProveCommits(in replica: borrowing ShardReplica) -> Bool {
+        guard let state = replica.replicaState, state.role.isMember, !state.isFirstMember, replica.hasEnoughMembers
         else { return false }
-        if stream.hasJoiningReplica, stream.keeps(.receiptJoining) { return false }
-        if state.redirect.members.count - 1 < state.flushes, stream.keeps(.receiptQuorum) { return false }
+        if replica.hasJoiningReplica, replica.keeps(.receiptJoining) { return false }
+        if state.redirect.members.count - 1 < state.flushQuorum, replica.keeps(.receiptQuorum) { return false }
         return true
     }
 }

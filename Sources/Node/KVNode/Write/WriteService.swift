@@ -1,3 +1,4 @@
+import KVCluster
 import KVServing
 import KVCore
 import KVDiskLog
@@ -32,34 +33,34 @@ final class WriteService {
         var write = Write(
             call: exchange.request.pointee.owned(options.call),
             hasRequestID: options.hasRequestID,
-            isNamedHere: !options.hasID
+            hasAssignedID: !options.hasID
         )
         if options.hasID { write.digest = RequestDigest(mutation, call: write.call) }
-        let context = StreamContext(now: exchange.now)
+        let context = ReplicaContext(now: exchange.now)
         let start = exchange.output.count
         var hold = Hold?.none
         var loggedBytes = 0
-        let execution = loop.withStream(shard) { stream -> ShardStream.Execution in
+        let execution = loop.withReplica(shard) { replica -> ShardReplica.Execution in
             write.heldBytes =
                 responder.heldBytes(of: shard, .write)
-                + (write.isNamedHere ? exchange.request.pointee.payload.count : 0)
-            if write.isNamedHere {
-                write.call = responder.nameCall(of: shard, .write, began: stream.newCallTime(now: context.now))
+                + (write.hasAssignedID ? exchange.request.pointee.payload.count : 0)
+            if write.hasAssignedID {
+                write.call = responder.assignID(of: shard, .write, began: replica.newCallTime(now: context.now))
             }
-            write.diskRefusal = diskRefusal(in: stream)
-            let end = stream.tail.end
+            write.diskRefusal = diskRefusal(in: replica)
+            let end = replica.tail.end
             let reply = Reply(frames: frames, output: exchange.output, requestID: exchange.id)
-            let execution = stream.execute(mutation, at: place, as: write, context, reply: reply)
+            let execution = replica.execute(mutation, at: place, as: write, context, reply: reply)
             guard case .done(let version, let isRepeated) = execution else {
                 if case .refused(let refusal) = execution, refusal.dependsOnRecords {
-                    hold = stream.hold(until: stream.lastChange, .read, for: loop.loopBit)
+                    hold = replica.hold(until: replica.lastChange, .read, for: loop.loopBit)
                 }
                 return execution
             }
-            if stream.keeps(isRepeated ? .holdRetry : .holdWrite) {
-                hold = stream.hold(until: version, .write, for: loop.loopBit)
+            if replica.keeps(isRepeated ? .holdRetry : .holdWrite) {
+                hold = replica.hold(until: version, .write, for: loop.loopBit)
             }
-            loggedBytes = stream.tail.end - end
+            loggedBytes = replica.tail.end - end
             return execution
         }
         if case .refused = execution { exchange.output.truncate(to: start) }
@@ -81,7 +82,7 @@ final class WriteService {
                 from: start,
                 in: exchange.output,
                 until: hold,
-                named: write.isNamedHere ? write.call : .none,
+                named: write.hasAssignedID ? write.call : .none,
                 loggedBytes: loggedBytes,
                 now: exchange.now
             )
@@ -96,19 +97,25 @@ final class WriteService {
         let request = exchange.request.pointee
         let start = exchange.output.count
         let options = mutation.options
-        var attempt = Write(call: request.owned(options.call), isNamedHere: !options.hasID)
+        var attempt = Write(call: request.owned(options.call), hasAssignedID: !options.hasID)
         if options.hasID { attempt.digest = RequestDigest(mutation, call: attempt.call) }
         attempt.heldBytes = responder.heldBytes(of: shard, .read) + request.payload.count
         var hold: Hold?
-        let isAnswered = loop.withStream(shard) { stream in
+        let isAnswered = loop.withReplica(shard) { replica in
             let reply = Reply(frames: frames, output: exchange.output, requestID: exchange.id)
             guard loop.table.hasLease(shard, now: exchange.now),
-                let version = stream.read(touch, at: place, as: attempt, StreamContext(now: exchange.now), reply: reply)
+                let version = replica.read(
+                    touch,
+                    at: place,
+                    as: attempt,
+                    ReplicaContext(now: exchange.now),
+                    reply: reply
+                )
             else { return false }
-            if stream.keeps(.holdRead) { hold = stream.hold(until: version, .read, for: loop.loopBit) }
+            if replica.keeps(.holdRead) { hold = replica.hold(until: version, .read, for: loop.loopBit) }
             // An id lets this node retry the call at the next primary, if its replica is dropped during the hold.
-            if hold != nil, attempt.isNamedHere {
-                attempt.call = responder.nameCall(of: shard, .read, began: stream.newCallTime(now: exchange.now))
+            if hold != nil, attempt.hasAssignedID {
+                attempt.call = responder.assignID(of: shard, .read, began: replica.newCallTime(now: exchange.now))
             }
             return true
         }
@@ -121,7 +128,7 @@ final class WriteService {
             from: start,
             in: exchange.output,
             until: hold,
-            named: attempt.isNamedHere ? attempt.call : .none,
+            named: attempt.hasAssignedID ? attempt.call : .none,
             now: exchange.now
         )
         return nil
@@ -129,20 +136,20 @@ final class WriteService {
 
     /// Why the disks cannot take a write now, or nil if they can. One disk that lags refuses nothing.
     @inline(__always)
-    private func diskRefusal(in stream: borrowing ShardStream) -> Refusal? {
-        if stream.isBlocked { return .diskFails(shard: stream.shard) }
-        guard stream.isDurable else { return settings.durability == .durable ? notYetDurable(stream) : nil }
+    private func diskRefusal(in replica: borrowing ShardReplica) -> Refusal? {
+        if replica.isBlocked { return .diskFails(shard: replica.shard) }
+        guard replica.isDurable else { return settings.durability == .durable ? notYetDurable(replica) : nil }
         // Apply backpressure when the commits fall behind. Otherwise the buffers of all logs would overflow.
         guard responder.loggedBytes > 1 << 20, responder.loggedBytes > loop.node.budget.maxUnflushedBytes / 2 else {
             return nil
         }
-        return stream.commit < stream.last || loop.node.log?.records.isBusy == true ? .overloaded : nil
+        return replica.commit < replica.last || loop.node.log?.records.isBusy == true ? .overloaded : nil
     }
 
     /// The refusal while the cluster's level is `durable`, but that of the shard's view is not.
     @inline(never)
-    private func notYetDurable(_ stream: borrowing ShardStream) -> Refusal {
-        let haveDisks = loop.node.log != nil && stream.replicaState?.withoutDisk.isEmpty ?? true
-        return haveDisks ? .notReady(shard: stream.shard) : .noDisk(shard: stream.shard)
+    private func notYetDurable(_ replica: borrowing ShardReplica) -> Refusal {
+        let haveDisks = loop.node.log != nil && replica.replicaState?.withoutDisk.isEmpty ?? true
+        return haveDisks ? .notReady(shard: replica.shard) : .noDisk(shard: replica.shard)
     }
 }

@@ -1,3 +1,4 @@
+import KVServing
 internal import CLinux
 internal import KVCluster
 internal import KVCore

@@ -1,3 +1,4 @@
+import KVCluster
 internal import Glibc
 internal import KVServing
 internal import KVCore
@@ -9,7 +10,7 @@ final class LoopDialer {
     /// Each kind of request has a connection of its own, so that it never waits behind another kind. So has each
     /// caller, so that the other node can let the callers take turns.
     private struct Lane: Hashable {
-        enum Kind { case heartbeats, stores, pages, waits, others }
+        enum Kind { case heartbeats, replication, pages, waits, others }
 
         let kind: Kind
         let caller: CallerID
@@ -18,7 +19,7 @@ final class LoopDialer {
             caller = request.caller
             kind =
                 switch request.method {
-                case .store, .reportFlushes: .stores
+                case .appendEntries, .reportFlushes: .replication
                 case .heartbeat, .getCommits: .heartbeats
                 case .gather, .getShardContents, .scan, .getTop: .pages
                 default: request.method.mayWait ? .waits : .others
@@ -27,7 +28,7 @@ final class LoopDialer {
 
         var account: Account {
             switch kind {
-            case .heartbeats, .stores: .replication
+            case .heartbeats, .replication: .replication
             // Shards are copied on the nodes' account, also in a cluster that has no tokens.
             case .pages where caller == .unrestricted: .caller(.nodes)
             case .pages, .waits, .others: .caller(caller)
@@ -38,8 +39,8 @@ final class LoopDialer {
     private final class Peer {
         let address: Dialer.Address
         var lanes: [Lane: DialedConnection] = [:]
-        /// The connection of the lane `stores` too, which then needs no hashing.
-        var stores: DialedConnection?
+        /// The connection of the lane `replication` too, which then needs no hashing.
+        var replication: DialedConnection?
         var failedAttempts = 0
         /// The error of the last attempt to connect. Until `retryAt`, requests without a connection fail with it.
         var failure: (error: RPCError, retryAt: LoopTime)?
@@ -98,7 +99,9 @@ final class LoopDialer {
             return fail(request, RPCError(.unavailable, message, retryAfterMilliseconds: 10))
         }
         let lane = Lane(request)
-        if let connection = lane.kind == .stores ? peer.stores : peer.lanes[lane] { return connection.send(request) }
+        if let connection = lane.kind == .replication ? peer.replication : peer.lanes[lane] {
+            return connection.send(request)
+        }
         if let failure = peer.failure, Dialer.now < failure.retryAt { return fail(request, failure.error) }
         lastToken += 1
         let connection = DialedConnection(
@@ -109,7 +112,7 @@ final class LoopDialer {
             loop: self
         )
         peer.lanes[lane] = connection
-        if lane.kind == .stores { peer.stores = connection }
+        if lane.kind == .replication { peer.replication = connection }
         connections[lastToken] = connection
         connection.send(request)
         if !connection.connect() { resolving.append(connection) }
@@ -180,7 +183,7 @@ final class LoopDialer {
     func stopUsing(_ connection: DialedConnection) {
         guard let peer = peers[connection.node] else { return }
         if let index = peer.lanes.values.firstIndex(where: { $0 === connection }) { peer.lanes.remove(at: index) }
-        if peer.stores === connection { peer.stores = nil }
+        if peer.replication === connection { peer.replication = nil }
     }
 
     func forget(_ connection: DialedConnection) {

@@ -19,7 +19,7 @@ struct Schedule {
     fileprivate var caller: CallerQueue?
     fileprivate var turnCount = 0
     /// The connection's requests whose responses are pending.
-    private(set) var debts = Debts()
+    private(set) var inFlightRequests = InFlightRequests()
     /// The number of the round in which the connection had its last turn.
     fileprivate var round: UInt64 = 0
 
@@ -31,14 +31,14 @@ struct Schedule {
     var callerID: CallerID? { caller?.state.pointee.id }
 
     /// Whether the connection must wait for its responses before it gets another turn. One request never holds it up.
-    var isHeldBack: Bool { debts.count > 1 && caller?.isWindowFull == true }
+    var isHeldBack: Bool { inFlightRequests.count > 1 && caller?.isWindowFull == true }
 
     /// Changes the connection's debts, and with them its caller's.
     @inline(__always)
-    mutating func changeDebts(_ change: (inout Debts) -> Void) {
-        let before = debts.bytes
-        change(&debts)
-        caller?.state.pointee.owedBytes += debts.bytes - before
+    mutating func changeInFlightRequests(_ change: (inout InFlightRequests) -> Void) {
+        let before = inFlightRequests.bytes
+        change(&inFlightRequests)
+        caller?.state.pointee.owedBytes += inFlightRequests.bytes - before
     }
 }
 
@@ -152,8 +152,9 @@ struct Scheduler: ~Copyable {
         connection.pointee.schedule.isUrgent = account == .replication
         if let caller = connection.pointee.schedule.caller, caller.state.pointee.id == id { return }
         let caller = if let id { queue(of: id) } else { anonymous }
-        connection.pointee.schedule.caller?.state.pointee.owedBytes -= connection.pointee.schedule.debts.bytes
-        caller.state.pointee.owedBytes += connection.pointee.schedule.debts.bytes
+        connection.pointee.schedule.caller?.state.pointee.owedBytes -=
+            connection.pointee.schedule.inFlightRequests.bytes
+        caller.state.pointee.owedBytes += connection.pointee.schedule.inFlightRequests.bytes
         connection.pointee.schedule.caller = caller
         // It starts behind those that wait, so that a stream of new connections cannot starve them.
         connection.pointee.schedule.share.due = caller.state.pointee.waiters.virtualTime + Self.turnNanoseconds
@@ -190,7 +191,7 @@ struct Scheduler: ~Copyable {
     /// Forgets a connection that is about to be freed.
     mutating func remove(_ connection: Connection.Pointer) {
         if connection == current { current = nil }
-        connection.pointee.schedule.changeDebts { $0 = Debts() }
+        connection.pointee.schedule.changeInFlightRequests { $0 = InFlightRequests() }
         guard connection.pointee.schedule.isQueued, let queue = connection.pointee.schedule.caller else { return }
         queue.state.pointee.waiters.remove(.init(connection: connection))
         if queue.state.pointee.waiters.isEmpty, queue.share.isQueued { waiting.remove(queue) }

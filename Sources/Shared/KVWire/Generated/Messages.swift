@@ -1645,7 +1645,7 @@ package struct GetShardContentsResponse: GeneratedMessage, Hashable {
     package var nextPageToken: [UInt8]
     /// The fields below are for servers.
     /// The version of the shard's newest removed tombstone.
-    package var horizon: Version
+    package var purgeVersion: Version
     /// A hash for each bucket of keys. Replicas with the same values in a bucket have the same hash.
     package var digests: [UInt64]
     /// A part of the shard's call table, which holds the results of recent writes to deduplicate retries.
@@ -1656,14 +1656,14 @@ package struct GetShardContentsResponse: GeneratedMessage, Hashable {
     package init(
         values: [ShardValue] = [],
         nextPageToken: [UInt8] = [],
-        horizon: Version = .none,
+        purgeVersion: Version = .none,
         digests: [UInt64] = [],
         calls: [UInt8] = [],
         wallMilliseconds: UInt64 = 0
     ) {
         self.values = values
         self.nextPageToken = nextPageToken
-        self.horizon = horizon
+        self.purgeVersion = purgeVersion
         self.digests = digests
         self.calls = calls
         self.wallMilliseconds = wallMilliseconds
@@ -1672,7 +1672,7 @@ package struct GetShardContentsResponse: GeneratedMessage, Hashable {
     package init(_ message: Kv__GetShardContentsResponse) {
         self.values = UnsafeBufferPointer(start: message.values, count: message.n_values).map { ShardValue($0!.pointee) }
         self.nextPageToken = [UInt8](message.next_page_token.view)
-        self.horizon = Version(rawValue: message.horizon)
+        self.purgeVersion = Version(rawValue: message.horizon)
         self.digests = UnsafeBufferPointer(start: message.digests, count: message.n_digests).map { $0 }
         self.calls = [UInt8](message.calls.view)
         self.wallMilliseconds = message.wall_ms
@@ -1703,7 +1703,7 @@ package struct GetShardContentsResponse: GeneratedMessage, Hashable {
         message.n_values = self.values.count
         message.values = arena.list(self.values) { element, arena in element.stored(in: &arena) }
         message.next_page_token = self.nextPageToken.viewed
-        message.horizon = self.horizon.rawValue
+        message.horizon = self.purgeVersion.rawValue
         message.n_digests = self.digests.count
         message.digests = arena.list(self.digests) { element, arena in element }
         message.calls = self.calls.viewed
@@ -1885,25 +1885,25 @@ package struct ErrorDetails: GeneratedMessage, Hashable {
     /// Where to go instead: the shard's newest view, as this server knows it.
     package var view: View?
     /// With the reason tooOld: the shard takes only calls that began after this time, in milliseconds since 1970.
-    package var callFloorMilliseconds: UInt64
+    package var callCutoffMilliseconds: UInt64
 
     package init(
         message: String = "",
         serverTimeMilliseconds: UInt64 = 0,
         view: View? = nil,
-        callFloorMilliseconds: UInt64 = 0
+        callCutoffMilliseconds: UInt64 = 0
     ) {
         self.message = message
         self.serverTimeMilliseconds = serverTimeMilliseconds
         self.view = view
-        self.callFloorMilliseconds = callFloorMilliseconds
+        self.callCutoffMilliseconds = callCutoffMilliseconds
     }
 
     package init(_ message: Kv__Error) {
         self.message = String(cString: message.message!)
         self.serverTimeMilliseconds = message.server_time_ms
         self.view = message.view == nil ? nil : View(message.view!.pointee)
-        self.callFloorMilliseconds = message.call_floor_ms
+        self.callCutoffMilliseconds = message.call_floor_ms
     }
 
     package var maxEncodedBytes: Int {
@@ -1928,7 +1928,7 @@ package struct ErrorDetails: GeneratedMessage, Hashable {
         message.message = arena.text(self.message)
         message.server_time_ms = self.serverTimeMilliseconds
         message.view = self.view?.stored(in: &arena)
-        message.call_floor_ms = self.callFloorMilliseconds
+        message.call_floor_ms = self.callCutoffMilliseconds
         return message
     }
 }

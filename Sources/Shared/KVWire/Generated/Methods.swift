@@ -55,7 +55,7 @@ extension Method {
     /// `kv.PeerService.Heartbeat`.
     @inlinable public static var heartbeat: Method { Method(rawValue: 0x0101) }
     /// `kv.PeerService.Store`.
-    @inlinable public static var store: Method { Method(rawValue: 0x0102) }
+    @inlinable public static var appendEntries: Method { Method(rawValue: 0x0102) }
     /// `kv.PeerService.Gather`.
     @inlinable public static var gather: Method { Method(rawValue: 0x0103) }
     /// `kv.PeerService.GetPositions`.
@@ -95,7 +95,7 @@ extension Method {
         (.rebuildRegistry, "kv.AdminService.RebuildRegistry"),
         (.introduce, "kv.PeerService.Introduce"),
         (.heartbeat, "kv.PeerService.Heartbeat"),
-        (.store, "kv.PeerService.Store"),
+        (.appendEntries, "kv.PeerService.Store"),
         (.gather, "kv.PeerService.Gather"),
         (.getPositions, "kv.PeerService.GetPositions"),
         (.getCommits, "kv.PeerService.GetCommits"),

@@ -482,7 +482,7 @@ final class SimulatedCalls {
                     if error.code == .deadlineExceeded || error.reason == .indeterminate { isInDoubt = true }
                     if error.code == .unknown || isInDoubt && error.reason == .tooOld { return end(.unknown) }
                     if error.reason == .tooOld {
-                        name(began: max(error.serverTimeMilliseconds, error.callFloorMilliseconds + 1))
+                        name(began: max(error.serverTimeMilliseconds, error.callCutoffMilliseconds + 1))
                     }
                     attempts += 1
                     cluster.after(min(200, 2 * attempts * attempts), ask)

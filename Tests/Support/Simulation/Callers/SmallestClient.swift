@@ -61,7 +61,7 @@ final class SmallestClient: StoreClient {
                     return done(isInDoubt ? .unknown : .failed)
                 }
                 if kind.ids == .callIDs, error.reason == .tooOld {
-                    request.call = newCall(began: max(error.serverTimeMilliseconds, error.callFloorMilliseconds + 1))
+                    request.call = newCall(began: max(error.serverTimeMilliseconds, error.callCutoffMilliseconds + 1))
                 }
                 cluster.after(pause(until: deadline, of: timeoutMilliseconds), ask)
             }

@@ -89,7 +89,7 @@ final class Checkers {
         }
         guard let write = request as? any MutationRequest else { return }
         let checker = self[cluster.shard(of: write.key)]
-        let call = StreamTree.Call(client: write.callerID.client, number: write.callerID.number)
+        let call = LogTree.Call(client: write.callerID.client, number: write.callerID.number)
         if write is SetRequest, let response = response as? MutationResponse, !response.version.isNone {
             checker.noteAnswer(with: response.version, isRead: response.isConditionFailed)
         } else if let touch = write as? TouchRequest, touch.slackMilliseconds > 0,

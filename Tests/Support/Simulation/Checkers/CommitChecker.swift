@@ -40,7 +40,7 @@ final class CommitChecker {
         else { return }
         // The entries of earlier views commit with this view's opening entry.
         let settled = max(own.commit, Version(view: view.number, count: 0))
-        guard own.delivered > settled else { return }
+        guard own.replicated > settled else { return }
         let wait =
             earlier.flatMap { $0.view == view.number && $0.commit == own.commit ? $0 : nil }
             ?? Wait(view: view.number, commit: own.commit, since: cluster.awake)
@@ -48,7 +48,7 @@ final class CommitChecker {
             replica(of: shard, at: member, in: view)?.flushed ?? .none > settled
                 && ledger.areConnected(primary.node, member.node, since: wait.since)
         }
-        guard flushed.count >= view.flushes else { return }
+        guard flushed.count >= view.flushQuorum else { return }
         waits[shard] = wait
         guard cluster.awake > wait.since + Self.longestWait else { return }
         let text =

@@ -17,25 +17,26 @@ struct HolderChecker {
 
     mutating func noteFlush(of position: CopyPosition, on disk: SimulatedDisk) {
         let id = ObjectIdentifier(disk)
-        if !position.isMixed { flushed[id] = max(position.version, flushed[id] ?? .none) }
+        if !position.isInconsistent { flushed[id] = max(position.version, flushed[id] ?? .none) }
     }
 
     mutating func note(_ next: ShardView) { (view, lastGap) = (next, next.gaps.last?.view ?? 0) }
 
     mutating func noteAnswer(with version: Version) {
         newestTold = max(newestTold, version)
-        if view?.copies ?? 0 > 0 { newestPromised = newestTold }
+        if view?.durableCopies ?? 0 > 0 { newestPromised = newestTold }
     }
 
     /// Forgets the answers since the level was lowered.
     mutating func forgetLowerLevel() { newestTold = newestPromised }
 
     func violation(in cluster: SimulatedCluster) -> String? {
-        guard let view, view.copies > 0, !newestTold.isNone, newestTold.view >= lastGap else { return nil }
+        guard let view, view.durableCopies > 0, !newestTold.isNone, newestTold.view >= lastGap else { return nil }
         let nodes = view.holders.map(\.replica).filter { replica in
             cluster.volumes[replica.process].flatMap { flushed[ObjectIdentifier($0)] } ?? .none >= newestTold
         }.map(\.node)
-        if nodes.count >= view.copies { return nil }
-        return "claims \(view.copies) copies in view \(view.number), but only \(nodes) have flushed \(newestTold.place)"
+        if nodes.count >= view.durableCopies { return nil }
+        return
+            "claims \(view.durableCopies) copies in view \(view.number), but only \(nodes) have flushed \(newestTold.place)"
     }
 }

@@ -14,7 +14,7 @@ struct Holders {
         /// Its process lives, or has closed its log. Otherwise it is a disk, which has only what was flushed.
         var isComplete: Bool
         /// It has begun to catch up since it was a member.
-        var mayBeMixed: Bool
+        var mayBeInconsistent: Bool
     }
 
     private struct Holder {
@@ -83,7 +83,7 @@ struct Holders {
                 node: name,
                 until: min(lastMemberships[name] ?? 0, cluster.instant()),
                 isComplete: hasMemory || cluster.closedLogs.contains(holder.process),
-                mayBeMixed: catchingUp.contains(name)
+                mayBeInconsistent: catchingUp.contains(name)
             )
         }
     }

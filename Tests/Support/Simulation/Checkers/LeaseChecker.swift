@@ -20,7 +20,7 @@ struct LeaseChecker {
     mutating func note(_ view: ShardView, after old: ShardView, by author: UInt64?) {
         // A recovery waits for leases only after its view is written, and a shard without nodes takes no writes.
         // A rebuild of the registry, which has no author, drops members only to make the shard recover.
-        if view.streamStart == old.streamStart, !view.members.isEmpty, let author {
+        if view.logStart == old.logStart, !view.members.isEmpty, let author {
             let leaving = Set(old.members.map(\.process)).subtracting(view.members.map(\.process))
             dropped.formUnion(leaving)
             if !leaving.isEmpty { proposals[author] = Proposal(replacedView: old.number, dropped: leaving) }

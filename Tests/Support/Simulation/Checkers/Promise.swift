@@ -8,7 +8,7 @@ package enum Promise: String, Sendable, CaseIterable {
 package struct Finding: Sendable, CustomStringConvertible {
     /// What a checker has seen.
     package enum Symptom: String, Sendable {
-        case wrongAnswer, wrongCopy, staleLease, lowCallFloor
+        case wrongAnswer, wrongCopy, staleLease, lowCallCutoff
         case tooFewHolders, writeOnTooFewDisks, readOnTooFewDisks, lostWrite, undoneRead
         case needlessWait
         case earlyExpiry, lateExpiryAfterRecovery, refusedRequestID
@@ -19,7 +19,7 @@ package struct Finding: Sendable, CustomStringConvertible {
 
         package var promise: Promise {
             switch self {
-            case .wrongAnswer, .wrongCopy, .staleLease, .lowCallFloor: .linearizability
+            case .wrongAnswer, .wrongCopy, .staleLease, .lowCallCutoff: .linearizability
             case .tooFewHolders, .writeOnTooFewDisks, .readOnTooFewDisks, .lostWrite, .undoneRead: .durability
             case .needlessWait: .recovery
             case .earlyExpiry, .lateExpiryAfterRecovery, .refusedRequestID: .clocks

@@ -18,7 +18,7 @@ final class ShardChecker {
     private struct Acknowledgement {
         var version: Version
         /// Each recovery after this stream must keep the entry.
-        var stream: UInt64
+        var logStart: UInt64
         var isRead: Bool
         var isDurable: Bool
         var instant: UInt64
@@ -34,13 +34,13 @@ final class ShardChecker {
     }
 
     private struct Recovery {
-        var stream: UInt64
+        var logStart: UInt64
         var circumstances: Circumstances
         /// The greatest version before it.
         var oldTip: Version
         var root: Version
-        var isMixed: Bool
-        var opening: Version?
+        var isInconsistent: Bool
+        var noOp: Version?
     }
 
     private let shard: Int
@@ -48,7 +48,7 @@ final class ShardChecker {
     private let ledger: FaultLedger
     private let verdict: Verdict
     private let disks: DiskChecker
-    private var tree = StreamTree()
+    private var tree = LogTree()
     private var holders = Holders()
     var holderChecker = HolderChecker()
     private var leases = LeaseChecker()
@@ -67,7 +67,7 @@ final class ShardChecker {
     /// The last entry that each process has appended.
     private var lastEntries: [UInt64: Version] = [:]
     private var acknowledgements: [Version: Acknowledgement] = [:]
-    private var answeredCalls: Set<StreamTree.Call> = []
+    private var answeredCalls: Set<LogTree.Call> = []
     /// The nodes that have sent a receipt for each entry.
     private var receipts: [Version: Set<String>] = [:]
     /// The recoveries, by kind.
@@ -85,11 +85,11 @@ final class ShardChecker {
     // MARK: Views
 
     func note(_ view: ShardView, by author: UInt64?) {
-        if let old = newestView, view.streamStart != old.streamStart {
+        if let old = newestView, view.logStart != old.logStart {
             pending.reported = max(pending.reported, view.reportedLoss)
             pending.copies = holders.copies(in: cluster)
             // After a change of level, the promise begins with the first view that claims it.
-            pending.forbidsLoss = (ledger.isDurable || old.copies > 0) && !isGivenUp
+            pending.forbidsLoss = (ledger.isDurable || old.durableCopies > 0) && !isGivenUp
             pending.isTolerated = ledger.promisesDurability
             if mustRecover { verdict.count(.recovery) }
         }
@@ -98,12 +98,12 @@ final class ShardChecker {
             for member in view.members where old.joining.contains(member) { checkCopy(of: member) }
         }
         for member in view.members { lastStart = max(lastStart, cluster.starts[member.process] ?? 0) }
-        if view.copies > 0 { loweredAt = nil }
+        if view.durableCopies > 0 { loweredAt = nil }
         if let old = newestView, old.isDurable, !view.isDurable, ledger.mayLackDisks(in: old) {
             loweredAt = loweredAt ?? cluster.instant()
         }
         (views[view.number], newestView) = (view, view)
-        holders.note(view, of: shard, isOpen: view.streamStart == openStream, in: cluster)
+        holders.note(view, of: shard, isOpen: view.logStart == openStream, in: cluster)
         holderChecker.note(view)
         checkHolders()
         checkLeases()
@@ -122,7 +122,7 @@ final class ShardChecker {
     /// A rebuild of the registry is about to write this view. It may still claim copies if the level was lowered while
     /// the disks could not record that. The answers since then are not promised (a price in docs/consistency.md).
     func noteRebuild(_ view: ShardView) {
-        guard view.copies > 0, let loweredAt else { return }
+        guard view.durableCopies > 0, let loweredAt else { return }
         holderChecker.forgetLowerLevel()
         acknowledgements = acknowledgements.filter { $0.value.isDurable || $0.value.instant < loweredAt }
     }
@@ -153,15 +153,17 @@ final class ShardChecker {
         else { return }
         checkCopy(values, at: position, on: member.node)
         // Each replica lowers a floor that only a wrong clock explains.
-        guard ledger.wrongClocks.isEmpty, !position.isMixed, let entry = tree.entries[position.version] else { return }
-        let floor = node.observedReplica(of: shard).callFloor
-        guard floor < entry.callFloor else { return }
-        fail(.lowCallFloor, "has the call floor \(entry.callFloor), but its new member \(member.node) has \(floor)")
+        guard ledger.wrongClocks.isEmpty, !position.isInconsistent, let entry = tree.entries[position.version] else {
+            return
+        }
+        let cutoff = node.observedReplica(of: shard).callCutoff
+        guard cutoff < entry.callCutoff else { return }
+        fail(.lowCallCutoff, "has the call floor \(entry.callCutoff), but its new member \(member.node) has \(cutoff)")
     }
 
     /// A copy that is not mixed is the shard after the entry at its position (R10).
     func checkCopy(_ values: [ObservedRecord], at position: CopyPosition, on place: String) {
-        guard !position.isMixed, let entry = tree.entries[position.version] else { return }
+        guard !position.isInconsistent, let entry = tree.entries[position.version] else { return }
         guard let copy = tree.state(of: values) else {
             return fail(.wrongCopy, "has a value on \(place) that no entry wrote")
         }
@@ -172,12 +174,12 @@ final class ShardChecker {
 
     // MARK: Entries
 
-    func willOpen(stream: UInt64, after last: Version, values: [ObservedRecord], on node: String) {
+    func willBeginView(logStart: UInt64, after last: Version, values: [ObservedRecord], on node: String) {
         guard let copy = tree.state(of: values) else {
             return fail(.wrongCopy, "has a value on \(node) that no entry wrote")
         }
         for value in values where value.ttlMilliseconds != 0 { checkDeadline(of: value, on: node) }
-        guard tree.entries[last] != nil else { return begin(stream, at: last, with: copy, on: node) }
+        guard tree.entries[last] != nil else { return begin(logStart, at: last, with: copy, on: node) }
         checkCopy(values, at: CopyPosition(version: last), on: node)
     }
 
@@ -192,71 +194,81 @@ final class ShardChecker {
 
     /// A deadline that has never been read from a disk does not depend on wall clocks. Its time to live has shrunk at
     /// most at the pace of the fastest steady clock, and by some rounding. Returns nil for other deadlines.
-    private func earliestEndInMemory(of value: StreamTree.Value) -> UInt64? {
+    private func earliestEndInMemory(of value: LogTree.Value) -> UInt64? {
         guard value.ttlMilliseconds > 0, !cluster.hasDisks || value.writtenAt > lastStart else { return nil }
         let pace = cluster.clocks.values.reduce(1000) { max($0, $1.pace) }
         let used = (cluster.now - value.writtenAt) * pace / 1000 + 5
         return cluster.now + value.ttlMilliseconds - min(value.ttlMilliseconds, used)
     }
 
-    private func begin(_ stream: UInt64, at root: Version, with copy: StreamTree.State, on node: String) {
+    private func begin(_ logStart: UInt64, at root: Version, with copy: LogTree.State, on node: String) {
         let (oldTip, prefix) = (tree.tip, tree.newestEntry(with: copy, now: expiryTime))
-        tree.addRoot(root, stream: stream, state: copy, after: prefix)
-        guard stream > openStream else { return }
+        tree.addRoot(root, logStart: logStart, state: copy, after: prefix)
+        guard logStart > openStream else { return }
         if !oldTip.isNone {
             cluster.log("shard \(shard) goes on from \(prefix?.place ?? "a mixed copy"), of \(oldTip.place)")
-            if prefix == nil { checkMixedCopy(on: node, stream: stream) }
+            if prefix == nil { checkInconsistentCopy(on: node, logStart: logStart) }
             recoveries.append(
-                Recovery(stream: stream, circumstances: pending, oldTip: oldTip, root: root, isMixed: prefix == nil)
+                Recovery(
+                    logStart: logStart,
+                    circumstances: pending,
+                    oldTip: oldTip,
+                    root: root,
+                    isInconsistent: prefix == nil
+                )
             )
             counts["reporting \(pending.reported)", default: 0] += 1
         }
-        openStream = stream
-        guard let view = newestView, view.streamStart == stream else { return }
+        openStream = logStart
+        guard let view = newestView, view.logStart == logStart else { return }
         pending = Circumstances()
         holders.note(view, of: shard, isOpen: true, in: cluster)
     }
 
-    private func checkMixedCopy(on node: String, stream: UInt64) {
-        let subject = "is no prefix of its stream after the recovery of view \(stream)"
-        guard pending.reported >= .mixedCopy else { return fail(.unreportedLoss, "\(subject), and does not report it") }
+    private func checkInconsistentCopy(on node: String, logStart: UInt64) {
+        let subject = "is no prefix of its stream after the recovery of view \(logStart)"
+        guard pending.reported >= .inconsistentCopy else {
+            return fail(.unreportedLoss, "\(subject), and does not report it")
+        }
         if pending.forbidsLoss { return fail(.unaskedLoss, "\(subject), and no operator has accepted that") }
         guard holders.isCatchingUp(node, in: cluster) || ledger.harmedDisks.contains(node) else {
             return fail(.avoidableLoss, "\(subject), though \(node) was not catching up")
         }
         let until = holders.lastMemberships[node] ?? 0
-        let better = pending.copies.first { $0.node != node && $0.isComplete && !$0.mayBeMixed && $0.until > until }
+        let better = pending.copies.first {
+            $0.node != node && $0.isComplete && !$0.mayBeInconsistent && $0.until > until
+        }
         if let better { fail(.avoidableLoss, "\(subject), though \(better.node) has a newer exact copy") }
     }
 
     func didAppend(_ entry: ObservedEntry, by process: UInt64) {
         if let fault = tree.append(entry, now: cluster.now) { return fail(.wrongCopy, "has an entry that \(fault)") }
         lastEntries[process] = entry.version
-        guard entry.isOpening, let recovery = recoveries.last, recovery.opening == nil,
-            tree.entries[entry.version]?.stream == recovery.stream
+        guard entry.isNoOp, let recovery = recoveries.last, recovery.noOp == nil,
+            tree.entries[entry.version]?.logStart == recovery.logStart
         else { return }
-        recoveries[recoveries.count - 1].opening = entry.version
-        let remains = remains(after: recovery, opening: entry.version)
+        recoveries[recoveries.count - 1].noOp = entry.version
+        let remains = remains(after: recovery, noOp: entry.version)
         cluster.noteRecovery(of: shard, remains: remains, isInvisible: recovery.circumstances.forbidsLoss)
     }
 
     /// The keys that a recovery has changed, or whose last writes it has undone, with their values after it.
-    private func remains(after recovery: Recovery, opening: Version) -> Loss.Remains {
-        guard let old = tree.entries[recovery.oldTip], let new = tree.entries[opening] else { return .all }
-        let changed = tree.branch(to: recovery.oldTip).versions.symmetricDifference(tree.branch(to: opening).versions)
+    private func remains(after recovery: Recovery, noOp: Version) -> Loss.Remains {
+        guard let old = tree.entries[recovery.oldTip], let new = tree.entries[noOp] else { return .all }
+        let changed = tree.branch(to: recovery.oldTip).versions.symmetricDifference(tree.branch(to: noOp).versions)
         // A reported loss also takes the values that are about to expire.
         let now = recovery.circumstances.reported > .nothing ? 0 : expiryTime
         let keys = Set(changed.flatMap { tree.entries[$0]!.keys })
             .union(tree.differences(of: new.state, from: old.state, now: now))
         if keys.isEmpty { return .all }
         let values = keys.map { (tree.keys[$0], tree.value(of: $0, new.state[$0])) }
-        return .exactly(Dictionary(uniqueKeysWithValues: values), isMixed: recovery.isMixed)
+        return .exactly(Dictionary(uniqueKeysWithValues: values), isInconsistent: recovery.isInconsistent)
     }
 
     // MARK: Answers
 
     /// A process has answered a call. The first answer is that of a primary that has executed it, or has its entry.
-    func noteAnswer(to call: StreamTree.Call, by process: UInt64) {
+    func noteAnswer(to call: LogTree.Call, by process: UInt64) {
         guard var versions = tree.versionsOfCalls[call], answeredCalls.insert(call).inserted else { return }
         if versions.count > 1 {
             let branch = tree.branch(to: lastEntries[process] ?? .none)
@@ -265,7 +277,7 @@ final class ShardChecker {
         if let version = versions.max() { noteAnswer(with: version) }
     }
 
-    func isEntry(_ version: Version, of call: StreamTree.Call) -> Bool {
+    func isEntry(_ version: Version, of call: LogTree.Call) -> Bool {
         tree.versionsOfCalls[call]?.contains(version) == true
     }
 
@@ -288,7 +300,7 @@ final class ShardChecker {
         let isDurable = cluster.durableSince ?? .max < entry.time
         acknowledgements[version] = Acknowledgement(
             version: version,
-            stream: acknowledgements[version]?.stream ?? streamThatShows(version, writtenIn: entry.stream),
+            logStart: acknowledgements[version]?.logStart ?? streamThatShows(version, writtenIn: entry.logStart),
             isRead: isRead,
             isDurable: isDurable,
             instant: cluster.instant()
@@ -299,8 +311,8 @@ final class ShardChecker {
 
     /// The stream from which callers first learn of an entry. A recovery may leave out a write in doubt, and the next
     /// one bring it back from another disk if nothing was committed between them. No caller can tell.
-    private func streamThatShows(_ version: Version, writtenIn stream: UInt64) -> UInt64 {
-        stream < openStream && tree.contains(version, in: tree.branch(to: tree.tip)) ? openStream : stream
+    private func streamThatShows(_ version: Version, writtenIn logStart: UInt64) -> UInt64 {
+        logStart < openStream && tree.contains(version, in: tree.branch(to: tree.tip)) ? openStream : logStart
     }
 
     // MARK: The end
@@ -310,12 +322,14 @@ final class ShardChecker {
     func finish(contents: [[UInt8]: Version]?) {
         var kept = acknowledgements.values.sorted { $0.version < $1.version }
         for recovery in recoveries {
-            let (branch, circumstances) = (tree.branch(to: recovery.opening ?? recovery.root), recovery.circumstances)
+            let (branch, circumstances) = (tree.branch(to: recovery.noOp ?? recovery.root), recovery.circumstances)
             verdict.count(circumstances.forbidsLoss && circumstances.isTolerated ? .durability : .noSilentLoss)
             kept.removeAll { write in
-                guard write.stream < recovery.stream, !tree.contains(write.version, in: branch) else { return false }
+                guard write.logStart < recovery.logStart, !tree.contains(write.version, in: branch) else {
+                    return false
+                }
                 if let (symptom, reason) = objection(toLossOf: write, circumstances) {
-                    fail(symptom, "loses \(describe(write)) in the recovery of view \(recovery.stream), \(reason)")
+                    fail(symptom, "loses \(describe(write)) in the recovery of view \(recovery.logStart), \(reason)")
                 }
                 return true
             }

@@ -3,7 +3,7 @@ internal import KVSharding
 
 /// What a view says of the writes that a recovery may have lost, from the least to the most.
 enum ReportedLoss: Comparable {
-    case nothing, recentWrites, olderCopy, mixedCopy, everything
+    case nothing, recentWrites, olderCopy, inconsistentCopy, everything
 }
 
 extension ShardView {
@@ -15,7 +15,7 @@ extension ShardView {
         return switch loss.kind {
         case .recentWrites: .recentWrites
         case .olderCopy: .olderCopy
-        case .mixedCopy: .mixedCopy
+        case .inconsistentCopy: .inconsistentCopy
         case .everything: .everything
         }
     }

@@ -81,7 +81,7 @@ final class ViewWatch: Sendable {
     }
 
     private func checkRecords(_ view: ShardView, of shard: Int, _ state: State) {
-        guard let old = state.views[shard], view.streamStart != old.streamStart else { return }
+        guard let old = state.views[shard], view.logStart != old.logStart else { return }
         // The first view after the recovery may be among the skipped ones, but later ones keep its report of the loss.
         let hasLostRecords = view.loss != nil && view.loss != old.loss
         if shape.hasDisks, hasLostRecords {

@@ -1,3 +1,4 @@
+import KVServing
 import Glibc
 import KVCluster
 import KVCore

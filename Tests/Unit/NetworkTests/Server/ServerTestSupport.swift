@@ -1,3 +1,4 @@
+import KVCluster
 import Glibc
 import KVServing
 import KVCore

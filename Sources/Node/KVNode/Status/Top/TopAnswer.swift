@@ -39,7 +39,7 @@ final class TopAnswer: LongAnswer {
         self.requestID = requestID
         beganAt = now
         shards = (1...loop.table.shardCount).compactMap { number in
-            guard let counts = loop.withStream(number, { $0.role.isPrimary ? $0.store?.statistics : nil }),
+            guard let counts = loop.withReplica(number, { $0.role.isPrimary ? $0.store?.statistics : nil }),
                 counts.liveCount > 0
             else { return nil }
             let bytes = Planner.Memory.bytes(keys: counts.liveCount, bytes: counts.liveBytes)

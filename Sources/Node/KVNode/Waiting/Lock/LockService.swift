@@ -1,3 +1,4 @@
+import KVServing
 import KVCluster
 import KVCore
 import KVMembership
@@ -20,7 +21,7 @@ final class LockService {
     /// Executes a Lock at once if nobody holds the lock or waits for it. Otherwise it queues a `LockWaiter`.
     func lock(_ request: LockRequest.Borrowed, at target: Target, _ exchange: Exchange) -> Refusal? {
         if !loop.node.lockQueues.hasWaiters(for: request.key) || loop.node.ablations.contains(.lockQueue)
-            || !loop.withStream(target.shard, { $0.role.isPrimary })
+            || !loop.withReplica(target.shard, { $0.role.isPrimary })
         {
             let mutation = Mutation.lock(LockWrite(request: request))
             let refusal = writes.write(mutation, at: target.place, of: target.shard, exchange)

@@ -85,12 +85,12 @@ final class LockWaiter: Waiter {
 
     /// Returns the latest time at which to check the lock again, or nil if the request should be executed now.
     private func obstacle(isFirst: Bool, now: MonotonicTime) -> MonotonicTime? {
-        loop.withStream(shard) { stream in
-            guard stream.role.isPrimary, let store = stream.store,
-                place.call.isNone || stream.calls.find(place.call).isNew
+        loop.withReplica(shard) { replica in
+            guard replica.role.isPrimary, let store = replica.store,
+                place.call.isNone || replica.calls.find(place.call).isNew
             else { return nil }
             if !place.call.isNone {
-                stream.housekeeping.lockWaitsUntil = max(stream.housekeeping.lockWaitsUntil, place.waitEnd)
+                replica.housekeeping.lockWaitsUntil = max(replica.housekeeping.lockWaitsUntil, place.waitEnd)
             }
             let holder = store.withRecord(lock.key) { record in
                 record.hasValue(at: now) ? (isOwn: record.value.elementsEqual(lock.owner), end: record.expiresAt) : nil

@@ -11,7 +11,7 @@ struct ShardChanges {
     /// The newest version that was examined, including those of records that were left out.
     var needed = Version.none
     /// Identifies the local replica that was read, to detect that it has since been replaced.
-    var generation: UInt64 = 0
+    var replicaID: UInt64 = 0
     /// Whether another read may find more changes without waiting.
     var hasMore = false
     /// Whether a write was left out, because a later one has replaced it.
@@ -62,42 +62,42 @@ struct ChangeReader {
     {
         loop.withStores {
             var plan: PassPlan?
-            let reading = loop.withStream(shard) { stream -> ChangeReading? in
-                guard let store = stream.store, stream.role.isMember, loop.table.hasLease(shard, now: now) else {
+            let reading = loop.withReplica(shard) { replica -> ChangeReading? in
+                guard let store = replica.store, replica.role.isMember, loop.table.hasLease(shard, now: now) else {
                     return .unavailable
                 }
-                let journal = interest.isPrefix ? loop.table.settings.interests.journal(of: interest, in: stream) : nil
+                let journal = interest.isPrefix ? loop.table.settings.interests.journal(of: interest, in: replica) : nil
                 var found = ShardChanges(next: position)
-                found.generation = stream.generation
+                found.replicaID = replica.replicaID
                 if position.isFromNow {
-                    found.next = WatchPosition(since: stream.lastChange)
-                    found.needed = stream.lastChange
+                    found.next = WatchPosition(since: replica.lastChange)
+                    found.needed = replica.lastChange
                     return .read(found)
                 }
-                guard let journal else { return read(interest.key, &found, in: &stream, store, now: now) }
-                let known = position.since.isNone ? position.pass?.through ?? stream.lastChange : position.since
-                if known < stream.start, stream.keeps(.watchHorizon) { return .lost }
+                guard let journal else { return read(interest.key, &found, in: &replica, store, now: now) }
+                let known = position.since.isNone ? position.pass?.through ?? replica.lastChange : position.since
+                if known < replica.start, replica.keeps(.watchPurge) { return .lost }
                 // Reject a pass that ends beyond this replica's newest version. A genuine cursor names only committed
                 // versions, which every in-sync replica has, so this one is forged and its version might never arrive.
-                if position.pass?.through ?? .none > stream.last { return .lost }
-                if position.pass != nil, stream.keeps(.passTombstones) {
-                    stream.housekeeping.notePass(after: known, now: now)
+                if position.pass?.through ?? .none > replica.last { return .lost }
+                if position.pass != nil, replica.keeps(.passTombstones) {
+                    replica.housekeeping.notePass(after: known, now: now)
                 }
-                if interest.feed?.kind == .removals { return .read(removals(in: journal, found, stream)) }
-                if position.pass == nil, position.since >= journal.from, read(journal, &found, stream, store, now: now)
+                if interest.feed?.kind == .removals { return .read(removals(in: journal, found, replica)) }
+                if position.pass == nil, position.since >= journal.from, read(journal, &found, replica, store, now: now)
                 {
                     return hasGap(found, for: interest) ? .lost : .read(found)
                 }
-                let through = position.pass?.through ?? stream.lastChange
+                let through = position.pass?.through ?? replica.lastChange
                 found = ShardChanges(next: position)
-                found.generation = stream.generation
-                let isOld = through < stream.housekeeping.commits.older
+                found.replicaID = replica.replicaID
+                let isOld = through < replica.housekeeping.commits.older
                 let isBehind = interest.feed == nil && (journal.from > through || isOld || position.since.isNone)
                 plan = PassPlan(
                     store: store,
                     through: through,
                     isBehind: isBehind,
-                    next: isOld ? stream.lastChange : nil,
+                    next: isOld ? replica.lastChange : nil,
                     found: found
                 )
                 return nil
@@ -116,7 +116,7 @@ struct ChangeReader {
     private func read(
         _ key: [UInt8],
         _ found: inout ShardChanges,
-        in stream: inout ShardStream,
+        in replica: inout ShardReplica,
         _ store: ShardStore,
         now: MonotonicTime
     ) -> ChangeReading {
@@ -127,18 +127,19 @@ struct ChangeReader {
             }
             return (record.version, record.expiresAt)
         }
-        let mayMissDelete = record.map { $0.version < since && since < stream.start }
-        if !since.isNone, mayMissDelete ?? (since < max(stream.start, store.horizon)), stream.keeps(.watchHorizon) {
+        let mayMissDelete = record.map { $0.version < since && since < replica.start }
+        if !since.isNone, mayMissDelete ?? (since < max(replica.start, store.purgeVersion)), replica.keeps(.watchPurge)
+        {
             return .lost
         }
-        found.needed = max(stream.start, record?.version ?? .none)
-        found.next = WatchPosition(since: max(since, stream.readable, found.needed))
+        found.needed = max(replica.start, record?.version ?? .none)
+        found.next = WatchPosition(since: max(since, replica.readable, found.needed))
         guard let deadline = record?.deadline, deadline != 0 else { return .read(found) }
         // Handle the expiry here, so that the watcher is notified promptly. The background sweep may take seconds.
         if deadline > now.milliseconds {
             found.expiresAt = MonotonicTime(milliseconds: deadline)
-        } else if stream.role.isPrimary {
-            stream.expire([key], StreamContext(now: now))
+        } else if replica.role.isPrimary {
+            replica.expire([key], ReplicaContext(now: now))
         } else {
             found.expiresAt = now
         }
@@ -152,14 +153,14 @@ struct ChangeReader {
     private func read(
         _ journal: Journal,
         _ found: inout ShardChanges,
-        _ stream: borrowing ShardStream,
+        _ replica: borrowing ShardReplica,
         _ store: ShardStore,
         now: MonotonicTime
     ) -> Bool {
         var through = found.next.since
         var lookups = 0
         var keysOfEntry: Set<[UInt8]> = []
-        for entry in journal.entries(after: through) where entry.version <= stream.last {
+        for entry in journal.entries(after: through) where entry.version <= replica.last {
             if entry.version > through {
                 found.hasMore = lookups >= Self.maxLookups || found.bytes >= Self.changeBytes
                 if found.hasMore { break }
@@ -181,15 +182,16 @@ struct ChangeReader {
             if found.bytes > loop.settings.maxResponseBytes { return false }
         }
         found.cost += 200 * lookups
-        found.next.since = found.hasMore ? through : max(through, stream.readable)
+        found.next.since = found.hasMore ? through : max(through, replica.readable)
         return true
     }
 
     /// Adds the removals that the journal still has, as far as they fit into a response (F2).
-    private func removals(in journal: Journal, _ start: ShardChanges, _ stream: borrowing ShardStream) -> ShardChanges {
+    private func removals(in journal: Journal, _ start: ShardChanges, _ replica: borrowing ShardReplica) -> ShardChanges
+    {
         var found = start
         var through = start.next.since
-        for entry in journal.entries(after: through) where entry.version <= stream.last {
+        for entry in journal.entries(after: through) where entry.version <= replica.last {
             found.hasMore = entry.version > through && found.bytes >= Self.changeBytes
             if found.hasMore { break }
             through = entry.version
@@ -197,7 +199,7 @@ struct ChangeReader {
             guard let removal = entry.removal, found.bytes < loop.settings.maxResponseBytes / 2 else { continue }
             found.add(WatchResponse.Change(key: entry.key, value: Array(removal.rawValue.utf8), version: through))
         }
-        found.next = WatchPosition(since: found.hasMore ? through : max(through, stream.readable))
+        found.next = WatchPosition(since: found.hasMore ? through : max(through, replica.readable))
         return found
     }
 
@@ -218,7 +220,7 @@ struct ChangeReader {
 
     private func continuePass(_ plan: PassPlan, _ interest: Interest, now: MonotonicTime) -> ChangeReading {
         let since = plan.found.next.since
-        let storeID = loop.node.process &+ plan.found.generation &* 0x9E37_79B9_7F4A_7C15
+        let storeID = loop.node.process &+ plan.found.replicaID &* 0x9E37_79B9_7F4A_7C15
         let start = plan.found.next.pass.flatMap { $0.store == storeID ? $0.cursor : nil } ?? .start
         var found = plan.found
         var cursor = ScanCursor?.none
@@ -243,7 +245,7 @@ struct ChangeReader {
         if interest.feed != nil { found.changes.sort(by: Feed.isPublishedEarlier) }
         // Check the horizon (the newest removed tombstone's version) after the scan, so that it also covers tombstones
         // removed during the scan. A watcher below it may have missed a deletion.
-        if !since.isNone, since < plan.store.horizon, !loop.node.ablations.contains(.watchHorizon) { return .lost }
+        if !since.isNone, since < plan.store.purgeVersion, !loop.node.ablations.contains(.watchPurge) { return .lost }
         found.needed = max(found.needed, plan.through)
         found.hasMore = true
         found.cost += cursor == nil ? Self.passBudget / 10 : Self.passBudget
@@ -269,10 +271,10 @@ struct ChangeReader {
     }
 }
 
-extension ShardStream {
+extension ShardReplica {
     /// The version at which the shard's stream (replication log) began, when the shard was created or last recovered.
     /// Writes from before a recovery may have been lost.
-    var start: Version { Version(view: replicaState?.streamStart ?? 0, count: 0) }
+    var start: Version { Version(view: replicaState?.logStart ?? 0, count: 0) }
 }
 
 extension ShardStore {

@@ -20,14 +20,14 @@ struct Journal {
 
     /// Identifies the local replica whose writes the journal records. It changes when the shard is dropped and
     /// rejoined.
-    let generation: UInt64
+    let replicaID: UInt64
     /// The journal has the newest write of each key that was written after this version.
     private(set) var from: Version
     private(set) var entries: [Entry] = []
     private(set) var bytes = 0
 
-    init(generation: UInt64, from: Version) {
-        self.generation = generation
+    init(replicaID: UInt64, from: Version) {
+        self.replicaID = replicaID
         self.from = from
     }
 

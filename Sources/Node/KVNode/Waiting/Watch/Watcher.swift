@@ -37,7 +37,7 @@ final class Watcher: Waiter {
         let bytes: Int
         /// The version that the local replica must know to be committed (on all replicas) before the batch is delivered
         /// (S4).
-        var hold: (version: Version, generation: UInt64)?
+        var hold: (version: Version, replicaID: UInt64)?
         var hasMore = false
     }
 
@@ -330,10 +330,10 @@ final class Watcher: Waiter {
         let shard = parts[index].shard
         var batch = Batch(changes: wanted(found.changes), positions: [(index, found.next)], bytes: found.bytes)
         batch.hasMore = found.hasMore
-        let commit = room.loop.withStream(shard) { $0.generation == found.generation ? $0.readable : .none }
+        let commit = room.loop.withReplica(shard) { $0.replicaID == found.replicaID ? $0.readable : .none }
         if found.needed > commit, !node.ablations.contains(.holdWatch) {
-            batch.hold = (found.needed, found.generation)
-            room.hold(self, until: found.needed, of: shard, generation: found.generation)
+            batch.hold = (found.needed, found.replicaID)
+            room.hold(self, until: found.needed, of: shard, replicaID: found.replicaID)
         }
         add(batch)
         guard found.expiresAt <= now else {
@@ -386,7 +386,7 @@ final class Watcher: Waiter {
             }
             let index = batch.positions[0].part
             let shard = parts[index].shard
-            let commit = room.loop.withStream(shard) { $0.generation == hold.generation ? $0.readable : nil }
+            let commit = room.loop.withReplica(shard) { $0.replicaID == hold.replicaID ? $0.readable : nil }
             room.book(-batch.bytes, for: self)
             if let commit, commit >= hold.version {
                 // The shard was skipped while its batch was held, so it may have more changes.

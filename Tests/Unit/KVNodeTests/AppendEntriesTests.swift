@@ -8,7 +8,7 @@ import Testing
 @testable import KVNode
 
 /// Runs and entries, byte by byte and without the module's own structs.
-enum StreamBytes {
+enum ReplicationBytes {
     /// An entry without a call that sets a key. It follows the one whose version is less by 1.
     static func entry(_ version: Version, key: [UInt8], value: [UInt8]) -> [UInt8] {
         let record = halves(key.count, value.count) + words(0) + key + value
@@ -28,35 +28,40 @@ enum StreamBytes {
 }
 
 /// Stores as no primary sends them.
-@Suite struct StoreTests {
-    private static let entry = StreamBytes.entry(Version(view: 2, count: 2), key: [1], value: [2, 3])
+@Suite struct AppendEntriesTests {
+    private static let entry = ReplicationBytes.entry(Version(view: 2, count: 2), key: [1], value: [2, 3])
 
     @Test func aStoreIsAnsweredAtOnceWithViewAndLast() throws {
         let n2 = Replicas().n2
-        let runs = StreamBytes.run(view: 2, Self.entry) + StreamBytes.run(view: 3, [])
-        let positions = try n2.call(StoreRequest(runs: runs, now: 0)).positions
-        #expect(positions == StreamBytes.words(2, 2 << 28 | 2, 0, 0, 0, 0))
+        let runs = ReplicationBytes.run(view: 2, Self.entry) + ReplicationBytes.run(view: 3, [])
+        let positions = try n2.call(AppendEntriesRequest(batches: runs, now: 0)).positions
+        #expect(positions == ReplicationBytes.words(2, 2 << 28 | 2, 0, 0, 0, 0))
         #expect(n2.record([1])?.value == [2, 3])
     }
 
     @Test func aCommitCountsOnlyAsFarAsTheEntriesGo() {
         let n2 = Replicas().n2
-        let gap = StreamBytes.entry(Version(view: 2, count: 3), key: [1], value: [])
-        _ = n2.submit(StoreRequest(runs: StreamBytes.run(view: 2, commit: Version(view: 2, count: 3), gap), now: 0))
+        let gap = ReplicationBytes.entry(Version(view: 2, count: 3), key: [1], value: [])
+        _ = n2.submit(
+            AppendEntriesRequest(
+                batches: ReplicationBytes.run(view: 2, commit: Version(view: 2, count: 3), gap),
+                now: 0
+            )
+        )
         #expect(n2.commit == Version(view: 2, count: 1) && n2.record([1]) == nil)
     }
 
     @Test func aMalformedStoreIsRefusedAsAWhole() {
         let n2 = Replicas().n2
-        let whole = StreamBytes.run(view: 2, Self.entry)
-        let withoutKey = StreamBytes.entry(Version(view: 2, count: 3), key: [], value: [1])
+        let whole = ReplicationBytes.run(view: 2, Self.entry)
+        let withoutKey = ReplicationBytes.entry(Version(view: 2, count: 3), key: [], value: [1])
         let faulty =
             (1..<whole.count).map { Array(whole[..<$0]) }
-            + (1..<Self.entry.count).map { StreamBytes.run(view: 2, Array(Self.entry[..<$0])) }
-            + [0, 2, 1 << 32 - 1].map { StreamBytes.run(shard: $0, view: 2, []) }
-            + [StreamBytes.run(view: 2, withoutKey)]
+            + (1..<Self.entry.count).map { ReplicationBytes.run(view: 2, Array(Self.entry[..<$0])) }
+            + [0, 2, 1 << 32 - 1].map { ReplicationBytes.run(shard: $0, view: 2, []) }
+            + [ReplicationBytes.run(view: 2, withoutKey)]
         for run in faulty {
-            #expect(n2.submit(StoreRequest(runs: whole + run, now: 0)).error?.code == .invalidArgument)
+            #expect(n2.submit(AppendEntriesRequest(batches: whole + run, now: 0)).error?.code == .invalidArgument)
         }
         #expect(n2.record([1]) == nil)
     }
@@ -72,15 +77,15 @@ enum StreamBytes {
         var appliedCount = 0
         for _ in 0..<300 {
             let (last, next) = (n3.last, Version(rawValue: max(1, n3.last.rawValue &+ 1)))
-            let entry = StreamBytes.entry(next, key: [UInt8(random.number(1...9))], value: [1])
-            var run = StreamBytes.run(view: replicas.view, commit: random.chance(0.2) ? last : .none, entry)
+            let entry = ReplicationBytes.entry(next, key: [UInt8(random.number(1...9))], value: [1])
+            var run = ReplicationBytes.run(view: replicas.view, commit: random.chance(0.2) ? last : .none, entry)
             for _ in 0..<random.number(1...2) {
                 let (start, count) = (4 * random.number(0...run.count / 4 - 2), random.chance(0.5) ? 4 : 8)
                 let byte: UInt8 = [0, 1, 0x7F, 0xFF, 0xFF].randomElement(using: &random)!
                 run.replaceSubrange(start..<start + count, with: repeatElement(byte, count: count))
             }
             let now = [0, n3.now.milliseconds, .max].randomElement(using: &random)!
-            #expect(!n3.submit(StoreRequest(runs: run, now: now)).isWaiting)
+            #expect(!n3.submit(AppendEntriesRequest(batches: run, now: now)).isWaiting)
             if n3.last > last { appliedCount += 1 }
             _ = n3.submit(GetRequest(key: [UInt8(random.number(1...9))], withMetadata: true))
         }

@@ -1,5 +1,3 @@
-import KVMembership
-
 /// Switches that each disable one replication rule, for mutation tests. Each case gives the rule's number in
 /// docs/replication.md, and describes the bug that the switch introduces.
 ///
@@ -8,7 +6,7 @@ import KVMembership
 ///
 /// An entry is one write in a shard's replication log, and is committed by rule S3. A recovery restarts
 /// a shard that has lost all members from one node's copy; a copy's position is its last version.
-package enum Ablation: String, Sendable, CaseIterable {
+public enum Ablation: String, Sendable, CaseIterable {
     /// R1: any connection may call the methods that are reserved for servers.
     case membership
     /// R7: members read without a lease.
@@ -36,9 +34,9 @@ package enum Ablation: String, Sendable, CaseIterable {
     /// R9: a returning replica trusts the entries that it had not committed.
     case tailSuspects = "tail-suspects"
     /// R9: a returning replica copies only newer records, although its source has removed tombstones that it missed.
-    case markHorizon = "mark-horizon"
+    case catchUpPurge = "catch-up-purge"
     /// R9: a returning replica trusts its old commit, although the shard has been recovered from another copy since.
-    case markStream = "mark-stream"
+    case catchUpLog = "catch-up-log"
     /// R9: a returning replica leaves records on its disk that were never committed.
     case suspects
     /// R9: all former members catch up at once, which leaves no exact copy besides the members'.
@@ -66,17 +64,17 @@ package enum Ablation: String, Sendable, CaseIterable {
     /// R14: a replica becomes a member before it has flushed the records that it copied.
     case kept
     /// R14: a joining replica does not log that its copy is inconsistent while it catches up.
-    case mixedMark = "mixed-mark"
+    case inconsistentRecord = "inconsistent-record"
     /// R14: an entry without records does not advance the position in the write-ahead log.
     case positionRecord = "position-record"
     /// R14: the write-ahead log does not record that a copy was erased.
-    case erasedMark = "erased-mark"
+    case erasedRecord = "erased-record"
     /// R14: a durable write waits only for the primary's disk.
     case flushed
     /// R15: a dropped replica erases its records.
     case keepCopy = "keep-copy"
     /// R16: a copy with records that its shard lacks is overwritten without a backup.
-    case setAside = "set-aside"
+    case quarantine
     /// R17: a replica stays in the view although its disk has failed.
     case failedDisk = "failed-disk"
     /// R18: a dropped member stops being a holder before the remaining members have flushed.
@@ -103,13 +101,13 @@ package enum Ablation: String, Sendable, CaseIterable {
     /// S4: a shard accepts and acknowledges writes while it has fewer than its minimum of members.
     case minMembers = "min-members"
     /// S5: a retried call is executed again.
-    case callTable = "call-table"
+    case deduplication
     /// S5: a joining replica does not copy the call table.
     case copyCalls = "copy-calls"
     /// S5: a call that the table has forgotten counts as new.
-    case floor
+    case cutoff
     /// S5: a shard that has lost its call table accepts calls from before the loss.
-    case lossFloor = "loss-floor"
+    case lossCutoff = "loss-cutoff"
     /// S6: a primary without a lease answers reads without committing an empty entry to confirm that it is still the
     /// primary.
     case emptyEntry = "empty-entry"
@@ -139,7 +137,7 @@ package enum Ablation: String, Sendable, CaseIterable {
     /// W2: a watcher gets changes before they are committed.
     case holdWatch = "hold-watch"
     /// W3: a watch continues although tombstones newer than its cursor have been removed.
-    case watchHorizon = "watch-horizon"
+    case watchPurge = "watch-purge"
     /// W4: a node that is cut off lets its watchers keep waiting.
     case isolatedWatch = "isolated-watch"
     /// F1: a watch of messages continues after one that has expired.
@@ -157,7 +155,7 @@ package enum Ablation: String, Sendable, CaseIterable {
 }
 
 /// The rules that are disabled on a node. Only a test build, which defines `ABLATIONS`, can disable any.
-package struct Ablations: Sendable, Hashable, ExpressibleByArrayLiteral {
+public struct Ablations: Sendable, Hashable, ExpressibleByArrayLiteral {
     #if ABLATIONS
         private let rules: [Ablation]
 
@@ -169,14 +167,11 @@ package struct Ablations: Sendable, Hashable, ExpressibleByArrayLiteral {
             precondition(Array(rules).isEmpty, "this build keeps all rules: build it with SHARDKV_ABLATIONS=1")
         }
 
-        @inline(__always)
-        package func contains(_ rule: Ablation) -> Bool { false }
+        /// Whether the rule is disabled, which it never is in this build.
+        @inlinable
+        public func contains(_ rule: Ablation) -> Bool { false }
     #endif
 
-    /// The disabled rules that KVMembership implements.
-    var ofMembership: Set<MembershipRule> {
-        Set(Ablation.allCases.filter(contains).compactMap { MembershipRule(rawValue: $0.rawValue) })
-    }
-
-    package init(arrayLiteral rules: Ablation...) { self.init(rules) }
+    /// Disables these rules.
+    public init(arrayLiteral rules: Ablation...) { self.init(rules) }
 }

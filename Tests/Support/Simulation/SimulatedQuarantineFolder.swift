@@ -4,7 +4,7 @@ internal import KVNode
 internal import SimulatedDisk
 
 /// The directories in which one machine has set copies aside.
-final class SimulatedAsideFolder: AsideFolder, @unchecked Sendable {
+final class SimulatedQuarantineFolder: QuarantineFolder, @unchecked Sendable {
     let path = "data"
     private var directories: [String: SimulatedDisk] = [:]
 
@@ -21,7 +21,7 @@ final class SimulatedAsideFolder: AsideFolder, @unchecked Sendable {
     /// The keys of the values that `restore` would read.
     func keys() throws -> Set<String> {
         var keys: Set<String> = []
-        for (name, disk) in directories where AsideName(name) != nil {
+        for (name, disk) in directories where QuarantineName(name) != nil {
             let logReplay = try LogReplay(disk: disk, identity: nil)
             while logReplay.loadNext({ entry in
                 guard case .record(let record) = entry, record.kind == .live else { return }
@@ -34,14 +34,14 @@ final class SimulatedAsideFolder: AsideFolder, @unchecked Sendable {
 }
 
 extension SimulatedCluster {
-    func asideFolder(_ name: String) -> SimulatedAsideFolder {
-        let folder = asideFolders[name] ?? SimulatedAsideFolder()
+    func quarantineFolder(_ name: String) -> SimulatedQuarantineFolder {
+        let folder = asideFolders[name] ?? SimulatedQuarantineFolder()
         asideFolders[name] = folder
         return folder
     }
 
     /// The keys of the values that a machine has set aside.
-    package func keysSetAside(on name: String) throws -> Set<String> { try asideFolder(name).keys() }
+    package func keysQuarantined(on name: String) throws -> Set<String> { try quarantineFolder(name).keys() }
 
     /// The machine's next process finds an empty directory in the place of its volume.
     package func unmount(_ name: String) {

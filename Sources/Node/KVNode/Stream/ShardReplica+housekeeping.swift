@@ -52,7 +52,7 @@ struct Housekeeping {
     }
 }
 
-extension ShardStream {
+extension ShardReplica {
     /// The version up to which tombstones may be removed (R11). A joining replica removes none, because it may still
     /// copy older values that they must override (S8).
     var removableTombstones: Version {
@@ -66,13 +66,13 @@ extension ShardStream {
         mayAppend && (housekeeping.sweep.last <= readable || housekeeping.sweep.count < Housekeeping.maxSweptEntries)
     }
 
-    mutating func expire(swept keys: [[UInt8]], _ context: StreamContext) {
+    mutating func expire(swept keys: [[UInt8]], _ context: ReplicaContext) {
         expire(keys, context)
         noteSweptEntry()
     }
 
     /// Appends the encoded records that background work has written, as one entry.
-    mutating func append(swept records: [UInt8], _ context: StreamContext) {
+    mutating func append(swept records: [UInt8], _ context: ReplicaContext) {
         append(records: records, context)
         noteSweptEntry()
     }
@@ -85,14 +85,14 @@ extension ShardStream {
     var needsNewView: Bool { role.isPrimary && last.view == view && last.count > Version.maxCount / 4 }
 
     /// Frees old call results, snapshots and buffers. It is called once every `Housekeeping.period`.
-    mutating func runHousekeeping(_ context: StreamContext) {
+    mutating func runHousekeeping(_ context: ReplicaContext) {
         housekeeping.commits = (readable, housekeeping.commits.newer)
         tail.trim()
         calls.moveCount = 0
         calls.forgetLargeResponses { [settings] lane, began, _ in settings.lanes.isOver(lane: lane, began: began) }
         snapshots.removeAll { context.now > $0.readAt + ShardSnapshot.idleMilliseconds }
         housekeeping.forgetPasses(now: context.now)
-        if settings.clock.vote.hasMajority { calls.correctFloor(at: settings.clock.latest(at: context.now)) }
+        if settings.clock.vote.hasMajority { calls.correctCutoff(at: settings.clock.latest(at: context.now)) }
         let earlier = exchange(&housekeeping.last, with: last)
         guard role.isPrimary else { return }
         // Raise the floor, the start time up to which calls are forgotten. That is always safe: a late retry then gets
@@ -100,8 +100,8 @@ extension ShardStream {
         if settings.budget.forgetsCallsEarly, earlier <= commit, mayAppend {
             let hasWaiters = context.now < housekeeping.lockWaitsUntil + Housekeeping.period
             let age = Housekeeping.period + (hasWaiters ? LockWaiter.longestWait : 0)
-            let floor = min(calls.newestBegan, settings.wall(at: context.now).earlier(by: age).milliseconds)
-            if floor > calls.floor { append(floor: floor, context) }
+            let cutoff = min(calls.newestBegan, settings.wall(at: context.now).earlier(by: age).milliseconds)
+            if cutoff > calls.cutoff { append(cutoff: cutoff, context) }
         }
         if let sample = housekeeping.calls {
             let retention = CallTimes.retention
@@ -110,8 +110,8 @@ extension ShardStream {
             // Cap the floor by this node's clock, so that a client with a fast clock cannot expire other clients' calls
             // (S5).
             let wall = settings.wall(at: context.now)
-            let floor = min(sample.newestBegan, wall.earlier(by: retention).milliseconds)
-            if floor > calls.floor { append(floor: floor, context) }
+            let cutoff = min(sample.newestBegan, wall.earlier(by: retention).milliseconds)
+            if cutoff > calls.cutoff { append(cutoff: cutoff, context) }
         }
         housekeeping.calls =
             calls.newestBegan == 0 ? nil : .init(at: context.now, newestBegan: calls.newestBegan, last: last)

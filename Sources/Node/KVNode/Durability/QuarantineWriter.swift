@@ -9,7 +9,7 @@ import Synchronization
 
 /// The folder in which a node sets aside (saves) a shard's old data if it contains writes that were lost in a recovery.
 /// Each such copy is a directory in the format of a backup.
-package protocol AsideFolder: Sendable {
+package protocol QuarantineFolder: Sendable {
     /// The folder's path, for messages.
     var path: String { get }
 
@@ -22,7 +22,7 @@ package protocol AsideFolder: Sendable {
 }
 
 /// The name of a directory with a copy that was set aside, such as `set-aside-3-1800-17`.
-package struct AsideName: Sendable, Hashable {
+package struct QuarantineName: Sendable, Hashable {
     private static let prefix = "set-aside-"
     /// The temporary name of a directory while it is being written.
     fileprivate static let unfinished = "setting-aside"
@@ -49,13 +49,13 @@ package struct AsideName: Sendable, Hashable {
 
 /// Saves a kept copy as a backup, so that an operator can restore writes that the shard lost in a recovery (rule R16 of
 /// docs/replication.md). A kept copy is the data that remains on a node after its replica was dropped.
-final class AsideWriter: Sendable {
+final class QuarantineWriter: Sendable {
     private struct Work {
-        var queue: [AsideName] = []
+        var queue: [QuarantineName] = []
         /// Why the last attempt failed, and when the next one may start.
         var failure: (reason: String, retryAt: MonotonicTime)?
         /// The copies in the folder. The folder is listed periodically, because the operator may remove copies.
-        var names: [AsideName] = []
+        var names: [QuarantineName] = []
         var listAt = MonotonicTime.zero
     }
 
@@ -65,10 +65,10 @@ final class AsideWriter: Sendable {
 
     private let node: NodeContext
     private let replicas: LocalReplicas
-    private let folder: (any AsideFolder)?
+    private let folder: (any QuarantineFolder)?
     private let work = Mutex(Work())
 
-    init(_ node: NodeContext, replicas: LocalReplicas, folder: (any AsideFolder)?) {
+    init(_ node: NodeContext, replicas: LocalReplicas, folder: (any QuarantineFolder)?) {
         self.node = node
         self.replicas = replicas
         self.folder = node.log == nil ? nil : folder
@@ -76,11 +76,11 @@ final class AsideWriter: Sendable {
 
     /// Queues a kept copy for `writeNext`.
     /// - Returns: false if nothing will be written, because the copy is empty or the node has no disk.
-    func enqueue(_ name: AsideName) -> Bool {
+    func enqueue(_ name: QuarantineName) -> Bool {
         let count = replicas.keptCopy(of: name.shard)?.store.statistics.liveCount ?? 0
         guard count > 0 else { return false }
         guard folder != nil else {
-            node.report(.setAside(shard: name.shard, records: count, path: nil))
+            node.report(.quarantine(shard: name.shard, records: count, path: nil))
             return false
         }
         work.withLock { $0.queue.append(name) }
@@ -94,7 +94,7 @@ final class AsideWriter: Sendable {
         let now = node.environment.now
         if now >= work.withLock({ $0.listAt }), let names = try? folder.names() {
             work.withLock {
-                $0.names = names.compactMap(AsideName.init)
+                $0.names = names.compactMap(QuarantineName.init)
                 $0.listAt = now + Self.listMilliseconds
             }
         }
@@ -109,7 +109,7 @@ final class AsideWriter: Sendable {
                 return nil
             }
             let path = "\(folder.path)/\(name.text)"
-            node.report(.setAside(shard: name.shard, records: store.statistics.liveCount, path: path))
+            node.report(.quarantine(shard: name.shard, records: store.statistics.liveCount, path: path))
         }
         work.withLock {
             $0.queue = Array($0.queue.dropFirst())
@@ -119,8 +119,10 @@ final class AsideWriter: Sendable {
         return name.shard
     }
 
-    private func write(_ store: ShardStore, _ name: AsideName, to folder: any AsideFolder, _ log: NodeLog) throws {
-        let disk = try folder.open(AsideName.unfinished)
+    private func write(_ store: ShardStore, _ name: QuarantineName, to folder: any QuarantineFolder, _ log: NodeLog)
+        throws
+    {
+        let disk = try folder.open(QuarantineName.unfinished)
         for file in try disk.names() { try disk.remove(file) }
         var configuration = RecordLog.Configuration()
         configuration.reservedSegments = 0
@@ -141,16 +143,16 @@ final class AsideWriter: Sendable {
         }
         try backup.close()
         backup.giveBackRoom()
-        try folder.rename(AsideName.unfinished, to: name.text)
+        try folder.rename(QuarantineName.unfinished, to: name.text)
     }
 
     /// Reports a failed write, and the saved copies that the operator has not removed yet.
     var problems: [Problem] {
         guard let folder else { return [] }
         let work = work.withLock { $0 }
-        let failed = work.failure.map { Problem.cannotSetAside(work.queue.map(\.shard), at: node.name, $0.reason) }
+        let failed = work.failure.map { Problem.cannotQuarantine(work.queue.map(\.shard), at: node.name, $0.reason) }
         let shards = Array(Set(work.names.map(\.shard)))
-        return [failed, shards.isEmpty ? nil : .copiesSetAside(shards, at: node.name, in: folder.path)].compactMap(
+        return [failed, shards.isEmpty ? nil : .copiesQuarantined(shards, at: node.name, in: folder.path)].compactMap(
             \.self
         )
     }

@@ -6,7 +6,7 @@ internal import KVNode
 ///
 /// The entries form a tree, because a dropped primary may have entries that its successor lacks, and a recovery may
 /// continue from an earlier entry. The tree knows nothing of how servers recover.
-struct StreamTree {
+struct LogTree {
     struct Call: Hashable {
         var client: UInt64
         var number: UInt64
@@ -30,13 +30,13 @@ struct StreamTree {
         /// For a root, the entry whose state it has; none = there is no such entry.
         var previous: Version
         /// The view in which its stream began.
-        var stream: UInt64
+        var logStart: UInt64
         /// When it was appended.
         var time: UInt64 = 0
         var keys: [Int] = []
         var state: State
         /// The floor to which the entries of its stream have raised the call table (S5).
-        var callFloor: UInt64 = 0
+        var callCutoff: UInt64 = 0
         /// Only for a root without a previous entry: the newest version that may have removed each key by then.
         var removals = State()
     }
@@ -77,8 +77,8 @@ struct StreamTree {
     mutating func append(_ observed: ObservedEntry, now: UInt64) -> String? {
         guard let previous = entries[observed.previous] else { return "follows an entry that no primary appended" }
         guard entries[observed.version] == nil else { return "has the version of another entry" }
-        var entry = Entry(previous: observed.previous, stream: previous.stream, time: now, state: previous.state)
-        entry.callFloor = max(previous.callFloor, observed.callFloor)
+        var entry = Entry(previous: observed.previous, logStart: previous.logStart, time: now, state: previous.state)
+        entry.callCutoff = max(previous.callCutoff, observed.callCutoff)
         for record in observed.records {
             let key = index(of: record.key)
             entry.keys.append(key)
@@ -107,9 +107,9 @@ struct StreamTree {
     }
 
     /// A stream begins with the given state.
-    mutating func addRoot(_ version: Version, stream: UInt64, state: State, after previous: Version?) {
+    mutating func addRoot(_ version: Version, logStart: UInt64, state: State, after previous: Version?) {
         let removals = previous == nil ? removals : State()
-        add(Entry(previous: previous ?? .none, stream: stream, state: state, removals: removals), as: version)
+        add(Entry(previous: previous ?? .none, logStart: logStart, state: state, removals: removals), as: version)
     }
 
     private mutating func add(_ entry: Entry, as version: Version) {
@@ -150,13 +150,14 @@ struct StreamTree {
     }
 
     /// Whether a copy has the same value of a key as the stream. It may lack one that has expired.
-    private func agrees(_ copy: State, with stream: State, on key: Int, now: UInt64) -> Bool {
-        if copy[key] == stream[key] { return true }
-        return copy[key].isNone && values[Record(key: key, version: stream[key])].map { $0.earliestEnd <= now } == true
+    private func agrees(_ copy: State, with logStart: State, on key: Int, now: UInt64) -> Bool {
+        if copy[key] == logStart[key] { return true }
+        return copy[key].isNone
+            && values[Record(key: key, version: logStart[key])].map { $0.earliestEnd <= now } == true
     }
 
-    func differences(of copy: State, from stream: State, now: UInt64) -> [Int] {
-        keys.indices.filter { !agrees(copy, with: stream, on: $0, now: now) }
+    func differences(of copy: State, from logStart: State, now: UInt64) -> [Int] {
+        keys.indices.filter { !agrees(copy, with: logStart, on: $0, now: now) }
     }
 
     /// The newest entry after which the shard had this state. Of several, that one has the most acknowledged writes.

@@ -13,7 +13,7 @@ import KVStorage
 /// A client is identified by its number together with the caller that owns it, so callers never share a call.
 ///
 /// The table may drop a large response earlier. A retry of that call is then rejected as too old as well.
-struct CallTable: ~Copyable {
+struct DeduplicationTable: ~Copyable {
     enum Finding {
         case new
         /// The call has already run, with this version and response. The response is valid until the table changes.
@@ -79,7 +79,7 @@ struct CallTable: ~Copyable {
 
     /// The number of outcomes that out-of-order calls have moved since the last round of housekeeping.
     var moveCount = 0
-    private(set) var floor: UInt64 = 0
+    private(set) var cutoff: UInt64 = 0
     /// The latest start time of any call in the table, or 0 if the table is empty.
     private(set) var newestBegan: UInt64 = 0
     /// The values to which responses refer.
@@ -118,7 +118,7 @@ struct CallTable: ~Copyable {
                     ? .tooOld : .known(outcome.pointee.version, outcome.pointee.response)
             }
         }
-        return call.began <= floor ? .tooOld : .new
+        return call.began <= cutoff ? .tooOld : .new
     }
 
     /// The memory that `prefetch` loads. Prefetch the slot first, because it holds the address of the outcomes.
@@ -224,9 +224,9 @@ struct CallTable: ~Copyable {
     }
 
     /// Forgets the calls that began at or below `time`, and refuses them from now on.
-    mutating func raiseFloor(to time: UInt64) {
-        guard time > floor else { return }
-        floor = time
+    mutating func raiseCutoff(to time: UInt64) {
+        guard time > cutoff else { return }
+        cutoff = time
         if newestBegan <= time { newestBegan = 0 }
         for index in slots.indices where slots[index].id != 0 {
             let open = slots[index].open
@@ -256,14 +256,14 @@ struct CallTable: ~Copyable {
 
     /// Lowers a floor that only a wrong clock explains to where it would be after a loss of the table. The forgotten
     /// calls stay refused: those with a right time by the new floor, and the others as too far ahead.
-    mutating func correctFloor(at agreed: WallTime) {
-        if floor > (agreed + 3 * CallTimes.afterLoss).milliseconds {
-            floor = (agreed + CallTimes.afterLoss).milliseconds
+    mutating func correctCutoff(at agreed: WallTime) {
+        if cutoff > (agreed + 3 * CallTimes.afterLoss).milliseconds {
+            cutoff = (agreed + CallTimes.afterLoss).milliseconds
         }
     }
 
-    /// Resets the floor, which breaks deduplication. Only the mutation test `Ablation.floor` calls it.
-    mutating func forgetFloor() { floor = 0 }
+    /// Resets the floor, which breaks deduplication. Only the mutation test `Ablation.cutoff` calls it.
+    mutating func forgetCutoff() { cutoff = 0 }
 
     // MARK: Copies
 
@@ -281,7 +281,7 @@ struct CallTable: ~Copyable {
     /// recipient also receives the shard's new writes.
     func part(_ part: Int, of count: Int, in store: ShardStore? = nil) -> [UInt8] {
         var bytes: [UInt8] = []
-        bytes.append(bytesOf: floor)
+        bytes.append(bytesOf: cutoff)
         func isInPart(_ call: CallID) -> Bool { hash(call.client &+ call.number) % count == part }
         for client in slots where client.id != 0 {
             var call = CallID(client: client.id, number: 0, firstOpen: client.firstOpen, began: client.newestBegan)
@@ -310,7 +310,7 @@ struct CallTable: ~Copyable {
         -> Bool
     {
         guard part.count >= 8 else { return false }
-        raiseFloor(to: part.loadUnaligned(as: UInt64.self))
+        raiseCutoff(to: part.loadUnaligned(as: UInt64.self))
         var offset = 8
         while offset < part.count {
             guard part.count - offset >= MemoryLayout<Line>.size else { return false }
@@ -324,7 +324,7 @@ struct CallTable: ~Copyable {
                 response: UnsafeRawBufferPointer(rebasing: part[middle..<offset]),
                 references: UnsafeRawBufferPointer(rebasing: part[start..<middle])
             )
-            guard StreamEntry.Reference.forEach(in: result.references) else { return false }
+            guard ReplicationEntry.Reference.forEach(in: result.references) else { return false }
             if line.version.isNone {
                 _ = close(line.call, below: line.call.firstOpen)
             } else {

@@ -9,12 +9,12 @@ import KVWire
 import Synchronization
 
 /// The inputs that the calling thread passes to each operation on a stream.
-struct StreamContext {
+struct ReplicaContext {
     let now: MonotonicTime
 }
 
 /// The configuration and resources that all shards of a node share.
-final class StreamSettings: Sendable {
+final class ReplicaSettings: Sendable {
     let pool: MemoryPool
     let log: NodeLog?
     let ablations: Ablations
@@ -28,7 +28,7 @@ final class StreamSettings: Sendable {
     let clock: ClusterClock
     let interests: Interests
     let lanes = Lanes()
-    let observer: (any StreamObserver)?
+    let observer: (any ReplicaObserver)?
     /// Whether there is an observer, in a form that costs a write only one comparison.
     let isObserved: Bool
 
@@ -41,7 +41,7 @@ final class StreamSettings: Sendable {
         routing: KeyRouting,
         cluster: NodeSettings,
         clock: ClusterClock,
-        observer: (any StreamObserver)? = nil
+        observer: (any ReplicaObserver)? = nil
     ) {
         self.observer = observer
         isObserved = observer != nil
@@ -82,25 +82,25 @@ final class StreamSettings: Sendable {
 /// call is a client's write together with its retries; `calls` keeps its result, so that it takes effect only once.
 ///
 /// `ShardTable` holds the stream under the shard's lock. The file `+execute` turns calls into entries.
-struct ShardStream: ~Copyable {
+struct ShardReplica: ~Copyable {
     /// Whether the store's records match a version of the stream. Changes are recorded in the write-ahead log.
     private enum Phase {
         /// The store has not changed since the replica was created.
         case unchanged
         /// The store matches no single version, because a joining replica applies copied pages and new entries in any
         /// order.
-        case mixed
+        case inconsistent
         /// The store matches the version `last` exactly, but the log record that says so may not be flushed yet.
         case flushing
         case exact
     }
 
     let shard: Int
-    let settings: StreamSettings
+    let settings: ReplicaSettings
     /// The state that reads check without taking the shard's lock.
     let gate: UnsafePointer<ReadGate>
     /// Distinguishes this replica from the node's earlier and later replicas of the same shard.
-    let generation: UInt64
+    let replicaID: UInt64
     /// The shard's records, or nil if the node has no replica.
     let store: ShardStore?
     /// The shard's access to the write-ahead log, or nil if the node has no disk.
@@ -126,13 +126,13 @@ struct ShardStream: ~Copyable {
     /// An upper bound on the versions of the store's records.
     private var newestRecord = Version.none
     /// The version of the first opening entry of a view that includes this replica, or `.none` until it is applied.
-    private(set) var opening = Version.none
-    var calls: CallTable
+    private(set) var noOp = Version.none
+    var calls: DeduplicationTable
     /// The bytes that are currently charged to the node's memory budget for this replica.
-    private var counted = (calls: 0, stream: 0)
+    private var counted = (calls: 0, replica: 0)
     var snapshots: [ShardSnapshot] = []
     /// How far the old data with which this replica started can be trusted, or nil if it started empty.
-    var mark: CopyMark?
+    var catchUpPoint: CatchUpPoint?
     /// If the shard was recovered from this node's copy, an upper bound on the start times of the calls applied to that
     /// copy. It is nil if no bound is known, as for a copy that was mixed (see `Phase`) or has changed since.
     private(set) var inheritedCallCeiling: UInt64?
@@ -145,7 +145,7 @@ struct ShardStream: ~Copyable {
     private var flushes = Flushes()
     /// A replica waits for the delivery or the commit of this version, so the primary announces them at once, instead
     /// of with a later entry.
-    private var marksWanted = Version.none
+    private var watermarksWanted = Version.none
 
     /// The other replicas, while this one is the primary.
     var followers = Followers()
@@ -154,20 +154,20 @@ struct ShardStream: ~Copyable {
 
     init(
         shard: Int,
-        settings: StreamSettings,
+        settings: ReplicaSettings,
         gate: UnsafePointer<ReadGate>,
-        generation: UInt64,
+        replicaID: UInt64,
         store: ShardStore?,
         position: CopyPosition = CopyPosition()
     ) {
         self.shard = shard
         self.settings = settings
         self.gate = gate
-        self.generation = generation
+        self.replicaID = replicaID
         self.store = store
         startPosition = position
         log = settings.log.map { ShardLog($0, shard: shard) }
-        calls = CallTable(seed: settings.seed)
+        calls = DeduplicationTable(seed: settings.seed)
         gate.pointee.readable.store(0, ordering: .releasing)
     }
 
@@ -176,9 +176,11 @@ struct ShardStream: ~Copyable {
     /// - Parameter isEnding: whether the replica is being removed from this node, which releases all of its usage.
     @inline(__always)
     mutating func countBytes(isEnding: Bool = false) {
-        let now = isEnding ? (calls: 0, stream: 0) : (calls: calls.bytes, stream: tail.capacity)
+        let now = isEnding ? (calls: 0, replica: 0) : (calls: calls.bytes, replica: tail.capacity)
         if now.calls != counted.calls { settings.budget.calls.add(now.calls - counted.calls, ordering: .relaxed) }
-        if now.stream != counted.stream { settings.budget.streams.add(now.stream - counted.stream, ordering: .relaxed) }
+        if now.replica != counted.replica {
+            settings.budget.replication.add(now.replica - counted.replica, ordering: .relaxed)
+        }
         counted = now
     }
 
@@ -189,7 +191,7 @@ struct ShardStream: ~Copyable {
     // MARK: Positions
 
     @inline(__always) var last: Version { tail.last }
-    @inline(__always) var delivered: Version { tail.delivered }
+    @inline(__always) var replicated: Version { tail.replicated }
     /// The newest entry that is known to be on this node's disk. Only the members of durable views keep track of it.
     @inline(__always) var flushed: Version { flushes.flushed }
     @inline(__always) var isDurable: Bool { flushQuorum > 0 }
@@ -202,11 +204,11 @@ struct ShardStream: ~Copyable {
     var lastChange: Version { max(newestRecord, readable) }
 
     @inline(__always)
-    var progress: StreamProgress {
-        StreamProgress(generation: generation, marks: marks, isDurable: isDurable, blockedSince: blockedSince)
+    var progress: ReplicaProgress {
+        ReplicaProgress(replicaID: replicaID, watermarks: watermarks, isDurable: isDurable, blockedSince: blockedSince)
     }
 
-    @inline(__always) private var marks: StreamMarks { StreamMarks(delivered: delivered, commit: commit) }
+    @inline(__always) private var watermarks: Watermarks { Watermarks(replicated: replicated, commit: commit) }
 
     /// The primary's node, unless it is this one.
     var remotePrimary: String? {
@@ -216,14 +218,15 @@ struct ShardStream: ~Copyable {
     /// How up to date this replica is. A joining replica is mixed (inconsistent) until its copy is complete and
     /// flushed.
     var position: CopyPosition {
-        phase == .exact ? CopyPosition(version: last) : CopyPosition(version: startPosition.version, isMixed: true)
+        phase == .exact
+            ? CopyPosition(version: last) : CopyPosition(version: startPosition.version, isInconsistent: true)
     }
 
     /// The position that replaying the write-ahead log would produce.
     var loggedPosition: CopyPosition {
         switch phase {
         case .unchanged: startPosition
-        case .mixed: position
+        case .inconsistent: position
         case .flushing, .exact: CopyPosition(version: last)
         }
     }
@@ -233,10 +236,10 @@ struct ShardStream: ~Copyable {
 
     /// Marks the store as inconsistent. Call it before copied records change the store.
     /// - Returns: false if the replica is already complete, so that only entries may change it.
-    mutating func beginMixing() -> Bool {
-        guard phase == .unchanged else { return phase == .mixed }
-        phase = .mixed
-        if keeps(.mixedMark) { log?.append(.isMixed(startPosition.version)) }
+    mutating func markInconsistent() -> Bool {
+        guard phase == .unchanged else { return phase == .inconsistent }
+        phase = .inconsistent
+        if keeps(.inconsistentRecord) { log?.append(.isInconsistent(startPosition.version)) }
         return true
     }
 
@@ -254,13 +257,13 @@ struct ShardStream: ~Copyable {
     // MARK: Views
 
     /// Adopts a new view, or a new role in the current view.
-    mutating func adoptView(_ next: ReplicaState, _ context: StreamContext) {
+    mutating func adoptView(_ next: ReplicaState, _ context: ReplicaContext) {
         precondition(next.view >= view, "views follow each other")
-        let opensView = next.role.isPrimary && (next.view != view || !role.isPrimary)
+        let beginsView = next.role.isPrimary && (next.view != view || !role.isPrimary)
         view = next.view
         role = next.role
         replicaState = next
-        flushQuorum = next.flushes
+        flushQuorum = next.flushQuorum
         hasJoiningReplica = !next.redirect.joining.isEmpty
         hasEnoughMembers = next.tooFewMembers == nil || !keeps(.minMembers)
         let wasBlocked = isBlocked
@@ -268,72 +271,72 @@ struct ShardStream: ~Copyable {
         blockedSince = canCommit ? nil : blockedSince ?? context.now
         if isBlocked, hasEnoughMembers { RareBranch.viewLacksDisks.reach() }
         if next.role.isMember || next.isFirstMember {
-            if last.view < next.streamStart { begin(in: next.streamStart) }
-            mark = nil
+            if last.view < next.logStart { begin(in: next.logStart) }
+            catchUpPoint = nil
             complete()
             completionIsFlushed()
         } else {
-            _ = beginMixing()
+            _ = markInconsistent()
         }
-        publishMarks()
+        publishWatermarks()
         if role.isPrimary, wasBlocked { loops.notifySender() }
         if !role.isPrimary {
             followers = Followers()
-            marksWanted = .none
+            watermarksWanted = .none
         }
-        if opensView { open(next, context) }
+        if beginsView { beginView(next, context) }
     }
 
     /// Starts a new stream on this member, when the shard is created or recovered.
     private mutating func begin(in view: UInt64) {
-        calls = CallTable(seed: settings.seed)
-        inheritedCallCeiling = phase == .unchanged && !startPosition.isMixed ? mark?.callCeiling : nil
+        calls = DeduplicationTable(seed: settings.seed)
+        inheritedCallCeiling = phase == .unchanged && !startPosition.isInconsistent ? catchUpPoint?.callCeiling : nil
         if inheritedCallCeiling != nil { RareBranch.callCeilingInherited.reach() }
         snapshots = []
-        opening = .none
+        noOp = .none
         tail.skip(to: Version(view: view, count: 0))
         phase = .exact
         newestRecord = last
         log?.append(.isAt(last))
-        commit = replicaState?.hasEarlierStream == true && keeps(.firstCommit) ? .none : last
+        commit = replicaState?.hasEarlierLog == true && keeps(.firstCommit) ? .none : last
     }
 
     /// Whether a joining replica's opening entry is delivered, which it needs to become a member (S9).
-    var isCaughtUp: Bool { !opening.isNone && delivered >= opening || !keeps(.caughtUp) }
+    var isCaughtUp: Bool { !noOp.isNone && replicated >= noOp || !keeps(.caughtUp) }
 
     // MARK: Entries
 
     /// Applies a run (a batch of entries) in order, if it comes from the primary of this replica's view (S2). Returns
     /// whether it does.
     mutating func receive(
-        _ run: EntryRun,
+        _ batch: EntryBatch,
         _ entries: UnsafeRawBufferPointer,
         shift: ClockShift,
-        _ context: StreamContext
+        _ context: ReplicaContext
     ) -> Bool {
-        guard store != nil, view > 0, !role.isPrimary, run.view == view || !keeps(.oneView),
-            run.marks.delivered.view <= view
+        guard store != nil, view > 0, !role.isPrimary, batch.view == view || !keeps(.oneView),
+            batch.watermarks.replicated.view <= view
         else {
-            RareBranch.runOfOtherView.reach()
+            RareBranch.batchOfOtherView.reach()
             return false
         }
         // A joining replica skips ahead to the delivered version, because the pages that it copies cover the earlier
         // entries (S8). A complete replica never needs to skip: nothing is delivered without it.
-        if !isExact, last.isNone || run.marks.delivered > last && keeps(.skipAhead) {
+        if !isExact, last.isNone || batch.watermarks.replicated > last && keeps(.skipAhead) {
             if !last.isNone { RareBranch.joinerSkipsAhead.reach() }
-            tail.skip(to: run.marks.delivered)
-            publishMarks()
+            tail.skip(to: batch.watermarks.replicated)
+            publishWatermarks()
         }
         extend(entries, shift: shift, context)
         // Without a flush to wait for, the receipts for the new entries are due now (S10).
         if !isDurable { loops.notifyWaiting() }
-        raise(to: run.marks)
+        raise(to: batch.watermarks)
         return true
     }
 
     /// Applies those of the entries that follow `last` without a gap.
-    mutating func extend(_ entries: UnsafeRawBufferPointer, shift: ClockShift, _ context: StreamContext) {
-        StreamEntry.forEach(in: entries) { entry in
+    mutating func extend(_ entries: UnsafeRawBufferPointer, shift: ClockShift, _ context: ReplicaContext) {
+        ReplicationEntry.forEach(in: entries) { entry in
             let header = entry.header
             guard header.previous == last || !keeps(.inOrder), header.version > last, header.version.view <= view
             else { return }
@@ -342,17 +345,17 @@ struct ShardStream: ~Copyable {
     }
 
     /// Copies an entry into the tail, with its deadlines by this node's clock, and applies it.
-    mutating func apply(_ entry: StreamEntry, shift: ClockShift, _ context: StreamContext) {
+    mutating func apply(_ entry: ReplicationEntry, shift: ClockShift, _ context: ReplicaContext) {
         let copy = tail.reserve(entry.bytes)
         copy.copyMemory(from: entry.start, byteCount: entry.bytes)
         entry.forEachRecord { record, offset in
             guard record.deadline != 0 else { return }
-            let place = offset + MemoryLayout<StreamEntry.RecordHeader>.offset(of: \.deadline)!
+            let place = offset + MemoryLayout<ReplicationEntry.RecordHeader>.offset(of: \.deadline)!
             copy.storeBytes(of: shift.convert(record.deadline), toByteOffset: place, as: UInt64.self)
         }
         // A replica stores accepted entries regardless of its memory limit (R13). If the system itself is out of
         // memory, `last` does not advance, and the primary resends the entry.
-        _ = applyLast(StreamEntry(start: copy), ignoresLimit: keeps(.fullReplica), context)
+        _ = applyLast(ReplicationEntry(start: copy), ignoresLimit: keeps(.fullReplica), context)
     }
 
     /// Applies the entry at the end of the tail, and makes it the last one.
@@ -361,10 +364,10 @@ struct ShardStream: ~Copyable {
     ///   - ignoresLimit: false only at the primary, for an entry with at most one record.
     /// - Returns: false if there is no memory for a record. The entry is then removed from the tail.
     mutating func applyLast(
-        _ entry: StreamEntry,
+        _ entry: ReplicationEntry,
         at place: KeyPlace? = nil,
         ignoresLimit: Bool,
-        _ context: StreamContext
+        _ context: ReplicaContext
     )
         -> Bool
     {
@@ -409,67 +412,67 @@ struct ShardStream: ~Copyable {
         if !hasRecords { logWithoutRecords(header) } else if isLoggedTogether { log?.appendRecords(of: entry) }
         if settings.isObserved, role.isPrimary { show(entry, now: context.now) }
         guard header.call.isNone else { return true }
-        calls.raiseFloor(to: header.call.began)
-        if !keeps(.floor), header.flags.isEmpty { calls.forgetFloor() }
-        if header.flags.contains(.opening), opening.isNone, last.view >= replicaState?.joined ?? 0 { opening = last }
+        calls.raiseCutoff(to: header.call.began)
+        if !keeps(.cutoff), header.flags.isEmpty { calls.forgetCutoff() }
+        if header.flags.contains(.noOp), noOp.isNone, last.view >= replicaState?.joined ?? 0 { noOp = last }
         return true
     }
 
     /// Logs the new position after an entry without records. An opening entry is flushed at once: unless some disk
     /// shows that the new view began, a recovery has to wait for the replicas that left before it.
     @inline(never)
-    private func logWithoutRecords(_ header: StreamEntry.Header) {
+    private func logWithoutRecords(_ header: ReplicationEntry.Header) {
         guard isExact, keeps(.positionRecord) else { return }
         log?.append(.isAt(header.version))
-        if header.flags.contains(.opening) { log?.flushSoon() }
+        if header.flags.contains(.noOp) { log?.flushSoon() }
     }
 
     // MARK: The commit
 
     /// Adopts the marks that are greater than the known ones.
-    private mutating func raise(to next: StreamMarks) {
-        let before = marks
-        if case let version = min(next.delivered, last), version > delivered { tail.deliver(through: version) }
-        commit = max(commit, min(next.commit, delivered))
-        guard marks != before else { return }
-        publishMarks()
+    private mutating func raise(to next: Watermarks) {
+        let before = watermarks
+        if case let version = min(next.replicated, last), version > replicated { tail.markReplicated(through: version) }
+        commit = max(commit, min(next.commit, replicated))
+        guard watermarks != before else { return }
+        publishWatermarks()
         if !followers.isEmpty { loops.notifySender() }
     }
 
-    private mutating func publishMarks() {
-        precondition(commit <= delivered && flushed <= last, "S3: the marks keep their order")
+    private mutating func publishWatermarks() {
+        precondition(commit <= replicated && flushed <= last, "S3: the marks keep their order")
         gate.pointee.readable.store(readable.rawValue, ordering: .releasing)
         loops.notifyWaiting()
     }
 
     /// The commit rule (S3), which the primary applies after each report.
-    private mutating func advanceMarks() {
-        let delivered = followers.inAllMemories(own: last, countsJoining: keeps(.joiningCounts))
+    private mutating func advanceWatermarks() {
+        let replicated = followers.inAllMemories(own: last, countsJoining: keeps(.joiningCounts))
         let onDisks = !isDurable ? last : keeps(.flushed) ? followers.onDisks(flushQuorum, own: flushed) : flushed
-        let reached = min(delivered, onDisks)
+        let reached = min(replicated, onDisks)
         // The entries of earlier views commit with this view's opening entry.
         let commits = hasEnoughMembers && reached > Version(view: view, count: 0)
-        raise(to: StreamMarks(delivered: delivered, commit: commits ? reached : .none))
+        raise(to: Watermarks(replicated: replicated, commit: commits ? reached : .none))
     }
 
     /// Schedules a new entry to be sent and flushed.
     @inline(__always)
     mutating func replicate() {
-        if followers.isEmpty { advanceMarks() }
+        if followers.isEmpty { advanceWatermarks() }
         if !followers.isEmpty || isDurable { loops.notifySender() }
     }
 
     /// Adopts the primary's answer to a GetCommits.
     mutating func learn(readable: Version, in view: UInt64) {
         guard view == self.view, !role.isPrimary else { return }
-        raise(to: StreamMarks(delivered: readable, commit: isDurable ? readable : .none))
+        raise(to: Watermarks(replicated: readable, commit: isDurable ? readable : .none))
     }
 
     /// Notes that a replica waits for this version's delivery or commit (S3). Returns false if that is no news.
     @discardableResult
-    mutating func wantMarks(through version: Version) -> Bool {
-        guard version > marksWanted else { return false }
-        marksWanted = version
+    mutating func wantWatermarks(through version: Version) -> Bool {
+        guard version > watermarksWanted else { return false }
+        watermarksWanted = version
         if role.isPrimary { loops.notifySender() }
         return true
     }
@@ -486,7 +489,7 @@ struct ShardStream: ~Copyable {
         let version = version.isNone ? start : version
         guard version > progress.reached(need) else { return nil }
         loops.waiting |= loopBit
-        return Hold(shard: shard, generation: generation, version: version, need: need)
+        return Hold(shard: shard, replicaID: replicaID, version: version, need: need)
     }
 
     // MARK: The disk
@@ -500,7 +503,7 @@ struct ShardStream: ~Copyable {
         let before = flushed
         let awaited = flushes.update(last: last, next: log.nextFlush, succeeded: log.succeededFlush)
         if flushed > before {
-            if role.isPrimary { advanceMarks() } else { loops.notifyWaiting() }
+            if role.isPrimary { advanceWatermarks() } else { loops.notifyWaiting() }
         }
         return awaited
     }
@@ -509,34 +512,41 @@ struct ShardStream: ~Copyable {
 
     /// Whether a follower lacks entries, or marks for which a replica waits.
     @inline(__always)
-    func hasUrgentRun(for index: Int) -> Bool {
+    func hasUrgentBatch(for index: Int) -> Bool {
         let told = followers[index].told
-        return followers[index].sent < last || told.delivered < min(delivered, marksWanted)
-            || told.commit < min(commit, marksWanted)
+        return followers[index].sent < last || told.replicated < min(replicated, watermarksWanted)
+            || told.commit < min(commit, watermarksWanted)
     }
 
     /// Whether a follower should soon get a run even without entries: to tell it the marks, or to ask for a flush whose
     /// report may have been lost.
     @inline(__always)
-    func needsEmptyRun(for index: Int) -> Bool {
+    func needsEmptyBatch(for index: Int) -> Bool {
         guard followers[index].state == .streaming else { return false }
-        return followers[index].told != marks
-            || isDurable && !isBlocked && max(commit, followers[index].flushed) < delivered
+        return followers[index].told != watermarks
+            || isDurable && !isBlocked && max(commit, followers[index].flushed) < replicated
     }
 
     /// Appends a run for a follower: the next entries that fit into `maxBytes`, and the marks.
-    mutating func appendRun(for index: Int, maxBytes: Int, to runs: inout [UInt8]) -> EntryRun {
-        let marks = marks
-        return followers[index].appendRun(shard: shard, view: view, marks, from: tail, maxBytes: maxBytes, to: &runs)
+    mutating func appendBatch(for index: Int, maxBytes: Int, to batches: inout [UInt8]) -> EntryBatch {
+        let watermarks = watermarks
+        return followers[index].appendBatch(
+            shard: shard,
+            view: view,
+            watermarks,
+            from: tail,
+            maxBytes: maxBytes,
+            to: &batches
+        )
     }
 
     /// Processes a follower's answer to a run. `answer.view` is 0 if the Store has failed.
     /// - Returns: whether the run was for a follower of the view in force.
-    mutating func take(_ answer: StreamPosition, for run: EntryRun, from link: Int) -> Bool {
-        guard run.view == view, let index = followers.index(ofLink: link) else { return false }
-        let hasNewState = followers[index].take(answer, for: run, tail: tail)
-        advanceMarks()
-        if hasNewState || !followers[index].isQueued && needsEmptyRun(for: index) { loops.notifySender() }
+    mutating func take(_ answer: FollowerPosition, for batch: EntryBatch, from link: Int) -> Bool {
+        guard batch.view == view, let index = followers.index(ofLink: link) else { return false }
+        let hasNewState = followers[index].take(answer, for: batch, tail: tail)
+        advanceWatermarks()
+        if hasNewState || !followers[index].isQueued && needsEmptyBatch(for: index) { loops.notifySender() }
         return true
     }
 
@@ -544,12 +554,12 @@ struct ShardStream: ~Copyable {
     mutating func noteFlush(through version: Version, at node: String) {
         guard version.view == view, version <= last, let index = followers.index(ofNode: node) else { return }
         followers[index].noteFlush(through: version)
-        advanceMarks()
+        advanceWatermarks()
     }
 
     /// Traps if the replica's parts contradict each other. The simulation calls it after each step.
     func checkInvariants() {
-        precondition(commit <= delivered && delivered <= last && flushed <= last, "S3: the marks keep their order")
+        precondition(commit <= replicated && replicated <= last && flushed <= last, "S3: the marks keep their order")
         precondition(gate.pointee.readable.load(ordering: .acquiring) == readable.rawValue, "S4: reads know the commit")
         precondition(role.isPrimary || followers.isEmpty, "only a primary has followers")
         // A mutation test may break the stream on purpose.
@@ -557,18 +567,18 @@ struct ShardStream: ~Copyable {
     }
 }
 
-extension ShardStream {
+extension ShardReplica {
     /// Merges a record into the store, and logs it if `logs` is set and the store has changed. Returns false if there
     /// is no memory for it.
     @inline(__always)
     mutating func put(
-        _ record: StreamEntry.Record,
+        _ record: ReplicationEntry.Record,
         _ version: Version,
         in store: ShardStore,
         at place: KeyPlace? = nil,
         ignoresLimit: Bool,
         logs: Bool = true,
-        _ context: StreamContext
+        _ context: ReplicaContext
     ) -> Bool {
         let place = place ?? KeyPlace(record.key, settings.pool)
         if calls.shared.count > 0, record.renewed.isNone { copyForResults(before: record, hash: place.hash, in: store) }
@@ -617,7 +627,7 @@ extension ShardStream {
     /// Whether a record that is about to be stored ends its key's value, and why. Only the primary knows, because the
     /// other replicas' deadlines are a little late (F2).
     @inline(never)
-    private func removal(by record: StreamEntry.Record, hash: UInt64, in stripe: Stripe, now: MonotonicTime)
+    private func removal(by record: ReplicationEntry.Record, hash: UInt64, in stripe: Stripe, now: MonotonicTime)
         -> Feed.Removal?
     {
         guard role.isPrimary, record.renewed.isNone, let old = stripe.find(record.key, hash: hash), old.kind == .live
@@ -627,7 +637,7 @@ extension ShardStream {
 
     /// Copies a key's value before it is overwritten, if results that are kept for retries refer to it (S5).
     @inline(never)
-    private mutating func copyForResults(before record: StreamEntry.Record, hash: UInt64, in store: ShardStore) {
+    private mutating func copyForResults(before record: ReplicationEntry.Record, hash: UInt64, in store: ShardStore) {
         let old = store.liveRecord(record.key, hash: hash)?.value
         // While a replica joins, a Touch writes the whole value again.
         if hasJoiningReplica, record.kind == .live, old?.hasSameBytes(as: record.value) == true { return }

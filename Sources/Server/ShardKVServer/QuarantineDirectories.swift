@@ -3,7 +3,7 @@ import KVNode
 
 /// The subdirectories of the data directory in which a node saves its copy of a shard if a recovery has discarded
 /// writes that the copy holds. `shardkv restore` can read them.
-struct AsideDirectories: AsideFolder {
+struct QuarantineDirectories: QuarantineFolder {
     let path: String
     let disk: FileDisk
 

@@ -9,26 +9,26 @@ import Synchronization
 /// shard. An entry is one write, and the marks say how far the stream is delivered and committed.
 ///
 /// It belongs to the first loop, and the completions of its Stores run there.
-final class StreamSender: @unchecked Sendable {
+final class ReplicationSender: @unchecked Sendable {
     /// The Stores to one node.
     private struct Channel {
         /// The next Store: its bytes, and the runs among them.
         var bytes: [UInt8] = []
-        var runs: [EntryRun] = []
+        var batches: [EntryBatch] = []
         var inFlight = 0
         var bytesInFlight = 0
 
         var hasWindow: Bool { inFlight < maxInFlight && bytesInFlight < maxBytesInFlight }
 
-        mutating func append(from stream: inout ShardStream, for index: Int, maxBytes: Int = 0) {
-            runs.append(stream.appendRun(for: index, maxBytes: maxBytes, to: &bytes))
+        mutating func append(from replica: inout ShardReplica, for index: Int, maxBytes: Int = 0) {
+            batches.append(replica.appendBatch(for: index, maxBytes: maxBytes, to: &bytes))
         }
 
         /// Removes the next Store, and counts it as in flight.
-        mutating func takeStore() -> (bytes: [UInt8], runs: [EntryRun]) {
-            let store = (bytes: exchange(&bytes, with: []), runs: exchange(&runs, with: []))
+        mutating func takeRequest() -> (bytes: [UInt8], batches: [EntryBatch]) {
+            let store = (bytes: exchange(&bytes, with: []), batches: exchange(&batches, with: []))
             bytes.reserveCapacity(min(store.bytes.count, 64 << 10) + 256)
-            runs.reserveCapacity(8)
+            batches.reserveCapacity(8)
             inFlight += 1
             bytesInFlight += store.bytes.count
             return store
@@ -45,8 +45,8 @@ final class StreamSender: @unchecked Sendable {
         var blocked: Set<Int> = []
         /// For fairness among blocked shards: a count of the runs sent with entries, and its value at each shard's last
         /// run.
-        var runCount: UInt64 = 0
-        var lastRuns: [Int: UInt64] = [:]
+        var batchCount: UInt64 = 0
+        var lastBatches: [Int: UInt64] = [:]
         /// The shards that have an empty, non-urgent run to send to the peer, and when the first of them was queued.
         var queued: [Int] = []
         var queuedAt = MonotonicTime.max
@@ -87,53 +87,53 @@ final class StreamSender: @unchecked Sendable {
     }
 
     /// Adds a shard's pending entries to the next Stores for its followers. The caller holds the shard's lock.
-    func collect(from stream: inout ShardStream, now: MonotonicTime) {
-        guard stream.role.isPrimary else { return }
-        for index in stream.followers.indices {
-            let link = stream.followers[index].link ?? link(to: stream.followers[index].node)
-            stream.followers[index].link = link
-            if !collect(from: &stream, for: index, into: &links[link], now: now) {
-                links[link].blocked.insert(stream.shard)
+    func collect(from replica: inout ShardReplica, now: MonotonicTime) {
+        guard replica.role.isPrimary else { return }
+        for index in replica.followers.indices {
+            let link = replica.followers[index].link ?? link(to: replica.followers[index].node)
+            replica.followers[index].link = link
+            if !collect(from: &replica, for: index, into: &links[link], now: now) {
+                links[link].blocked.insert(replica.shard)
             }
             dueAt = .zero
         }
     }
 
     /// Adds one follower's pending entries to its link. Returns false if the link cannot take all of them now.
-    private func collect(from stream: inout ShardStream, for index: Int, into link: inout Link, now: MonotonicTime)
+    private func collect(from replica: inout ShardReplica, for index: Int, into link: inout Link, now: MonotonicTime)
         -> Bool
     {
-        let follower = stream.followers[index]
-        let maxBytes = stream.settings.messageBytes - MemoryLayout<EntryRun>.size
+        let follower = replica.followers[index]
+        let maxBytes = replica.settings.messageBytes - MemoryLayout<EntryBatch>.size
         let room = maxBytes - link.entries.bytes.count - link.viewBytes
         let maySend = link.entries.hasWindow && room > 0
         switch follower.state {
         case .asked: return true
         case .unknown:
             guard maySend, now >= link.retryAt else { return false }
-            if let view = stream.replicaState?.viewEntry {
+            if let view = replica.replicaState?.viewEntry {
                 link.views.append(view)
                 link.viewBytes += view.key.utf8.count + view.value.count + 32
             }
-            link.entries.append(from: &stream, for: index)
+            link.entries.append(from: &replica, for: index)
             return true
         case .streaming: break
         }
-        if stream.hasUrgentRun(for: index) {
+        if replica.hasUrgentBatch(for: index) {
             guard maySend else { return false }
-            link.entries.append(from: &stream, for: index, maxBytes: room)
+            link.entries.append(from: &replica, for: index, maxBytes: room)
         }
-        let sent = stream.followers[index].sent
-        if sent > follower.sent, sent < stream.last || !link.lastRuns.isEmpty {
-            link.runCount += 1
-            link.lastRuns[stream.shard] = link.runCount
+        let sent = replica.followers[index].sent
+        if sent > follower.sent, sent < replica.last || !link.lastBatches.isEmpty {
+            link.batchCount += 1
+            link.lastBatches[replica.shard] = link.batchCount
         }
-        if !follower.isQueued, stream.needsEmptyRun(for: index) {
-            stream.followers[index].isQueued = true
-            link.queued.append(stream.shard)
+        if !follower.isQueued, replica.needsEmptyBatch(for: index) {
+            replica.followers[index].isQueued = true
+            link.queued.append(replica.shard)
             link.queuedAt = min(link.queuedAt, now)
         }
-        return sent == stream.last
+        return sent == replica.last
     }
 
     private func link(to name: String) -> Int {
@@ -154,17 +154,17 @@ final class StreamSender: @unchecked Sendable {
     private func sendDue(now: MonotonicTime) {
         dueAt = .max
         for index in links.indices {
-            let delay = links[index].entries.runs.isEmpty ? Self.commitDelay.upperBound : Self.commitDelay.lowerBound
+            let delay = links[index].entries.batches.isEmpty ? Self.commitDelay.upperBound : Self.commitDelay.lowerBound
             if now.milliseconds(since: links[index].queuedAt) >= delay, links[index].entries.hasWindow {
-                addQueuedRuns(index)
+                addQueuedBatches(index)
             }
-            let wasFull = !links[index].entries.runs.isEmpty
+            let wasFull = !links[index].entries.batches.isEmpty
             if wasFull { send(on: index, now: now) }
             // Skip a link that has too much in flight. It is examined again when a Store completes.
             guard links[index].entries.hasWindow else { continue }
             if !links[index].queued.isEmpty { dueAt = min(dueAt, links[index].queuedAt + Self.commitDelay.upperBound) }
             guard !links[index].blocked.isEmpty else {
-                if !links[index].lastRuns.isEmpty { links[index].lastRuns = [:] }
+                if !links[index].lastBatches.isEmpty { links[index].lastBatches = [:] }
                 continue
             }
             if wasFull || links[index].retryAt != .zero && now >= links[index].retryAt { unblock(index) }
@@ -176,15 +176,15 @@ final class StreamSender: @unchecked Sendable {
         }
     }
 
-    private func addQueuedRuns(_ link: Int) {
+    private func addQueuedBatches(_ link: Int) {
         while links[link].entries.bytes.count + links[link].viewBytes < node.table.settings.messageBytes,
             let shard = links[link].queued.popLast()
         {
-            loop.withStream(shard) { stream in
-                guard let index = stream.followers.index(ofLink: link) else { return }
-                stream.followers[index].isQueued = false
-                guard stream.needsEmptyRun(for: index) else { return }
-                links[link].entries.append(from: &stream, for: index)
+            loop.withReplica(shard) { replica in
+                guard let index = replica.followers.index(ofLink: link) else { return }
+                replica.followers[index].isQueued = false
+                guard replica.needsEmptyBatch(for: index) else { return }
+                links[link].entries.append(from: &replica, for: index)
             }
         }
         if links[link].queued.isEmpty { links[link].queuedAt = .max }
@@ -193,46 +193,55 @@ final class StreamSender: @unchecked Sendable {
     /// Reschedules the link's blocked shards. The one that has waited longest goes first, so that busy shards starve no
     /// other.
     private func unblock(_ link: Int) {
-        let lastRuns = links[link].lastRuns
+        let lastBatches = links[link].lastBatches
         let shards = exchange(&links[link].blocked, with: []).sorted {
-            (lastRuns[$0] ?? 0, $0) < (lastRuns[$1] ?? 0, $1)
+            (lastBatches[$0] ?? 0, $0) < (lastBatches[$1] ?? 0, $1)
         }
         loop.lookFirst(at: shards)
     }
 
     private func send(on link: Int, now: MonotonicTime) {
-        let (bytes, runs) = links[link].entries.takeStore()
-        let request = StoreRequest(runs: bytes, now: now.milliseconds, views: exchange(&links[link].views, with: []))
+        let (bytes, batches) = links[link].entries.takeRequest()
+        let request = AppendEntriesRequest(
+            batches: bytes,
+            now: now.milliseconds,
+            views: exchange(&links[link].views, with: [])
+        )
         links[link].viewBytes = 0
-        node.budget.streams.add(bytes.count, ordering: .relaxed)
+        node.budget.replication.add(bytes.count, ordering: .relaxed)
         let timeout = links[link].entries.bytesInFlight > Self.bulkBytes ? node.times.bulk : node.times.silence
         node.environment.send(request, to: links[link].node, timeoutMilliseconds: UInt32(timeout)) {
             [bytes = bytes.count] result in
-            self.end(runs, bytes: bytes, on: link, result)
+            self.end(batches, bytes: bytes, on: link, result)
         }
     }
 
-    private func end(_ runs: [EntryRun], bytes: Int, on link: Int, _ result: Result<StoreResponse, RPCError>) {
+    private func end(
+        _ batches: [EntryBatch],
+        bytes: Int,
+        on link: Int,
+        _ result: Result<AppendEntriesResponse, RPCError>
+    ) {
         links[link].entries.inFlight -= 1
         links[link].entries.bytesInFlight -= bytes
-        node.budget.streams.subtract(bytes, ordering: .relaxed)
+        node.budget.replication.subtract(bytes, ordering: .relaxed)
         let positions = (try? result.get())?.positions ?? []
         var offset = 0
         var isCurrent = false
         var hasFailed = false
         var hasStored = false
-        for run in runs {
-            var position = StreamPosition()
-            if offset + MemoryLayout<StreamPosition>.size <= positions.count {
+        for batch in batches {
+            var position = FollowerPosition()
+            if offset + MemoryLayout<FollowerPosition>.size <= positions.count {
                 position = positions.withUnsafeBytes {
-                    $0.loadUnaligned(fromByteOffset: offset, as: StreamPosition.self)
+                    $0.loadUnaligned(fromByteOffset: offset, as: FollowerPosition.self)
                 }
             }
-            offset += MemoryLayout<StreamPosition>.size
-            guard loop.withStream(Int(run.shard), { $0.take(position, for: run, from: link) }) else { continue }
+            offset += MemoryLayout<FollowerPosition>.size
+            guard loop.withReplica(Int(batch.shard), { $0.take(position, for: batch, from: link) }) else { continue }
             isCurrent = true
-            if run.entryBytes > 0 { hasStored = true }
-            if position.view != run.view || position.last < run.sent { hasFailed = true }
+            if batch.entryBytes > 0 { hasStored = true }
+            if position.view != batch.view || position.last < batch.sent { hasFailed = true }
         }
         dueAt = .zero
         guard hasFailed else {

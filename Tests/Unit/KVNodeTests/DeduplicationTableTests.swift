@@ -6,7 +6,7 @@ import Testing
 @testable import KVNode
 
 /// What a table knows of a call, as a value.
-private enum Knowledge: Equatable {
+private enum ClusterState: Equatable {
     case new
     case known(Version, [UInt8])
     case tooOld
@@ -14,8 +14,8 @@ private enum Knowledge: Equatable {
 
 private typealias Outcome = (version: Version, response: [UInt8])
 
-extension CallTable {
-    fileprivate func knowledge(of call: CallID) -> Knowledge {
+extension DeduplicationTable {
+    fileprivate func knowledge(of call: CallID) -> ClusterState {
         switch find(call) {
         case .new: .new
         case .known(let version, let response): .known(version, response.whole(in: nil)!)
@@ -29,7 +29,7 @@ extension CallTable {
     }
 }
 
-@Suite struct CallTableTests {
+@Suite struct DeduplicationTableTests {
     /// The rules of S5, as plainly as they can be written.
     private struct Model {
         struct Client {
@@ -38,14 +38,14 @@ extension CallTable {
             var calls: [UInt64: (began: UInt64, result: Outcome)] = [:]
         }
 
-        var floor: UInt64 = 0
+        var cutoff: UInt64 = 0
         var clients: [UInt64: Client] = [:]
 
-        func find(_ call: CallID) -> Knowledge {
+        func find(_ call: CallID) -> ClusterState {
             let client = clients[call.client] ?? Client()
             if call.number < client.firstOpen { return .tooOld }
             if let known = client.calls[call.number] { return .known(known.result.version, known.result.response) }
-            return call.began <= floor ? .tooOld : .new
+            return call.began <= cutoff ? .tooOld : .new
         }
 
         mutating func note(_ call: CallID, _ result: Outcome) {
@@ -56,10 +56,10 @@ extension CallTable {
             clients[call.client] = client
         }
 
-        mutating func raiseFloor(to time: UInt64) {
-            floor = max(floor, time)
-            clients = clients.filter { $0.value.newestBegan > floor }
-            for (id, client) in clients { clients[id]?.calls = client.calls.filter { $0.value.began > floor } }
+        mutating func raiseCutoff(to time: UInt64) {
+            cutoff = max(cutoff, time)
+            clients = clients.filter { $0.value.newestBegan > cutoff }
+            for (id, client) in clients { clients[id]?.calls = client.calls.filter { $0.value.began > cutoff } }
         }
     }
 
@@ -97,7 +97,7 @@ extension CallTable {
     @Test(arguments: [1, 5, 2000], 0..<3 as Range<UInt64>)
     func itAgreesWithTheModelAndTakesNoCallTwice(clientCount: Int, seed: UInt64) throws {
         var traffic = Traffic(random: SeededRandom(seed: seed), clientCount: clientCount)
-        var table = CallTable(seed: seed)
+        var table = DeduplicationTable(seed: seed)
         var model = Model()
         var executed: Set<CallID> = []
         var (knownCount, tooOldCount) = (0, 0)
@@ -115,12 +115,12 @@ extension CallTable {
                 model.note(call, result)
             }
             guard traffic.random.chance(0.01) else { continue }
-            let floor = traffic.now - UInt64(traffic.random.number(0...500))
-            table.raiseFloor(to: floor)
-            model.raiseFloor(to: floor)
+            let cutoff = traffic.now - UInt64(traffic.random.number(0...500))
+            table.raiseCutoff(to: cutoff)
+            model.raiseCutoff(to: cutoff)
         }
         #expect(min(executed.count, knownCount, tooOldCount) > 50)
-        table.raiseFloor(to: traffic.now)
+        table.raiseCutoff(to: traffic.now)
         let (bytes, newestBegan) = (table.bytes, table.newestBegan)
         #expect(bytes == 0 && newestBegan == 0)
     }
@@ -129,8 +129,8 @@ extension CallTable {
     @Test(arguments: [1, 5, 2000], [100, 1 << 20])
     func aCopyInPartsKnowsAllThatItsSourceKnows(clientCount: Int, partBytes: Int) {
         var traffic = Traffic(random: SeededRandom(seed: 7), clientCount: clientCount)
-        var source = CallTable(seed: 1)
-        var copy = CallTable(seed: 2)
+        var source = DeduplicationTable(seed: 1)
+        var copy = DeduplicationTable(seed: 2)
         func write(count: Int, isStreamed: Bool) {
             for _ in 0..<count {
                 let call = traffic.next()
@@ -141,7 +141,7 @@ extension CallTable {
             }
         }
         write(count: 500, isStreamed: false)
-        source.raiseFloor(to: traffic.now - 200)
+        source.raiseCutoff(to: traffic.now - 200)
         let count = source.partCount(partBytes: partBytes)
         #expect((count > 1) == (partBytes == 100))
         for index in 0..<count {
@@ -155,7 +155,7 @@ extension CallTable {
     }
 
     @Test func closedCallsTakeNoMemory() {
-        var table = CallTable(seed: 1)
+        var table = DeduplicationTable(seed: 1)
         for number in 1...10_000 as ClosedRange<UInt64> {
             let call = CallID(client: 1, number: number, firstOpen: number - min(number, 3), began: number)
             table.note(call, (Version(rawValue: number), []))
@@ -165,11 +165,11 @@ extension CallTable {
     }
 
     @Test func bytesThatAreNoPartAreRefused() {
-        var source = CallTable(seed: 1)
+        var source = DeduplicationTable(seed: 1)
         source.note(CallID(client: 1, number: 1, firstOpen: 1, began: 5), (Version(rawValue: 1), []))
         let part = source.part(0, of: 1)
         for bytes in [[], Array(part.prefix(7)), Array(part.dropLast()), part.map { _ in 0 }] {
-            var table = CallTable(seed: 2)
+            var table = DeduplicationTable(seed: 2)
             let isMerged = bytes.withUnsafeBytes { table.merge($0) }
             #expect(!isMerged)
         }

@@ -11,7 +11,7 @@ struct Write {
     /// Whether the id is a `request_id`. Such a caller cannot adjust the id's time to the shard's clock.
     var hasRequestID = false
     /// Whether this node assigned the id, because the caller sent none.
-    var isNamedHere = false
+    var hasAssignedID = false
     /// The reason why the disks cannot accept a durable write, if any.
     var diskRefusal: Refusal?
     /// The bytes of this shard's responses that the event loop holds back until their commit, plus the size of this
@@ -51,7 +51,7 @@ enum CallTimes {
 ///
 /// A call is a request together with its retries. The call table keeps results to answer those retries, and rejects
 /// unknown calls that began at or before a cutoff time, its floor. A `Draft` collects a call's reads and writes.
-extension ShardStream {
+extension ShardReplica {
     enum Execution {
         /// The write has taken effect with this version. `isRepeated` is true if it was a retry and did not run again.
         case done(Version, isRepeated: Bool)
@@ -66,7 +66,7 @@ extension ShardStream {
         _ mutation: Mutation,
         at place: KeyPlace,
         as write: Write,
-        _ context: StreamContext,
+        _ context: ReplicaContext,
         reply: Reply? = nil
     )
         -> Execution
@@ -97,10 +97,10 @@ extension ShardStream {
     @inline(__always)
     private mutating func append(
         _ draft: borrowing Draft,
-        _ header: StreamEntry.Header,
+        _ header: ReplicationEntry.Header,
         _ response: Draft.Response,
         as write: Write,
-        _ context: StreamContext,
+        _ context: ReplicaContext,
         _ reply: Reply?
     ) throws(Refusal) {
         let renews = !hasJoiningReplica || !keeps(.wholeRecords)
@@ -129,7 +129,7 @@ extension ShardStream {
         if !isSingle { header.flags.insert(.severalKeys) }
         let start = tail.reserve(totals.entryBytes)
         draft.write(header, response, renews: renews, to: start)
-        let entry = StreamEntry(start: start)
+        let entry = ReplicationEntry(start: start)
         tail.giveBack(totals.entryBytes - entry.bytes)
         let place = isSingle ? draft.items.pointee.place : nil
         guard applyLast(entry, at: place, ignoresLimit: !isSingle, context) else {
@@ -142,8 +142,8 @@ extension ShardStream {
 
     /// Returns the earlier result of a retried write, or a refusal. Returns nil if the write should be executed.
     @inline(__always)
-    private func admit(_ write: Write, _ context: StreamContext, _ reply: Reply?) -> Execution? {
-        switch keeps(.callTable) ? calls.find(write.call, digest: write.digest) : .new {
+    private func admit(_ write: Write, _ context: ReplicaContext, _ reply: Reply?) -> Execution? {
+        switch keeps(.deduplication) ? calls.find(write.call, digest: write.digest) : .new {
         case .known(let version, let kept):
             guard let response = kept.whole(in: store) else { return .refused(tooOld(write)) }
             if version > commit { RareBranch.retryOfUncommittedCall.reach() }
@@ -165,13 +165,13 @@ extension ShardStream {
 
     /// The time for the id of a call that this node names.
     @inline(__always)
-    func newCallTime(now: MonotonicTime) -> UInt64 { max(settings.wall(at: now).milliseconds, calls.floor &+ 1) }
+    func newCallTime(now: MonotonicTime) -> UInt64 { max(settings.wall(at: now).milliseconds, calls.cutoff &+ 1) }
 
     /// Returns why this replica cannot accept the call now, or nil if it can.
     @inline(__always)
-    func refusal(of write: Write, _ context: StreamContext) -> Refusal? {
+    func refusal(of write: Write, _ context: ReplicaContext) -> Refusal? {
         let wall = settings.wall(at: context.now)
-        if write.call.began > wall.milliseconds &+ CallTimes.ahead, write.call.began - 1 > calls.floor {
+        if write.call.began > wall.milliseconds &+ CallTimes.ahead, write.call.began - 1 > calls.cutoff {
             return write.hasRequestID ? .clockAhead(idTime: write.call.began) : tooOld(write)
         }
         // Reject an old id even if an idle shard's floor is still below it. Otherwise a client with a slow clock would
@@ -179,7 +179,7 @@ extension ShardStream {
         if write.hasRequestID, write.call.began &+ CallTimes.retention < wall.milliseconds { return tooOld(write) }
         if !hasEnoughMembers { return .notReady(shard: shard) }
         guard hasRoom else { return .overloaded }
-        if write.isNamedHere { return nil }
+        if write.hasAssignedID { return nil }
         guard let bytes = calls.bytes(with: write.call) else { return .overloaded }
         return settings.budget.admitsCall(clientBytes: bytes) ? nil : .overloaded
     }
@@ -187,7 +187,7 @@ extension ShardStream {
     @inline(__always)
     private func tooOld(_ write: Write) -> Refusal {
         RareBranch.callTooOld.reach()
-        return write.hasRequestID ? .forgotten(idTime: write.call.began) : .tooOld(floor: calls.floor)
+        return write.hasRequestID ? .forgotten(idTime: write.call.began) : .tooOld(cutoff: calls.cutoff)
     }
 
     /// Returns a refusal if the call's writes exceed a size or memory limit. The store checks a single record's memory
@@ -237,12 +237,12 @@ extension ShardStream {
         _ touch: TouchWrite,
         at place: KeyPlace,
         as write: Write,
-        _ context: StreamContext,
+        _ context: ReplicaContext,
         reply: Reply
     ) -> Version? {
         guard role.isPrimary, let store else { return nil }
         // An earlier attempt may have written, and then its result counts (S5).
-        if !write.isNamedHere {
+        if !write.hasAssignedID {
             guard case .new = calls.find(write.call, digest: write.digest) else { return nil }
         }
         return withUnsafeTemporaryAllocation(byteCount: Draft.scratchBytes(steps: 2), alignment: 8) { scratch in
@@ -283,7 +283,7 @@ extension ShardStream {
     mutating func read(
         hasLease: Bool,
         heldBytes: Int,
-        _ context: StreamContext,
+        _ context: ReplicaContext,
         reply: Reply,
         _ body: (inout Draft, Draft.Response) throws(Refusal) -> Version
     ) throws(Refusal) -> Reading {
@@ -315,7 +315,7 @@ extension ShardStream {
     }
 
     /// Returns the version whose commit confirms what a draft has read, or nil if only the primary can confirm it.
-    private mutating func settle(_ draft: borrowing Draft, newest: Version, hasLease: Bool, _ context: StreamContext)
+    private mutating func settle(_ draft: borrowing Draft, newest: Version, hasLease: Bool, _ context: ReplicaContext)
         throws(Refusal) -> Version?
     {
         var expired: [[UInt8]] = []
@@ -335,29 +335,29 @@ extension ShardStream {
     // MARK: Entries without a call
 
     /// Starts a view (a new replica list) as its primary, by appending the view's empty opening entry (S1).
-    mutating func open(_ replicaState: ReplicaState, _ context: StreamContext) {
+    mutating func beginView(_ replicaState: ReplicaState, _ context: ReplicaContext) {
         let members = replicaState.redirect.members.map(\.node)
         followers = Followers(replicaState.others.map { Follower(node: $0, isMember: members.contains($0)) })
         housekeeping.calls = nil
         // A recovered shard has lost its call table, and cannot tell which calls have taken effect. In that case, raise
         // the floor to reject every call that may still be in flight.
-        let hasLostCalls = replicaState.hasEarlierStream && last.count == 0 && keeps(.lossFloor)
-        showCopy(stream: replicaState.streamStart, now: context.now)
-        var floor = hasLostCalls ? (settings.clock.latest(at: context.now) + CallTimes.afterLoss).milliseconds : 0
+        let hasLostCalls = replicaState.hasEarlierLog && last.count == 0 && keeps(.lossCutoff)
+        showCopy(logStart: replicaState.logStart, now: context.now)
+        var cutoff = hasLostCalls ? (settings.clock.latest(at: context.now) + CallTimes.afterLoss).milliseconds : 0
         // If the shard was recovered from a copy with all earlier writes, no call that began after that copy's newest
         // one has taken effect, so the floor need not be higher.
-        if let ceiling = inheritedCallCeiling, !replicaState.isAfterGap { floor = min(floor, ceiling) }
-        append(flags: .opening, floor: floor, context)
-        wantMarks(through: last)
+        if let ceiling = inheritedCallCeiling, !replicaState.isAfterGap { cutoff = min(cutoff, ceiling) }
+        append(flags: .noOp, cutoff: cutoff, context)
+        wantWatermarks(through: last)
     }
 
     /// Appends tombstones for those of the keys whose values have expired.
-    mutating func expire(_ keys: [[UInt8]], _ context: StreamContext) {
+    mutating func expire(_ keys: [[UInt8]], _ context: ReplicaContext) {
         var records: [UInt8] = []
         for key in keys where mayAppend {
             key.withUnsafeBytes { key in
                 guard value(of: key, KeyPlace(key, settings.pool), now: context.now).isExpired else { return }
-                let tombstone = StreamEntry.Record(key: key)
+                let tombstone = ReplicationEntry.Record(key: key)
                 if !records.isEmpty, records.count + tombstone.bytes > settings.messageBytes {
                     append(records: exchange(&records, with: []), context)
                 }
@@ -369,26 +369,26 @@ extension ShardStream {
 
     /// Appends an entry that belongs to no client's call, such as tombstones, a new floor, or an empty entry.
     mutating func append(
-        flags: StreamEntry.Flags = [],
-        floor: UInt64 = 0,
+        flags: ReplicationEntry.Flags = [],
+        cutoff: UInt64 = 0,
         records: [UInt8] = [],
-        _ context: StreamContext
+        _ context: ReplicaContext
     ) {
-        var header = nextHeader(call: CallID(client: 0, number: 0, firstOpen: 0, began: floor), flags: flags)
+        var header = nextHeader(call: CallID(client: 0, number: 0, firstOpen: 0, began: cutoff), flags: flags)
         header.bytes += UInt32(records.count)
         var bytes: [UInt8] = []
         bytes.append(bytesOf: header)
         bytes += records
         let shift = ClockShift(theirs: context.now.milliseconds, ours: context.now)
-        bytes.withUnsafeBytes { apply(StreamEntry(start: $0.baseAddress!), shift: shift, context) }
+        bytes.withUnsafeBytes { apply(ReplicationEntry(start: $0.baseAddress!), shift: shift, context) }
         replicate()
     }
 
     @inline(__always)
-    private func nextHeader(call: CallID, flags: StreamEntry.Flags) -> StreamEntry.Header {
+    private func nextHeader(call: CallID, flags: ReplicationEntry.Flags) -> ReplicationEntry.Header {
         precondition(role.isPrimary && last.view <= view, "only the primary gives versions, and they grow")
-        return StreamEntry.Header(
-            bytes: UInt32(StreamEntry.headerBytes),
+        return ReplicationEntry.Header(
+            bytes: UInt32(ReplicationEntry.headerBytes),
             flags: flags,
             version: Version(view: view, count: last.view == view ? last.count + 1 : 1),
             previous: last,

@@ -3,9 +3,9 @@ import KVCore
 
 /// A node's current knowledge of the cluster, apart from the state of its shards. The decisions on a shard's next view
 /// (its replica list) and on its recovery depend only on this value and that shard.
-struct Knowledge: Sendable {
+struct ClusterState: Sendable {
     let times: ReplicationTimes
-    let disabled: Set<MembershipRule>
+    let disabled: Ablations
 
     var roster: Roster
     var links: LinkMonitor
@@ -22,8 +22,7 @@ struct Knowledge: Sendable {
     var drain: ClosedRange<MonotonicTime>?
     var capacity = LinkMonitor.Capacity()
 
-    init(node: String, process: UInt64, times: ReplicationTimes, disabled: Set<MembershipRule> = [], now: MonotonicTime)
-    {
+    init(node: String, process: UInt64, times: ReplicationTimes, disabled: Ablations = [], now: MonotonicTime) {
         self.times = times
         self.disabled = disabled
         roster = Roster(node: node, process: process)
@@ -44,7 +43,7 @@ struct Knowledge: Sendable {
     }
 
     /// Whether the protocol rule is enabled. It is always true outside mutation tests.
-    func keeps(_ rule: MembershipRule) -> Bool { disabled.isEmpty || !disabled.contains(rule) }
+    func keeps(_ rule: Ablation) -> Bool { !disabled.contains(rule) }
 
     /// Whether the named node is this node, or has answered heartbeats recently.
     func reaches(_ name: String) -> Bool { name == node || links.isInContact(name) }
@@ -72,6 +71,6 @@ struct Knowledge: Sendable {
     /// Returns the members whose disks have failed or are missing, if the others are too few for a commit in the view.
     func disksThatBlock(_ view: ShardView) -> [String] {
         let failed = view.members.filter { !$0.hasDisk || diskFails(at: $0.node) }.map(\.node)
-        return view.members.count - failed.count < view.flushes ? failed : []
+        return view.members.count - failed.count < view.flushQuorum ? failed : []
     }
 }

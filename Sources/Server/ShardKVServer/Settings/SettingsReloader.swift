@@ -11,7 +11,7 @@ import Synchronization
 /// Applies the cluster's settings (durability level, size limits and format) to a server. It chooses the settings of a
 /// new cluster, refuses to start if the node lacks the disk, the memory or the format that they require, and logs their
 /// changes.
-final class SettingsFollower: Sendable {
+final class SettingsReloader: Sendable {
     /// The settings at startup, which determine how the server divides its memory. They are the cluster's, or the ones
     /// that this server would choose for a new cluster.
     let atStart: ClusterSettings

@@ -10,7 +10,7 @@ import Testing
 @testable import KVNode
 
 /// The primary orders, the replicas apply, and answers wait for the commit (S1 to S9).
-@Suite struct StreamTests {
+@Suite struct ReplicationTests {
     private let replicas = Replicas()
     private var n1: Server { replicas.n1 }
     private var n2: Server { replicas.n2 }
@@ -68,7 +68,7 @@ import Testing
     @Test func aCommitThatNobodyWaitsForTakesNoStoreOfItsOwnAtFirst() {
         _ = n1.submit(replicas.set([1], [1]))
         replicas.deliver(from: n1, to: [n2, n3])
-        n1.now += StreamSender.commitDelay.upperBound - 1
+        n1.now += ReplicationSender.commitDelay.upperBound - 1
         #expect(!replicas.deliver(from: n1, to: [n2, n3]) && n2.commit < n2.last)
         n1.now += 1
         #expect(replicas.deliver(from: n1, to: [n2, n3]) && n2.commit == n2.last)
@@ -122,10 +122,12 @@ import Testing
 
     @Test(arguments: [false, true]) func aStoreThatFailsIsSentAgainAndAppliedOnce(hasArrived: Bool) {
         let writes = (1...3).map { n1.submit(replicas.set([1], [$0])) }
-        let stores = n1.world.takeSent(to: ["n2"])
-        if hasArrived { _ = n2.submit(.store, stores[0].payload) }
-        stores[0].complete(.failure(.connectionLost))
-        for store in stores.dropFirst() { store.complete(.success(n2.answer(to: n2.submit(.store, store.payload))!)) }
+        let appends = n1.world.takeSent(to: ["n2"])
+        if hasArrived { _ = n2.submit(.appendEntries, appends[0].payload) }
+        appends[0].complete(.failure(.connectionLost))
+        for store in appends.dropFirst() {
+            store.complete(.success(n2.answer(to: n2.submit(.appendEntries, store.payload))!))
+        }
         #expect(n2.record([1])?.value == (hasArrived ? [3] : nil), "nothing is applied behind a gap")
         replicas.settleCommits()
         #expect(writes.allSatisfy { $0.response != nil })
@@ -163,14 +165,16 @@ import Testing
         let first = n1.world.takeSent(to: ["n2"])
         #expect(first.count == 14, "4 MiB are under way")
         for store in first {
-            store.complete(.success(replicas.n2.answer(to: replicas.n2.submit(.store, store.payload))!))
+            store.complete(.success(replicas.n2.answer(to: replicas.n2.submit(.appendEntries, store.payload))!))
         }
         for _ in 0..<16 { n1.run() }
-        let shards = n1.world.takeSent(to: ["n2"]).prefix(8).map { try? StoreRequest(decoding: $0.payload).runs[0] }
+        let shards = n1.world.takeSent(to: ["n2"]).prefix(8).map {
+            try? AppendEntriesRequest(decoding: $0.payload).batches[0]
+        }
         #expect(shards.count { $0 == 1 } == 4 && shards.count { $0 == 2 } == 4)
     }
 
-    @Test func aReplicaWhoseStoresKeepFailingCountsAsSilent() {
+    @Test func aReplicaWhoseAppendsKeepFailingCountsAsSilent() {
         func isStuck() -> Bool {
             let answer = HeartbeatResponse(process: replicas.n2.node.process, hasRoom: true)
             n1.node.membership.step(.heartbeatEnded(node: "n2", sentAt: n1.now, .success(answer)))
@@ -233,8 +237,8 @@ import Testing
         let replicas = Replicas(memoryLimitBytes: 4 << 20, ablations: Ablations(only: rule))
         let value = [UInt8](repeating: 1, count: 100_000)
         for number in 0..<60 as Range<UInt8> {
-            let entry = StreamBytes.entry(Version(view: 2, count: UInt32(number) + 2), key: [number], value: value)
-            _ = replicas.n2.submit(StoreRequest(runs: StreamBytes.run(view: 2, entry), now: 0))
+            let entry = ReplicationBytes.entry(Version(view: 2, count: UInt32(number) + 2), key: [number], value: value)
+            _ = replicas.n2.submit(AppendEntriesRequest(batches: ReplicationBytes.run(view: 2, entry), now: 0))
         }
         guard rule == nil else { return #expect(replicas.n2.record([0]) != nil && replicas.n2.record([59]) == nil) }
         #expect(replicas.n2.record([59])?.value == value && replicas.n2.node.pool.allocatedBytes > 4 << 20)
@@ -284,8 +288,8 @@ import Testing
         #expect(write.isWaiting)
         n3.node.membership.copy(1, joined: replicas.view, from: "n2", id: 1)
         for _ in 0..<2 { replicas.settle() }
-        #expect(write.response != nil && n3.node.replicas.withStream(1) { $0.hasAllPages && $0.isCaughtUp })
-        #expect(n3.node.replicas.withStream(1) { $0.removableTombstones.isNone })
+        #expect(write.response != nil && n3.node.replicas.withReplica(1) { $0.hasAllPages && $0.isCaughtUp })
+        #expect(n3.node.replicas.withReplica(1) { $0.removableTombstones.isNone })
 
         replicas.publish([n3])
         #expect(n3.submit(first).response != nil)
@@ -295,11 +299,11 @@ import Testing
     @Test func afterALossCallsThatMayBeUnderWayAreTooOld() throws {
         let earlier = replicas.set([1], [1])
         n1.node.replicas.drop(1)
-        replicas.publish([n1]) { ($0.streamStart, $0.hasEarlierStream) = ($0.view, true) }
-        let floor = try #require(n1.submit(earlier).error).callFloorMilliseconds
-        #expect(floor == n1.world.wall.milliseconds + CallTimes.afterLoss)
+        replicas.publish([n1]) { ($0.logStart, $0.hasEarlierLog) = ($0.view, true) }
+        let cutoff = try #require(n1.submit(earlier).error).callCutoffMilliseconds
+        #expect(cutoff == n1.world.wall.milliseconds + CallTimes.afterLoss)
         var next = replicas.set([1], [2])
-        next.call.began = floor + 1
+        next.call.began = cutoff + 1
         #expect(n1.submit(next).response != nil)
         #expect(n1.submit(SetRequest(key: [1], value: [3])).response != nil, "the node names a call that will do")
     }
@@ -354,7 +358,7 @@ import Testing
         #expect(n1.record([1])?.version == (rule == nil ? version : nil))
         replicas.settle()
         n1.maintain(milliseconds: 30_000)
-        #expect(n1.record([1]) == nil && n1.node.replicas.withStream(1) { $0.store?.horizon } == version)
+        #expect(n1.record([1]) == nil && n1.node.replicas.withReplica(1) { $0.store?.purgeVersion } == version)
     }
 
     // MARK: Calls
@@ -368,6 +372,6 @@ import Testing
         n1.maintain(milliseconds: 10_000)
         replicas.settle()
         #expect(n1.submit(request).error?.reason == .tooOld)
-        #expect(replicas.all.allSatisfy { $0.node.replicas.withStream(1) { $0.calls.bytes } == 0 })
+        #expect(replicas.all.allSatisfy { $0.node.replicas.withReplica(1) { $0.calls.bytes } == 0 })
     }
 }

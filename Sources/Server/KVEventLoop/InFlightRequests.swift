@@ -3,7 +3,7 @@
 ///
 /// A response does not say how large its request was, so each response removes the largest recorded size. The sum is
 /// then never too high, and no connection is paused for requests that were answered long ago.
-struct Debts {
+struct InFlightRequests {
     /// The minimum size that is counted for a request.
     private static let leastBytes = 512
 

@@ -1,3 +1,4 @@
+import KVMembership
 import KVCore
 import KVNode
 import KVWire
@@ -5,7 +6,7 @@ import Simulation
 import Testing
 
 /// The rules S1 to S9. Each schedule ends well with its rule, and badly without it.
-@Suite struct StreamStoryTests {
+@Suite struct ReplicationStoryTests {
     /// A retry fails at a lock. The lock is released. Then the first attempt arrives.
     @Test(arguments: [nil, Ablation.entryForEveryWrite]) func aFailedConditionStaysFailed(without rule: Ablation?)
         throws
@@ -23,7 +24,7 @@ import Testing
     /// One Store is lost, and the next one arrives.
     @Test(arguments: [nil, Ablation.inOrder]) func aReplicaSkipsNoEntry(without rule: Ablation?) throws {
         let story = try Story(["n1", "n2"], without: rule)
-        story.hold(.store)
+        story.hold(.appendEntries)
         let first = story.ask(story.request("a", "1"), "n1")
         story.cluster.network.holds = { _ in false }
         #expect(story.cluster.set("b", "2", on: "n1") == "done" && first.response != nil)
@@ -33,11 +34,11 @@ import Testing
     /// The old primary's Store reaches n3 after the new primary has asked for n3's tail.
     @Test(arguments: [nil, Ablation.oneView]) func aStoreOfAnOldViewIsRefused(without rule: Ablation?) throws {
         let story = try Story(["n1", "n2", "n3"], without: rule, isLocal: true)
-        story.hold(.store)
+        story.hold(.appendEntries)
         story.ask(story.request("a", "1"), "n1")
         story.cluster.crash("n1")
         story.waitForMembers(["n2", "n3"])
-        story.cluster.release { $0.isStore && $0.link.from == "n2" }
+        story.cluster.release { $0.isAppendEntries && $0.link.from == "n2" }
         story.cluster.run(milliseconds: 10)
         story.cluster.release()
         #expect(replicasAgree(story, on: "a") == (rule == nil), story.log)
@@ -46,7 +47,7 @@ import Testing
     /// The primary dies when an entry has reached only n3.
     @Test(arguments: [nil, Ablation.gather]) func aNewPrimaryTakesWhatItLacks(without rule: Ablation?) throws {
         let story = try Story(["n1", "n2", "n3"], without: rule, isLocal: true)
-        story.hold(.store, to: "n2")
+        story.hold(.appendEntries, to: "n2")
         story.ask(story.request("a", "1"), "n1")
         story.cluster.crash("n1")
         story.cluster.network.holds = { _ in false }
@@ -65,7 +66,7 @@ import Testing
     @Test(arguments: [Ablation.holdWrite, .holdRetry, .holdRead, .holdPage], [false, true])
     func anAnswerWaitsForTheCommit(rule: Ablation, isRuleOff: Bool) throws {
         let story = try Story(["n1", "n2"], without: isRuleOff ? rule : nil)
-        story.hold(.store)
+        story.hold(.appendEntries)
         let request = story.request("a", "1")
         let first = story.ask(request, "n1")
         let isShown =
@@ -79,7 +80,7 @@ import Testing
     }
 
     /// A call arrives again after another one has replaced its value, and after something has happened to the table.
-    @Test(arguments: [Ablation.callTable, .copyCalls, .floor, .lossFloor], [false, true])
+    @Test(arguments: [Ablation.deduplication, .copyCalls, .cutoff, .lossCutoff], [false, true])
     func aCallTakesEffectOnce(rule: Ablation, isRuleOff: Bool) throws {
         let story = try Story(["n1"], others: ["n2"], without: isRuleOff ? rule : nil) { $0.hasDisks = true }
         let request = story.request("a", "1")
@@ -88,8 +89,8 @@ import Testing
         case .copyCalls:
             story.cluster.publish(try makeMap([["n2"]]))
             story.waitForMembers(["n2"])
-        case .floor: story.cluster.run(milliseconds: 140_000)
-        case .lossFloor: story.restart(["n1"])
+        case .cutoff: story.cluster.run(milliseconds: 140_000)
+        case .lossCutoff: story.restart(["n1"])
         default: break
         }
         _ = story.cluster.write(request, on: story.members[0])
@@ -138,11 +139,13 @@ import Testing
     {
         let story = try Story(["n1", "n2", "n3"], others: ["n4"], without: rule, isLocal: true)
         let cluster = story.cluster
-        cluster.network.holds = { $0.isStore && $0.link.to == "n2" && !$0.hasEntries }
+        cluster.network.holds = { $0.isAppendEntries && $0.link.to == "n2" && !$0.hasEntries }
         #expect(cluster.set("a", "1", on: "n1") == "done")
         cluster.run(milliseconds: 120)
         cluster.crash("n1")
-        cluster.network.holds = { $0.link.from == "n2" && $0.hasEntries || $0.isStore && $0.link == Link("n2", "n3") }
+        cluster.network.holds = {
+            $0.link.from == "n2" && $0.hasEntries || $0.isAppendEntries && $0.link == Link("n2", "n3")
+        }
         story.waitForMembers(["n2", "n3"])
         let map = try makeMap([["n2", "n3", "n4"]])
         cluster.publish(map)
@@ -153,7 +156,7 @@ import Testing
     }
 
     /// n3 could copy all pages, but no entry of the view that names it has reached any replica.
-    @Test(arguments: [nil, Ablation.caughtUp]) func aNewMemberHasItsOpeningEntry(without rule: Ablation?) throws {
+    @Test(arguments: [nil, Ablation.caughtUp]) func aNewMemberHasItsNoOpEntry(without rule: Ablation?) throws {
         let story = try Story(["n1", "n2"], others: ["n3"], without: rule, isLocal: true)
         let cluster = story.cluster
         cluster.network.holds = { $0.hasEntries }

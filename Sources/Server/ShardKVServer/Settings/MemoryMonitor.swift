@@ -6,7 +6,7 @@ import Synchronization
 /// Keeps the memory limits of records and connections up to date as the settings and the usage change.
 ///
 /// Working memory is what the node uses for other things than records, such as the buffers of connections.
-final class MemoryFollower: Sendable {
+final class MemoryMonitor: Sendable {
     /// The minimum drop in used working memory after which the heap's free pages are returned to the system.
     private static let trimBytes = 8 << 20
 

@@ -7,13 +7,13 @@ import KVWire
 /// the streams from these calls, and checks recoveries against them. Real servers have no observer.
 ///
 /// It is called under the shard's lock, and must not call the node.
-package protocol StreamObserver: Sendable {
+package protocol ReplicaObserver: Sendable {
     /// Called before the node appends its first entry in a view, a new list of the shard's replicas.
     /// - Parameters:
-    ///   - stream: the view in which the shard's stream began.
+    ///   - logStart: the view in which the shard's stream began.
     ///   - last: the version that the entry will follow.
     ///   - values: all live records of the node's copy.
-    func willOpen(shard: Int, stream: UInt64, after last: Version, values: [ObservedRecord])
+    func willBeginView(shard: Int, logStart: UInt64, after last: Version, values: [ObservedRecord])
 
     func didAppend(_ entry: ObservedEntry, shard: Int)
 }
@@ -23,9 +23,9 @@ package struct ObservedEntry {
     package let previous: Version
     /// The client and the number of the call that made the entry. The client is 0 if no call made it.
     package let call: (client: UInt64, number: UInt64)
-    package let isOpening: Bool
+    package let isNoOp: Bool
     /// The time to which the entry raises the floor of the call table, or 0.
-    package let callFloor: UInt64
+    package let callCutoff: UInt64
     package let records: [ObservedRecord]
 }
 
@@ -42,19 +42,19 @@ package struct ObservedRecord {
 package struct ObservedReplica {
     /// The number of its view, or 0 if the node has no replica.
     package let view: UInt64
-    package let delivered: Version
+    package let replicated: Version
     package let commit: Version
     /// The newest entry on the node's disk, if it is a member of a durable view.
     package let flushed: Version
     /// Whether it is the primary of a durable view that has the members and the working disks for a commit.
     package let mayCommit: Bool
-    package let callFloor: UInt64
+    package let callCutoff: UInt64
 }
 
-extension ShardStream {
+extension ShardReplica {
     /// Reports an entry to the observer. The primary calls it after applying each new entry.
     @inline(never)
-    func show(_ entry: StreamEntry, now: MonotonicTime) {
+    func show(_ entry: ReplicationEntry, now: MonotonicTime) {
         let header = entry.header
         var records: [ObservedRecord] = []
         entry.forEachRecord { record, _ in
@@ -69,17 +69,17 @@ extension ShardStream {
             version: header.version,
             previous: header.previous,
             call: (header.call.client, header.call.number),
-            isOpening: header.flags.contains(.opening),
-            callFloor: header.call.isNone ? header.call.began : 0,
+            isNoOp: header.flags.contains(.noOp),
+            callCutoff: header.call.isNone ? header.call.began : 0,
             records: records
         )
         settings.observer?.didAppend(observed, shard: shard)
     }
 
     /// Reports all live records to the observer, if there is one, before the primary's first entry in a view.
-    func showCopy(stream: UInt64, now: MonotonicTime) {
+    func showCopy(logStart: UInt64, now: MonotonicTime) {
         guard let observer = settings.observer, let store else { return }
-        observer.willOpen(shard: shard, stream: stream, after: last, values: store.observedValues(now: now))
+        observer.willBeginView(shard: shard, logStart: logStart, after: last, values: store.observedValues(now: now))
     }
 }
 
@@ -92,14 +92,14 @@ extension Node {
     }
 
     package func observedReplica(of shard: Int) -> ObservedReplica {
-        replicas.withStream(shard) { stream in
+        replicas.withReplica(shard) { replica in
             ObservedReplica(
-                view: stream.view,
-                delivered: stream.delivered,
-                commit: stream.commit,
-                flushed: stream.flushed,
-                mayCommit: stream.role.isPrimary && stream.isDurable && !stream.isBlocked,
-                callFloor: stream.calls.floor
+                view: replica.view,
+                replicated: replica.replicated,
+                commit: replica.commit,
+                flushed: replica.flushed,
+                mayCommit: replica.role.isPrimary && replica.isDurable && !replica.isBlocked,
+                callCutoff: replica.calls.cutoff
             )
         }
     }
@@ -122,7 +122,7 @@ extension ShardStore {
         while let position = cursor {
             cursor = scan(from: position, maxBytes: 1 << 30, budget: 1 << 30) { found in
                 guard found.kind == .live else { return false }
-                let record = StreamEntry.Record(
+                let record = ReplicationEntry.Record(
                     key: found.key,
                     value: found.value,
                     deadline: found.expiresAt,
@@ -137,7 +137,7 @@ extension ShardStore {
 }
 
 extension ObservedRecord {
-    fileprivate init(_ record: StreamEntry.Record, _ version: Version, now: MonotonicTime) {
+    fileprivate init(_ record: ReplicationEntry.Record, _ version: Version, now: MonotonicTime) {
         self.init(
             key: Array(record.key),
             value: record.kind == .live ? Array(record.value) : nil,

@@ -9,7 +9,7 @@ import Logging
 import Synchronization
 
 /// Reloads the server's certificates and tokens when their files change, and reports problems such as an expiry.
-final class SecurityFollower: Sendable {
+final class SecurityReloader: Sendable {
     /// The facts about the cluster against which the certificates are checked.
     struct Neighbours {
         /// The host name or IP address at which clients reach this node.

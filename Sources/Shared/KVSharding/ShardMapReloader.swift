@@ -2,7 +2,7 @@
 ///
 /// The last valid map stays in force until another valid one follows. An invalid file, whether mistyped or caught
 /// half-written, is reported once, and the error clears as soon as the file is valid again.
-package struct ShardMapFollower: Sendable {
+package struct ShardMapReloader: Sendable {
     package enum Event: Sendable, Equatable {
         case unchanged
         case changed(ShardMap, epoch: UInt64)

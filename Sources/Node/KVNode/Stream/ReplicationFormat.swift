@@ -5,7 +5,7 @@ import KVCore
 
 /// One atomic change of a shard, usually made by a call (a client's write). The header is followed by the written
 /// records, the `Reference`s of the call's result, and the result itself.
-struct StreamEntry {
+struct ReplicationEntry {
     struct Header: BitwiseCopyable {
         /// The entry's total size, including the header, all records and the result.
         var bytes: UInt32
@@ -24,7 +24,7 @@ struct StreamEntry {
     struct Flags: OptionSet, BitwiseCopyable {
         let rawValue: UInt32
 
-        static var opening: Flags { Flags(rawValue: 1) }
+        static var noOp: Flags { Flags(rawValue: 1) }
         /// The entry's call has read or written several keys.
         static var severalKeys: Flags { Flags(rawValue: 2) }
     }
@@ -160,11 +160,11 @@ struct StreamEntry {
 
     /// Calls `body` with each entry of `bytes`. Returns false if an entry is truncated.
     @inline(__always) @discardableResult
-    static func forEach(in bytes: UnsafeRawBufferPointer, _ body: (StreamEntry) -> Void) -> Bool {
+    static func forEach(in bytes: UnsafeRawBufferPointer, _ body: (ReplicationEntry) -> Void) -> Bool {
         var offset = 0
         while offset < bytes.count {
             guard bytes.count - offset >= headerBytes else { return false }
-            let entry = StreamEntry(start: bytes.baseAddress.unsafelyUnwrapped + offset)
+            let entry = ReplicationEntry(start: bytes.baseAddress.unsafelyUnwrapped + offset)
             guard entry.bytes >= headerBytes, entry.bytes <= bytes.count - offset else { return false }
             body(entry)
             offset += entry.bytes
@@ -184,11 +184,11 @@ struct StreamEntry {
 }
 
 /// The header of a run, which is one shard's part of a replication request (Store). The shard's entries follow it.
-struct EntryRun: BitwiseCopyable {
+struct EntryBatch: BitwiseCopyable {
     var shard: UInt32
     var entryBytes: UInt32
     var view: UInt64
-    var marks: StreamMarks
+    var watermarks: Watermarks
     /// The newest version that the primary has sent to this replica.
     var sent: Version
     /// The primary's count of failures for this replica (`Follower.round`), which identifies stale responses.
@@ -196,22 +196,23 @@ struct EntryRun: BitwiseCopyable {
 
     /// Calls `body` with each run of `bytes` and its entries. Returns false if a run is truncated.
     @inline(__always) @discardableResult
-    static func forEach(in bytes: UnsafeRawBufferPointer, _ body: (EntryRun, UnsafeRawBufferPointer) -> Void) -> Bool {
+    static func forEach(in bytes: UnsafeRawBufferPointer, _ body: (EntryBatch, UnsafeRawBufferPointer) -> Void) -> Bool
+    {
         var offset = 0
         while offset < bytes.count {
-            let first = offset + MemoryLayout<EntryRun>.size
+            let first = offset + MemoryLayout<EntryBatch>.size
             guard first <= bytes.count else { return false }
-            let run = bytes.loadUnaligned(fromByteOffset: offset, as: EntryRun.self)
-            offset = first + Int(run.entryBytes)
+            let batch = bytes.loadUnaligned(fromByteOffset: offset, as: EntryBatch.self)
+            offset = first + Int(batch.entryBytes)
             guard offset <= bytes.count else { return false }
-            body(run, UnsafeRawBufferPointer(rebasing: bytes[first..<offset]))
+            body(batch, UnsafeRawBufferPointer(rebasing: bytes[first..<offset]))
         }
         return true
     }
 }
 
 /// A replica's answer to a run.
-struct StreamPosition: BitwiseCopyable {
+struct FollowerPosition: BitwiseCopyable {
     /// The number of the view in which the replica accepted the run, or 0 if the node did not accept it.
     var view: UInt64 = 0
     var last = Version.none
@@ -234,7 +235,7 @@ struct ClockShift {
 
 extension [UInt8] {
     /// Appends a record as an entry encodes it.
-    mutating func append(_ record: StreamEntry.Record) {
+    mutating func append(_ record: ReplicationEntry.Record) {
         let offset = count
         append(contentsOf: repeatElement(0, count: record.bytes))
         withUnsafeMutableBytes { record.write(to: $0.baseAddress! + offset) }

@@ -9,7 +9,7 @@ import KVWire
 /// docs/replication.md).
 ///
 /// An entry is one write. A Store has a run, a batch of entries, for each of its shards.
-final class StreamReceiver {
+final class ReplicationReceiver {
     /// How many records are prefetched together.
     private static var prefetchedCount: Int { 32 }
 
@@ -32,19 +32,19 @@ final class StreamReceiver {
     }
 
     /// Applies a Store, and answers with each shard's newest applied and flushed versions.
-    func receive(_ store: StoreRequest.Borrowed, _ exchange: Exchange) -> Refusal? {
-        let runs = store.runs
-        guard checkAndPrefetch(runs) else { return .malformed }
+    func receive(_ store: AppendEntriesRequest.Borrowed, _ exchange: Exchange) -> Refusal? {
+        let batches = store.batches
+        guard checkAndPrefetch(batches) else { return .malformed }
         if !store.views.isEmpty { node.membership.take(views: store.views.map { $0.copied() }) }
         let shift = ClockShift(theirs: store.now, ours: exchange.now)
-        let context = StreamContext(now: exchange.now)
-        var response = StoreResponse(positions: Swift.exchange(&spareBytes, with: []))
+        let context = ReplicaContext(now: exchange.now)
+        var response = AppendEntriesResponse(positions: Swift.exchange(&spareBytes, with: []))
         var flush: UInt64 = 0
-        EntryRun.forEach(in: runs) { run, entries in
-            let position = loop.withStream(Int(run.shard)) { stream in
-                guard stream.receive(run, entries, shift: shift, context) else { return StreamPosition() }
-                if stream.needsFlush { flush = max(flush, flushes?.follow(&stream) ?? 0) }
-                return StreamPosition(view: run.view, last: stream.last, flushed: stream.flushed)
+        EntryBatch.forEach(in: batches) { batch, entries in
+            let position = loop.withReplica(Int(batch.shard)) { replica in
+                guard replica.receive(batch, entries, shift: shift, context) else { return FollowerPosition() }
+                if replica.needsFlush { flush = max(flush, flushes?.follow(&replica) ?? 0) }
+                return FollowerPosition(view: batch.view, last: replica.last, flushed: replica.flushed)
             }
             response.positions.append(bytesOf: position)
         }
@@ -57,7 +57,7 @@ final class StreamReceiver {
 
     /// Returns whether the Store's runs of entries are well formed. Also prefetches the records and the slots of the
     /// call table (the results kept for retries) that they will change.
-    private func checkAndPrefetch(_ runs: UnsafeRawBufferPointer) -> Bool {
+    private func checkAndPrefetch(_ batches: UnsafeRawBufferPointer) -> Bool {
         var isValid = true
         var count = 0
         let capacity = Self.prefetchedCount
@@ -72,17 +72,17 @@ final class StreamReceiver {
                 }
                 count = 0
             }
-            let isWhole = EntryRun.forEach(in: runs) { run, entries in
-                guard run.shard >= 1, run.shard <= loop.table.shardCount else {
+            let isWhole = EntryBatch.forEach(in: batches) { batch, entries in
+                guard batch.shard >= 1, batch.shard <= loop.table.shardCount else {
                     isValid = false
                     return
                 }
-                let store = runs.count > 4 * StreamEntry.headerBytes ? loop.table.store(Int(run.shard)) : nil
+                let store = batches.count > 4 * ReplicationEntry.headerBytes ? loop.table.store(Int(batch.shard)) : nil
                 // Prefetch only for the first entry's client: with many shards, most runs have just one entry.
                 var client =
-                    entries.count < StreamEntry.headerBytes
-                    ? 0 : StreamEntry(start: entries.baseAddress!).header.call.client
-                let isWhole = StreamEntry.check(entries) { record in
+                    entries.count < ReplicationEntry.headerBytes
+                    ? 0 : ReplicationEntry(start: entries.baseAddress!).header.call.client
+                let isWhole = ReplicationEntry.check(entries) { record in
                     if record.key.count > Limits.largestPayloadBytes { isValid = false }
                     let hash = pool.hash(record.key)
                     guard let stripe = store?._withUnsafeGuaranteedRef({ $0.stripe(hash) }) else { return }
@@ -90,10 +90,10 @@ final class StreamReceiver {
                     stripe.prefetchSlot(hash)
                     stripe.prefetchHeader(hash)
                     stripe.unlock()
-                    loop.table.prefetchCall(.slot, of: client, in: Int(run.shard))
+                    loop.table.prefetchCall(.slot, of: client, in: Int(batch.shard))
                     found.initializeElement(
                         at: count,
-                        to: (stripe, hash, Int(run.shard), Swift.exchange(&client, with: 0))
+                        to: (stripe, hash, Int(batch.shard), Swift.exchange(&client, with: 0))
                     )
                     count += 1
                     if count == capacity { prefetchRecords() }

@@ -10,7 +10,7 @@ import Synchronization
 
 /// Watches the server's shard map file, and publishes each valid change to the whole cluster through the registry.
 /// An invalid file is reported in the node's status, and the current map stays in force.
-final class MapFollower: Sendable {
+final class MapReloader: Sendable {
     /// The watched file, or nil if the server was started without `--shardmap`.
     private let file: Mutex<ShardMapFile?>
     private let path: String
