@@ -1,7 +1,7 @@
-import KVMembership
 public import ArgumentParser
 internal import Foundation
 internal import KVHistory
+public import KVMembership
 internal import KVNode
 internal import Simulation
 
