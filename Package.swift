@@ -69,7 +69,7 @@ let package = Package(
         .module("Node/KVServing", ["KVCluster"]),
 
         // Layer 3: the node, the client, and their I/O
-        .module("Cluster/KVRegistries", ["CLinux", "KVConnections", "KVRegistry", .nioHTTP1]),
+        .module("Cluster/KVRegistries", ["CLinux", "KVCluster", "KVConnections", "KVRegistry", .nioHTTP1]),
         .module("Node/KVRedis", ["CFloatText", "COpenSSL", "KVSharding", "KVWire"]),
         .module("Cluster/KVMembership", ["KVPlanner", "KVRegistry"]),
         .module("Cluster/KVStatus", ["KVMembership"]),

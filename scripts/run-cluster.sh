@@ -3,8 +3,8 @@
 #
 #   scripts/run-cluster.sh SHARDMAP [--release] [--data-dir DIR] [-- SERVER-OPTION…]
 #
-# By default the data is only in memory, and a restart loses it. With --data-dir each node has its records on disk, in
-# DIR/NODE.
+# By default the data is only in memory, and each run is a new cluster. With --data-dir the whole cluster lives in DIR:
+# each node's records in DIR/NODE, and the registry in DIR/registry. DIR may be moved or deleted between runs.
 #
 # Each server gets an admin port from 9100 up and a gRPC port from 9200 up, where they are free. If the map has
 # hashTags, it also gets a Redis port from 9300 up.
@@ -42,6 +42,8 @@ while [ $# -gt 0 ] && [ "$1" != -- ]; do
     shift
 done
 [ $# -eq 0 ] || shift
+[[ " $* " != *" --data-dir"[\ =]* ]] || fail "give --data-dir before --, so that each node gets a directory of its own"
+unset SHARDKV_SERVER_DATA_DIR
 
 has_current_release() {
     local program=$repository/.build/release/shardkv
@@ -124,13 +126,18 @@ check_servers() {
 
 # Waits until all nodes serve; fails, having said why, if a server exits or 30 s pass.
 await_ready() {
-    local waiter
+    local waiter has_advised=false
     "$shardkv" status --shardmap "$map" --wait-ready 30 >"$logs/status" 2>&1 &
     waiter=$!
     while kill -0 $waiter 2>/dev/null; do
         if [ -n "$stopping" ] || ! check_servers; then
             kill $waiter 2>/dev/null || true
             return 1
+        fi
+        if ! $has_advised && grep -qs 'the start waits: ' "$logs"/*.log; then
+            has_advised=true
+            echo "The registry of $data is missing or stale. While this script waits, run in another terminal:" >&3
+            echo "  $shardkv registry rebuild --shardmap $(realpath "$map")" >&3
         fi
         pause 0.1
     done
@@ -192,6 +199,12 @@ open_port() { # OPTION FIRST
     options+=("$1" "$address")
 }
 
+advice=
+if [ -n "$data" ] && [ -n "$(ls "$data")" ]; then
+    advice="
+$data has an earlier cluster. If this map does not fit it, run the earlier map, or choose another --data-dir."
+fi
+
 addresses=
 while IFS= read -r name; do
     options=("$@")
@@ -204,28 +217,19 @@ while IFS= read -r name; do
         addresses+=${address:+  Redis redis://$address}
     fi
     # setsid lets Ctrl-C reach only this script, which then stops all servers.
-    setsid "$shardkv" server --shardmap "$map" --node="$name" ${data:+--data-dir "$data/${name//\//_}"} "${options[@]}" >"$(log_of "$name")" 2>&1 </dev/null &
+    setsid "$shardkv" server --shardmap "$map" --node="$name" --run-folder "${data:-$logs}" \
+        ${data:+--data-dir "$data/${name//\//_}"} "${options[@]}" >"$(log_of "$name")" 2>&1 </dev/null &
     servers[$!]=$name
 done <<<"$names"
 
 if ! await_ready 2>/dev/null; then
     stop_servers 2>/dev/null
     [ -z "$stopping" ] || exit 0
-    fail "the cluster did not start; the servers' logs are in $logs"
+    fail "the cluster did not start; the servers' logs are in $logs$advice"
 fi
 
 kept="Its data is lost then; --data-dir DIR would keep it."
 [ -z "$data" ] || kept="Its data stays in $data."
-
-# The registry outlives a run. After one that had no disks, it has that run's level, and reports its data as lost.
-if [[ " $* " != *" --durability"[\ =]* ]] &&
-    "$shardkv" settings --shardmap "$map" --json | grep -q '"durability":"memory"'; then
-    if [[ $("$shardkv" status --shardmap "$map" --json 2>/dev/null) == *'"kind":"records_lost"'* ]]; then
-        "$shardkv" recover --shardmap "$map" --acknowledge --yes >/dev/null || true
-        kept+=$'\n'"The cluster has begun empty, because the earlier run had its data only in memory."
-    fi
-    [ -z "$data" ] || "$shardkv" settings --shardmap "$map" --durability durable >/dev/null || true
-fi
 
 cat <<END
 ready

@@ -133,8 +133,14 @@ package final class GenerationalRegistry: Registry {
 
     /// Reads what the store has now, however stale that is.
     package func inspect() async throws(RegistryError) -> [RegistryEntry] {
-        let stored = try await reopenStore().read()
-        return try Generation(in: stored, of: location).contents(of: stored).entries
+        try Self.entriesInForce(in: await reopenStore().read(), of: location)
+    }
+
+    /// Returns the entries of the generation in force, given all entries of a store.
+    static func entriesInForce(in stored: RegistrySnapshot, of location: String) throws(RegistryError)
+        -> [RegistryEntry]
+    {
+        try Generation(in: stored, of: location).contents(of: stored).entries
     }
 
     /// Writes the entries as a new generation, and puts it in force. They get new revisions.

@@ -8,14 +8,24 @@ package final class FileDisk: Disk {
 
     /// - Parameter creates: whether to create the directory and its parents if they are missing.
     /// - Throws: if the directory cannot be created or opened, or another process has locked it.
-    package init(path: String, creates: Bool) throws(DiskError) {
+    package convenience init(path: String, creates: Bool) throws(DiskError) {
+        try self.init(path: path, creates: creates, locks: true)
+    }
+
+    /// Returns whose data a directory holds, or nil if it has no readable manifest. It takes no lock, so it does not
+    /// disturb a server that uses the directory.
+    package static func owner(of path: String) -> LogIdentity? {
+        try? Manifest(FileDisk(path: path, creates: false, locks: false))?.identity
+    }
+
+    private init(path: String, creates: Bool, locks: Bool) throws(DiskError) {
         self.path = path
         // Make a write beyond the file size limit return an error. By default, SIGXFSZ would kill the process.
         signal(SIGXFSZ, SIG_IGN)
         if creates { try Self.create(path) }
         directory = Glibc.open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
         if directory < 0 { throw DiskError(errno, "open \(path)") }
-        if flock(directory, LOCK_EX | LOCK_NB) != 0 {
+        if locks, flock(directory, LOCK_EX | LOCK_NB) != 0 {
             let code = errno
             // All properties are set, so `deinit` runs and closes the directory.
             throw code == EWOULDBLOCK

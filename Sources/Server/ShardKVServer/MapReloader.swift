@@ -47,18 +47,20 @@ final class MapReloader: Sendable {
     }
 
     /// Publishes the map that the server started with, unless it is stale.
+    /// - Parameter isChange: whether the file is known to be current, even if it has an earlier map of the cluster.
     /// - Returns: why the file was refused, or an empty string.
     func publishInitialMap(
         with publisher: MapPublisher,
         routing: KeyRouting,
-        isPlanned: Bool
+        isPlanned: Bool,
+        isChange: Bool
     ) async throws(RegistryError) -> String {
         var refusal = isPlanned ? "" : initialError ?? ""
         if isPlanned, let initialError {
             logger.warning("\(path) is ignored, because the cluster is planned; it is not valid: \(initialError)")
         }
         if let initialMap {
-            switch try await publisher.publish(initialMap, isChange: false, routing: routing) {
+            switch try await publisher.publish(initialMap, isChange: isChange, routing: routing) {
             case .inForce: break
             case .isOld(let why): logger.notice("\(path) has no effect: \(why)")
             case .refused(let why): refusal = why

@@ -1,7 +1,9 @@
 import KVAdmin
 import KVCluster
+import KVDiskLog
 import KVRegistries
 import KVRegistry
+import KVEventLoop
 import KVSharding
 
 /// A server's access to its cluster's registry, through which it learns the cluster's identity and registers as a node.
@@ -9,38 +11,53 @@ struct Membership: Sendable {
     let registry: GenerationalRegistry
     let node: String
     let process: UInt64
+    /// Whether the map file has changed while all servers of a local cluster were stopped.
+    let isMapEdited: Bool
 
     /// Opens the registry, and claims the node's name there.
-    /// - Parameter openRegistry: returns nil to use the local directory registry that belongs to the map file.
-    static func join(
-        openRegistry: () throws(RegistryError) -> (any Registry)?,
-        mapPath: String,
-        map: ShardMap?,
-        node: String
-    ) async throws(RegistryError) -> Membership {
+    /// - Parameter map: the content of the server's map file, if it has a valid one.
+    static func join(_ configuration: NodeServer.Configuration, map: ShardMap?) async throws(RegistryError)
+        -> Membership
+    {
+        let node = configuration.node
         // Numbers below 2^53 are exact in every JSON implementation.
         let process = UInt64.random(in: 1..<1 << 53)
         do throws(RegistryError) {
-            let registry: any Registry
-            if let named = try openRegistry() {
-                registry = named
-            } else {
-                if let map, let remote = map.nodes.values.first(where: { !$0.isLocal }) {
-                    throw RegistryError(
-                        .unusable,
-                        """
-                        \(remote) is not an address of this machine: servers on several machines need etcd; \
-                        add --registry etcd://HOST:2379, the same for all
-                        """
-                    )
-                }
-                registry = try RegistryLocation().open(map: mapPath, node: node, process: process) { path in
-                    (try? ShardMap(path: path)).map { Set($0.nodeNames) }
-                }
-            }
-            try await registry.begin(process: process, node: node)
-            return Membership(registry: GenerationalRegistry(registry), node: node, process: process)
+            let (store, isMapEdited) = try openRegistry(configuration, map: map, process: process)
+            try await store.begin(process: process, node: node)
+            let registry = GenerationalRegistry(store)
+            return Membership(registry: registry, node: node, process: process, isMapEdited: isMapEdited)
         } catch { throw RegistryError(.unusable, "\(node) can't join its cluster: \(error.message)") }
+    }
+
+    private static func openRegistry(_ configuration: NodeServer.Configuration, map: ShardMap?, process: UInt64)
+        throws(RegistryError) -> (any Registry, isMapEdited: Bool)
+    {
+        if let named = try configuration.openRegistry() { return (named, false) }
+        if let remote = map?.nodes.values.first(where: { !$0.isLocal }) {
+            throw RegistryError(
+                .unusable,
+                """
+                \(remote) is not an address of this machine: servers on several machines need etcd; \
+                add --registry etcd://HOST:2379, the same for all
+                """
+            )
+        }
+        let location = try RegistryLocation()
+        let server = LocalServer(
+            node: configuration.node,
+            process: process,
+            dataDirectory: configuration.dataDirectory,
+            clusterOfData: { path, node in FileDisk.owner(of: path).flatMap { $0.node == node ? $0.cluster : nil } }
+        )
+        guard let path = configuration.shardMapPath else {
+            let address = configuration.security.listenerOfAddress ?? configuration.address
+            return (try location.openSingle(named: address.map { "\($0.port)" } ?? "default", for: server), false)
+        }
+        let opened = try location.open(map: path, for: server, runFolder: configuration.runFolder) { path in
+            (try? ShardMap(path: path)).map { Set($0.nodeNames) }
+        }
+        return (opened.registry, opened.isMapEdited)
     }
 
     /// Returns the cluster's identity from the registry. If there is none yet, it creates one with `routing`, or throws

@@ -24,7 +24,7 @@ package final class NodeServer: Sendable {
         let node: String
         let version: String
         let security: ServerSecurity
-        /// Opens the registry. It returns nil to use the local directory registry that belongs to the map file.
+        /// Opens the registry. It returns nil to let `RegistryLocation` choose a directory.
         package var openRegistry: @Sendable () throws(RegistryError) -> (any Registry)? = { nil }
         /// The TLS credentials for etcd, or nil if the registry needs no TLS.
         package var etcdSecurity: EtcdSecurity?
@@ -44,9 +44,10 @@ package final class NodeServer: Sendable {
         package var memory = MemoryLimits()
         /// The settings to use if this server bootstraps a new cluster.
         package var settings = SettingsChange()
-        /// Whether to ignore the stored settings and choose them again at each start. It is set for a single-node
-        /// cluster without a data directory, whose records do not outlive the process.
-        package var beginsAnew = false
+        /// Whether the server bootstraps a cluster of which it is the only node.
+        package var isSingleNode = false
+        /// The folder for the registry if all servers of the map file are started together, and nil otherwise.
+        package var runFolder: String?
         package var drainTimeout = Duration.zero
         package var copyOptions = Node.CopyOptions()
         package var dataDirectory: String?

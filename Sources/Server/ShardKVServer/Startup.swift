@@ -14,6 +14,7 @@ import KVTLS
 import KVSharding
 import KVStatus
 import KVStorage
+import KVWire
 import Logging
 import NIOPosix
 
@@ -24,6 +25,7 @@ import NIOPosix
 /// copy of the registry, and waits with open ports until an operator has rebuilt it.
 struct Startup {
     private static let defaultPort = 9000
+    private static let singleNodePolicy = ClusterPolicy(nodeCount: 1, shardCount: 16, replicas: 1)
     private static let wildcards = ["0.0.0.0", "::"]
 
     private let configuration: NodeServer.Configuration
@@ -36,12 +38,7 @@ struct Startup {
         self.configuration = configuration
         self.logger = logger
         mapReloader = MapReloader(path: configuration.shardMapPath, logger)
-        membership = try await Membership.join(
-            openRegistry: configuration.openRegistry,
-            mapPath: configuration.shardMapPath ?? "",
-            map: mapReloader.initialMap,
-            node: configuration.node
-        )
+        membership = try await Membership.join(configuration, map: mapReloader.initialMap)
     }
 
     /// - Throws: `StartFailure` or `RegistryError`.
@@ -54,6 +51,9 @@ struct Startup {
         }
         defer { etcd?.waitWhileUnavailable(nil) }
 
+        if configuration.isSingleNode {
+            try await StoredPolicy(registry).replace { $0.policy ?? Self.singleNodePolicy }
+        }
         let remembered = configuration.dataDirectory.map(DataDirectory.registryCopy) ?? RegistryCopy()
         let record = try await awaitCluster(remembered)
         try mapReloader.requireMap(in: record)
@@ -172,13 +172,17 @@ struct Startup {
     }
 
     /// Offers the server's map file to the cluster. Returns why it was refused, or an empty string.
-    private func publishMap(_ identity: ClusterIdentity, _ record: ClusterRecord) async throws(RegistryError) -> String
-    {
-        try await mapReloader.publishInitialMap(
+    /// - Throws: also for a refusal, if all servers were started together to run this very map.
+    private func publishMap(_ identity: ClusterIdentity, _ record: ClusterRecord) async throws -> String {
+        let isRequired = configuration.runFolder != nil
+        let refusal = try await mapReloader.publishInitialMap(
             with: MapPublisher(membership.registry),
             routing: identity.routing,
-            isPlanned: record.isPlanned
+            isPlanned: record.isPlanned,
+            isChange: isRequired || membership.isMapEdited
         )
+        if isRequired, !refusal.isEmpty { throw StartFailure("the stored cluster cannot take this map: \(refusal)") }
+        return refusal
     }
 
     private func identity(of record: ClusterRecord) async throws(RegistryError) -> ClusterIdentity {

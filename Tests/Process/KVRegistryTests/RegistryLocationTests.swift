@@ -1,6 +1,8 @@
 import Foundation
+import KVCluster
 import KVRegistries
 import KVRegistry
+import KVSharding
 import Testing
 
 /// Servers of one machine, each with a map file.
@@ -21,11 +23,11 @@ struct RegistryLocationTests {
 
     /// The process lives as long as its registry is kept.
     private func start(_ node: String, _ map: String, process: UInt64 = 1) throws -> DirectoryRegistry {
-        try location.open(map: map, node: node, process: process) { path in
+        try location.open(map: map, for: LocalServer(node: node, process: process)) { path in
             FileManager.default.contents(atPath: path).map {
                 Set(String(decoding: $0, as: UTF8.self).split(separator: " ").map(String.init))
             }
-        }
+        }.registry
     }
 
     @Test func serversOfOneFileShareARegistry() throws {
@@ -57,7 +59,7 @@ struct RegistryLocationTests {
         let location = try start("n1", first).location
         #expect(try start("n2", second).location == location)
         _ = try map("map-n2.json", "n1 n2 n3 n4")
-        #expect(try start("n2", second).location == location)
+        #expect(try start("n4", second).location == location)
     }
 
     @Test func aSecondClusterInTheFolderHasItsOwn() throws {
@@ -84,6 +86,16 @@ struct RegistryLocationTests {
     @Test func aMissingMapIsNamed() {
         let error = #expect(throws: RegistryError.self) { try start("n1", "/nowhere/map.json") }
         #expect(error?.message.hasPrefix("cannot find the shard map file /nowhere/map.json: No such file") == true)
+    }
+
+    @Test(arguments: [false, true]) func aRegistryThatDataMayNeedIsArchived(isReadable: Bool) async throws {
+        let orphan = try DirectoryRegistry(path: "\(location.root)\(folder.path)/gone/a.json")
+        let identity = ClusterIdentity(name: "old", shardCount: 1, secret: "00")
+        let node = NodeRegistration(address: NodeAddress(host: "127.0.0.1", port: 1), process: 1, disk: 1)
+        try await orphan.put("cluster", isReadable ? String(decoding: identity.json, as: UTF8.self) : "?")
+        try await orphan.put("node/n1", String(decoding: node.json, as: UTF8.self))
+        location.removeUnused(now: time(nil) + 25 * 60 * 60)
+        #expect(folder.names("state/.clusters").map { $0.hasPrefix(isReadable ? "old" : "unreadable") } == [true])
     }
 
     @Test func whatNobodyCanFindAgainIsRemoved() async throws {

@@ -50,7 +50,7 @@ def test_only_recover_accepts_a_loss_and_it_shows_the_choices_first() -> None:
 
 def test_the_alert_for_a_loss_survives_a_restart() -> None:
     """A shard without disks begins empty. A monitor that looks once a minute must learn of that."""
-    with one_shard(None, etcd_members=0) as cluster:
+    with one_shard(None) as cluster:
 
         def witnesses() -> list[str]:
             return [name for name, node in cluster.nodes.items() if node.metric("emptied_shards") > 0]

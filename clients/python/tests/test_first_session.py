@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import os
 import re
 import subprocess
@@ -11,7 +10,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
-from harness import Process, eventually, reserved_port
+from harness import reserved_port
 from servers import BINARY
 from test_examples import PAGE, ROOT, blocks, play
 
@@ -71,25 +70,6 @@ def test_the_first_session_the_examples_and_the_python_program(tmp_path: Path) -
         assert README.count("```") == 2 * 6, "a new block needs a test; ReadmeTests.swift runs the Swift block"
         (program,) = blocks("python", here(README))
         assert printed(sys.executable, "-c", f"{program}print(color, visits)") == "b'green' 1\n"
-
-
-@pytest.mark.skipif(not BINARY, reason="SHARDKV_BINARY does not name the server's program")
-def test_a_second_run_says_that_it_begins_empty_and_is_ready(tmp_path: Path) -> None:
-    def run() -> str:
-        with Process(ROOT / "scripts/run-cluster.sh", shard_map, environment=variables) as script:
-            eventually("it is ready", lambda: "Ctrl-C" in script.output or not script.is_running, 120)
-            with Process(BINARY, "status", "--shardmap", shard_map, "--json", environment=variables) as status:
-                status.finish()
-                assert '"problems"' in status.output and "records_lost" not in status.output
-            script.terminate()
-            assert (script.finish(), script.errors) == (0, "")
-            return script.output
-
-    shard_map, variables = tmp_path / "map.json", {"XDG_STATE_HOME": str(tmp_path), "TMPDIR": str(tmp_path)}
-    with reserved_port() as port:
-        node = {"address": "127.0.0.1", "port": port.getsockname()[1]}
-        shard_map.write_text(json.dumps({"numShards": 1, "nodes": {"n1": node}, "shards": {"1": ["n1"]}}))
-        assert ["has begun empty" in run() for _ in range(2)] == [False, True]
 
 
 def with_script_functions(commands: str) -> subprocess.CompletedProcess[str]:

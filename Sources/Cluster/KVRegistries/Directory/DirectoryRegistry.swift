@@ -82,8 +82,13 @@ extension DirectoryRegistry {
             if try takeName(of: node, for: process) { return }
             do { try await Task.sleep(for: .milliseconds(20)) } catch { break }
         }
+        throw alreadyRunning(node)
+    }
+
+    /// The error for a node whose lock another process holds.
+    func alreadyRunning(_ node: String) -> RegistryError {
         let holder = nodes.holder(of: node) ?? "another process"
-        throw RegistryError(
+        return RegistryError(
             .nodeIsRunning,
             "node \(node) is running already, as \(holder); stop that one first, or start this one under another name"
         )

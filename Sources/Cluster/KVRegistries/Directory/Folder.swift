@@ -14,8 +14,8 @@ final class Folder: Sendable {
 
     deinit { close(descriptor) }
 
-    /// Lists the files, except hidden ones. The list is empty if the folder was removed.
-    func names() throws(RegistryError) -> [String] {
+    /// Lists the files. The list is empty if the folder was removed.
+    func names(withHidden: Bool = false) throws(RegistryError) -> [String] {
         // Open a new descriptor, because the position in a listing is shared by all users of a descriptor.
         let copy = openat(descriptor, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC)
         guard copy >= 0, let stream = fdopendir(copy) else {
@@ -28,7 +28,7 @@ final class Folder: Sendable {
             let name = withUnsafePointer(to: &entry.pointee.d_name) {
                 String(cString: UnsafeRawPointer($0).assumingMemoryBound(to: CChar.self))
             }
-            if !name.hasPrefix(".") { names.append(name) }
+            if withHidden ? name != "." && name != ".." : !name.hasPrefix(".") { names.append(name) }
         }
         return names
     }
@@ -80,6 +80,11 @@ final class Folder: Sendable {
         var error = failure("flush", new)
         error.isInDoubt = true
         throw error
+    }
+
+    /// Flushes the names of the folder's files to disk.
+    func flush() throws(RegistryError) {
+        guard fsync(descriptor) == 0 else { throw Self.failure("flush \(path)") }
     }
 
     func remove(_ name: String) {

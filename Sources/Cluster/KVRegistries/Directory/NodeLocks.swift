@@ -8,6 +8,7 @@ internal import KVRegistry
 struct NodeLocks: Sendable {
     /// Above this size the file is truncated, so it lists at most several hundred recent processes.
     private static let maxFileBytes = 32 << 10
+    private static let suffix = ".lock"
 
     let folder: Folder
 
@@ -52,6 +53,13 @@ struct NodeLocks: Sendable {
         return isLocked(name) ? lines(of: name).last.map { "process \($0.pid)" } : nil
     }
 
+    /// Descriptions of all live processes, such as "n1 (process 4711)", for messages.
+    func holders() -> [String] {
+        ((try? folder.names()) ?? []).sorted().filter(isLocked).map { name in
+            "\(name.dropLast(Self.suffix.count)) (process \(lines(of: name).last?.pid ?? "unknown"))"
+        }
+    }
+
     func hasLivingProcess() -> Bool {
         ((try? folder.names()) ?? []).contains(where: isLocked)
     }
@@ -74,9 +82,5 @@ struct NodeLocks: Sendable {
         return flock(file, LOCK_SH | LOCK_NB) != 0
     }
 
-    private static func fileName(of node: String) -> String {
-        var text: [UInt8] = []
-        PercentText.append(node.utf8, escaping: UInt8(ascii: "/"), to: &text)
-        return String(decoding: text, as: UTF8.self) + ".lock"
-    }
+    private static func fileName(of node: String) -> String { PercentText.fileName(node) + suffix }
 }

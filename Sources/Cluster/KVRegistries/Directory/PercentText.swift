@@ -15,6 +15,13 @@ enum PercentText {
         }
     }
 
+    /// Encodes a name so that it has no slash.
+    static func fileName(_ name: String) -> String {
+        var text: [UInt8] = []
+        append(name.utf8, escaping: UInt8(ascii: "/"), to: &text)
+        return String(decoding: text, as: UTF8.self)
+    }
+
     /// Decodes the text. Returns nil if a `%` is not followed by two hexadecimal digits.
     static func bytes(of text: ArraySlice<UInt8>) -> [UInt8]? {
         guard text.contains(UInt8(ascii: "%")) else { return Array(text) }

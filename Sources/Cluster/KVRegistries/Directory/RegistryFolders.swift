@@ -5,9 +5,9 @@ internal import KVRegistry
 /// The folders of a registry's directory.
 struct RegistryFolders {
     static let head = "head"
-    /// The folders in the order of their removal. `head` is first, because a directory counts as a registry only while
-    /// that folder exists.
-    static let all = [head, "writes", "nodes"]
+    /// Has a file for each node with the path of its data directory. Only servers without `--registry` make it.
+    static let disks = "disks"
+    static let all = [head, "writes", "nodes", disks]
 
     let head: Folder
     let writes: Folder

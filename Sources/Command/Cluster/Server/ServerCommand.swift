@@ -137,6 +137,10 @@ struct ServerCommand: AsyncParsableCommand {
     )
     var dataDir: String?
 
+    /// For scripts/run-cluster.sh, which starts all servers of a map: the folder that holds their registry.
+    @Option(help: .private)
+    var runFolder: String?
+
     @OptionGroup(title: "Settings of a new cluster (later: shardkv settings)") var settings: SettingsOptions
 
     @Option(help: "Serve the dashboard, /healthz, /readyz and /metrics (Prometheus) over HTTP at this HOST:PORT.")
@@ -168,7 +172,7 @@ struct ServerCommand: AsyncParsableCommand {
     func run() async throws {
         let log = LogQueue.standardError
         defer { log.flush() }
-        do { try await withCluster().serve(log, beginsAnew: isSingleNode && dataDir == nil) } catch {
+        do { try await withCluster().serve(log, asSingleNode: isSingleNode) } catch {
             // Send the final error through the log queue too, so that a blocked standard error cannot prevent the exit.
             let failure = error as? CommandFailure ?? CommandFailure("\(error)")
             log.write(failure.line + "\n")
@@ -176,7 +180,7 @@ struct ServerCommand: AsyncParsableCommand {
         }
     }
 
-    private func serve(_ log: LogQueue, beginsAnew: Bool) async throws {
+    private func serve(_ log: LogQueue, asSingleNode: Bool) async throws {
         let signals = ServerSignals()
         var logger = Logger(label: node) { StreamLogHandler(label: $0, stream: log) }
         logger.logLevel = logLevel
@@ -184,7 +188,7 @@ struct ServerCommand: AsyncParsableCommand {
         warnOfOpenFiles(logger)
         var admin: AdminServer?
         if let adminListen { admin = try await AdminServer.start(at: adminListen, logger: logger) }
-        let server = try await NodeServer.start(configuration(beginsAnew: beginsAnew), logger: logger)
+        let server = try await NodeServer.start(configuration(asSingleNode: asSingleNode), logger: logger)
         admin?.show(server)
         do throws(ShutdownFailure) { try await server.run(signals) } catch {
             throw CommandFailure(error.description, exitCode: error.exitCode)
@@ -208,7 +212,7 @@ struct ServerCommand: AsyncParsableCommand {
 }
 
 extension ServerCommand {
-    private func configuration(beginsAnew: Bool) throws -> NodeServer.Configuration {
+    private func configuration(asSingleNode: Bool) throws -> NodeServer.Configuration {
         var server = NodeServer.Configuration(
             shardMapPath: shardmap,
             node: node,
@@ -236,7 +240,8 @@ extension ServerCommand {
         server.copyOptions.bytesPerSecond = copyRate.bytes
         server.dataDirectory = dataDir
         server.settings = settings.change
-        server.beginsAnew = beginsAnew
+        server.isSingleNode = asSingleNode
+        server.runFolder = registry.location == nil ? runFolder : nil
         #if ABLATIONS
             server.ablations = Ablations(unsafeOff)
         #endif

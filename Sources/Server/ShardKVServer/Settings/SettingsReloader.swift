@@ -17,7 +17,6 @@ final class SettingsReloader: Sendable {
     let atStart: ClusterSettings
 
     private let options: SettingsChange
-    private let beginsAnew: Bool
     private let capacity: NodeCapacity
     private let registry: any Registry
     private let logger: Logger
@@ -35,13 +34,12 @@ final class SettingsReloader: Sendable {
     ) throws(StartFailure) {
         let memory = configuration.memory
         let hasDisk = configuration.dataDirectory != nil
-        let existing = configuration.beginsAnew ? nil : record.settings?.value
+        let existing = record.settings?.value
         let choices = [configuration.settings, record.initialSettings?.value ?? SettingsChange()]
         let settings = existing ?? Self.settingsOfNewCluster(choices, hasDisk: hasDisk, memory)
         if let fault = settings.fault { throw StartFailure(fault) }
         atStart = settings
         options = configuration.settings
-        beginsAnew = configuration.beginsAnew
         capacity = NodeCapacity(
             node: configuration.node,
             hasDisk: hasDisk,
@@ -79,7 +77,7 @@ final class SettingsReloader: Sendable {
     func join() async throws {
         while true {
             let stored = try await ClusterRecord(reading: registry).settings
-            let existing = beginsAnew ? nil : stored?.value
+            let existing = stored?.value
             try requireMet(existing ?? atStart, exist: existing != nil)
             let next = (existing ?? atStart).recording(capacity)
             if next != stored?.value {
