@@ -45,9 +45,6 @@ extension ShardKVClient {
         /// The longest that a hedged read waits before it asks a second replica. Below this limit, it waits for the
         /// 95th percentile of read latency.
         public var hedgeDelay: Duration = .milliseconds(50)
-        /// Whether concurrent reads of one key share a request. Such a read may miss a write that was acknowledged
-        /// after the shared request was sent.
-        public var sharesReads: Bool = false
         /// Whether the client sends each write to all replicas at once, and returns on their receipts. That saves one
         /// of a write's four network hops. It costs more CPU, so it helps only where the replicas are far apart.
         public var replicatesWrites: Bool = false

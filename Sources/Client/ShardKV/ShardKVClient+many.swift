@@ -8,7 +8,7 @@ extension ShardKVClient {
     /// The maximum number of calls of a batch that are in flight at once.
     private static let window = 1024
 
-    /// See `KeyValueStore`. `Configuration.sharesReads` does not apply to these reads.
+    /// See `KeyValueStore`.
     public func getMany(_ keys: [[UInt8]], options: ReadOptions) async -> [Result<[UInt8]?, ShardKVError>] {
         let isHedged = options.isHedged ?? configuration.hedging
         let milliseconds = options.timeout?.milliseconds ?? timeoutMilliseconds

@@ -57,9 +57,6 @@ extension ShardKVClient: KeyValueStore {
         let isHedged = options.isHedged ?? configuration.hedging
         let milliseconds = options.timeout?.milliseconds ?? timeoutMilliseconds
         do throws(CallFailure) {
-            if let sharedReads {
-                return try await sharedReads.get(request, isHedged: isHedged, timeoutMilliseconds: milliseconds)
-            }
             return try await cluster.get(request, isHedged: isHedged, timeoutMilliseconds: milliseconds)
         } catch { throw ShardKVError(error) }
     }

@@ -19,8 +19,6 @@ internal import Synchronization
 public final class ShardKVClient: Sendable {
     package let cluster: ClusterClient<NodeConnections, SystemTime>
     let connections: NodeConnections
-    /// Coalesces concurrent reads of a key. It is nil unless `sharesReads` is configured.
-    let sharedReads: SharedReads?
     /// The shard map's file, or nil if the map has another source.
     private let file: Mutex<ShardMapFile?>
     /// The TLS certificates, or nil if TLS is off.
@@ -89,7 +87,6 @@ public final class ShardKVClient: Sendable {
         )
         // The capture is weak to avoid a cycle: the cluster client owns the connections, which retain this closure.
         latestEpoch.handle { [weak cluster] epoch in cluster?.noticeEpoch(epoch) }
-        sharedReads = configuration.sharesReads ? SharedReads(cluster) : nil
         self.file = Mutex(file)
         self.logger = logger
         self.configuration = configuration

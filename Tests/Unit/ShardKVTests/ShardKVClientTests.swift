@@ -154,60 +154,6 @@ import Testing
         for node in nodes { try await node.stop() }
     }
 
-    // MARK: Shared reads
-
-    private func sharingClient(_ node: TestNode) throws -> ShardKVClient {
-        var configuration = ShardKVClient.Configuration(shardMap: .json(Array(try map([node]).utf8)))
-        configuration.timeout = .seconds(30)
-        configuration.attemptTimeout = .seconds(10)
-        configuration.sharesReads = true
-        return try ShardKVClient(configuration: configuration)
-    }
-
-    /// The server is busy with the first read when the others come. One caller leaves, one has a shorter timeout: the
-    /// others wait on.
-    @Test func callersThatShareAReadKeepTheirOwnDeadlineAndCancellation() async throws {
-        let node = try await TestNode.start("n1")
-        let client = try sharingClient(node)
-        try await client.set("k", "v")
-        let before = node.requestCount
-        node.hang()
-        let patient = (0..<5).map { _ in Task { try await client.get("k") } }
-        while node.requestCount == before { try await Task.sleep(for: .milliseconds(1)) }
-        let hasty = await #expect(throws: ShardKVError.self) {
-            try await client.get("k", timeout: .milliseconds(20))
-        }
-        #expect(hasty?.code == .deadlineExceeded)
-        let leaving = Task { try await client.get("k") }
-        leaving.cancel()
-        let left = await #expect(throws: ShardKVError.self) { try await leaving.value }
-        #expect(left?.code == .cancelled)
-        #expect(node.requestCount == before + 1 && node.cancelCount == 0)
-        for read in patient { read.cancel() }
-        for read in patient { await #expect(throws: ShardKVError.self) { try await read.value } }
-        while node.cancelCount == 0 { try await Task.sleep(for: .milliseconds(1)) }
-        await client.close()
-        try await node.stop()
-    }
-
-    /// The first caller's time is over before the second one's, who asks anew.
-    @Test func aSharedReadThatEndsEarlyIsBegunAnew() async throws {
-        let node = try await TestNode.start("n1")
-        let client = try sharingClient(node)
-        try await client.set("k", "v")
-        let before = node.requestCount
-        node.hang()
-        let hasty = Task { try await client.get("k", timeout: .milliseconds(100)) }
-        while node.requestCount == before { try await Task.sleep(for: .milliseconds(1)) }
-        let patient = Task { try await client.get("k") }
-        await #expect(throws: ShardKVError.self) { try await hasty.value }
-        while node.requestCount < before + 2 { try await Task.sleep(for: .milliseconds(1)) }
-        patient.cancel()
-        await #expect(throws: ShardKVError.self) { try await patient.value }
-        await client.close()
-        try await node.stop()
-    }
-
     @Test func refusesWhatNoServerTakes() async throws {
         let client = try client(map([]))
         for call: () async throws -> Void in [
