@@ -77,7 +77,7 @@ let package = Package(
         .module("Node/KVNode", ["KVAdmin", "KVDiskLog", "KVRedis", "KVServing", "KVStorage"]),
         .module("Client/KVClient", ["KVSharding", "KVWire"]),
         .module("Server/KVEventLoop", ["CLinux", "KVServing", "KVTLS", .logging]),
-        .module("Client/KVConnections", ["KVTLS", "KVWire", .logging, .nioCore, .nioPosix]),
+        .module("Client/KVConnections", ["KVSharding", "KVTLS", "KVWire", .logging, .nioCore, .nioPosix]),
 
         // Layer 4: the libraries, the ports, and the program
         .module("Client/ShardKV", ["KVClient", "KVConnections", .metrics]),

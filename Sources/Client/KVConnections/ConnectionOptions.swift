@@ -1,4 +1,5 @@
 internal import KVCore
+package import KVSharding
 package import KVTLS
 package import KVWire
 
@@ -15,9 +16,9 @@ package struct ConnectionOptions: Sendable {
     package var connectionsPerNode = 1
     package var gateways = Gateways()
     /// Called on an event loop when a connection through a gateway is opened for a node's requests.
-    package var onFallback: @Sendable (_ node: String, _ gateway: NodeEndpoint) -> Void = { _, _ in }
+    package var onFallback: @Sendable (_ node: String, _ gateway: NodeAddress) -> Void = { _, _ in }
     /// The gateway to which all connections go, whichever node they are for.
-    var via: NodeEndpoint?
+    var via: NodeAddress?
     /// The TLS settings, or nil for unencrypted connections.
     package var tls: TLSOptions?
     /// The token that each connection sends first, for servers that require one.
@@ -54,7 +55,7 @@ package struct TLSOptions: Sendable {
         self.serverName = serverName
     }
 
-    func expectedName(of node: String, at endpoint: NodeEndpoint) -> String {
+    func expectedName(of node: String, at endpoint: NodeAddress) -> String {
         switch serverName {
         case .address: endpoint.host
         case .node: node
@@ -63,7 +64,7 @@ package struct TLSOptions: Sendable {
     }
 
     /// Describes a failed handshake. If the certificate lacks the host, the text says how to check another name.
-    func explain(_ error: TLSError, at endpoint: NodeEndpoint) -> String {
+    func explain(_ error: TLSError, at endpoint: NodeAddress) -> String {
         guard serverName == .address, error == .wrongName(expected: endpoint.host) else { return "\(error)" }
         return "\(error): behind a forwarded port or a load balancer, set SHARDKV_TLS_SERVER_NAME to the node's name, "
             + "or to one that all nodes share"

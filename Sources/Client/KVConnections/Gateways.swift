@@ -1,14 +1,15 @@
+package import KVSharding
 internal import KVWire
 
 /// The bootstrap addresses that the user gave, such as a forwarded port or a load balancer. Any node may answer at such
 /// an address. That node routes the requests for nodes whose own addresses cannot be reached.
 package struct Gateways: Sendable {
     /// The gateways' endpoints, keyed by their `host:port` text.
-    package var addresses: [String: NodeEndpoint]
+    package var addresses: [String: NodeAddress]
     /// Whether all requests go through the gateways, without trying the nodes' own addresses.
     package var isForced: Bool
 
-    package init(addresses: [String: NodeEndpoint] = [:], isForced: Bool = false) {
+    package init(addresses: [String: NodeAddress] = [:], isForced: Bool = false) {
         self.addresses = addresses
         self.isForced = isForced
     }

@@ -1,3 +1,4 @@
+internal import KVSharding
 internal import KVTLS
 internal import KVWire
 internal import NIOCore

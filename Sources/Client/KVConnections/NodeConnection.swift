@@ -1,3 +1,4 @@
+internal import KVSharding
 internal import KVWire
 internal import NIOCore
 internal import Synchronization
@@ -100,7 +101,7 @@ final class NodeConnection: Sendable {
     }
 
     let node: String
-    let endpoint: NodeEndpoint
+    let endpoint: NodeAddress
     let options: ConnectionOptions
     let eventLoop: any EventLoop
     let state = Mutex(State())
@@ -113,7 +114,7 @@ final class NodeConnection: Sendable {
 
     init(
         node: String,
-        endpoint: NodeEndpoint,
+        endpoint: NodeAddress,
         options: ConnectionOptions,
         eventLoop: any EventLoop,
         notify: @escaping @Sendable (NodeConnection, Notice) -> Void

@@ -1,3 +1,4 @@
+package import KVSharding
 package import KVWire
 package import NIOCore
 internal import Synchronization
@@ -14,7 +15,7 @@ internal import Synchronization
 /// connection.
 package final class NodeConnections: RequestSender {
     private struct Node {
-        let endpoint: NodeEndpoint
+        let endpoint: NodeAddress
         var connections: [NodeConnection?]
         var next = 0
         var backoff = ConnectBackoff()
@@ -27,9 +28,9 @@ package final class NodeConnections: RequestSender {
     }
 
     private struct State {
-        var endpoints: [String: NodeEndpoint]
+        var endpoints: [String: NodeAddress]
         /// The addresses of nodes that are not among `endpoints`.
-        var learned: [String: NodeEndpoint] = [:]
+        var learned: [String: NodeAddress] = [:]
         var nodes: [String: Node] = [:]
         /// All connections that have not ended, including draining ones.
         var alive: [ObjectIdentifier: NodeConnection] = [:]
@@ -47,7 +48,7 @@ package final class NodeConnections: RequestSender {
     private let gateways: [NodeConnections]
 
     package init(
-        endpoints: [String: NodeEndpoint],
+        endpoints: [String: NodeAddress],
         eventLoopGroup: any EventLoopGroup,
         options: ConnectionOptions = ConnectionOptions()
     ) {
@@ -174,7 +175,7 @@ package final class NodeConnections: RequestSender {
     }
 
     /// Replaces the addresses of all nodes. Connections to outdated addresses finish their pending calls and close.
-    package func update(endpoints: [String: NodeEndpoint]) {
+    package func update(endpoints: [String: NodeAddress]) {
         let gone = state.withLock { state in
             state.endpoints = endpoints
             state.learned.removeAll()
@@ -190,7 +191,7 @@ package final class NodeConnections: RequestSender {
     }
 
     /// Adds the address of a node that was not passed to `update`.
-    package func learn(_ node: String, at endpoint: NodeEndpoint) {
+    package func learn(_ node: String, at endpoint: NodeAddress) {
         let gone = state.withLock { state -> [NodeConnection] in
             guard state.endpoints[node] == nil, state.learned[node] != endpoint else { return [] }
             if state.learned.count >= Self.maxLearned { state.learned.removeAll() }

@@ -62,7 +62,7 @@ public final class ShardKVClient: Sendable {
         }
         options.onHello = { _, hello in latestEpoch.tell(hello.mapEpoch) }
         connections = NodeConnections(
-            endpoints: map?.endpoints ?? seeds,
+            endpoints: map?.nodes ?? seeds,
             eventLoopGroup: eventLoopGroup,
             options: options
         )
@@ -184,7 +184,7 @@ extension ShardMapSource {
                 guard let address = NodeAddress(parsing: server) else {
                     throw ShardKVError(.invalidArgument, "'\(server)' is not host:port")
                 }
-                gateways.addresses[server] = NodeEndpoint(host: address.host, port: address.port)
+                gateways.addresses[server] = address
             }
             return gateways
         }

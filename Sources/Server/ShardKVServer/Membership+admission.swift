@@ -39,7 +39,7 @@ extension Membership {
         options.tls = tls
         options.onHello = { _, hello in hellos.withLock { $0.append(hello) } }
         let servers = NodeConnections(
-            endpoints: addresses.mapValues { NodeEndpoint(host: $0.host, port: $0.port) },
+            endpoints: addresses,
             eventLoopGroup: MultiThreadedEventLoopGroup.singleton,
             options: options
         )

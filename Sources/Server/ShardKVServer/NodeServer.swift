@@ -8,7 +8,7 @@ package import KVMembership
 package import KVRegistries
 package import KVRegistry
 package import KVNode
-import KVSharding
+package import KVSharding
 package import KVEventLoop
 import KVScripting
 import KVWire
@@ -29,10 +29,10 @@ package final class NodeServer: Sendable {
         /// The TLS credentials for etcd, or nil if the registry needs no TLS.
         package var etcdSecurity: EtcdSecurity?
         /// The address to advertise in a cluster without map files. It defaults to the listener's, or to the host name.
-        package var address: ListenAddress?
+        package var address: NodeAddress?
         /// The failure domain that the planner uses for this node. It defaults to the node's host.
         package var zone: String?
-        package var grpcListen: ListenAddress?
+        package var grpcListen: NodeAddress?
         package var redis: RedisListener?
         /// For tests: whether Redis collections of a few items are already trees of pages.
         package var hasTinyPages = false

@@ -1,18 +1,18 @@
-package import KVCluster
+import KVCluster
 import KVEventLoop
 import KVNode
 import KVRedis
 import KVRedisPort
-import KVSharding
+package import KVSharding
 import KVStorage
 
 /// Where a server offers the Redis protocol.
 package struct RedisListener: Sendable {
-    private let listen: ListenAddress
-    private let advertised: ListenAddress?
+    private let listen: NodeAddress
+    private let advertised: NodeAddress?
 
     /// - Parameter advertised: where clients reach the port, if that differs from `listen`.
-    package init(listen: ListenAddress, advertised: ListenAddress?) {
+    package init(listen: NodeAddress, advertised: NodeAddress?) {
         self.listen = listen
         self.advertised = advertised
     }
@@ -33,7 +33,7 @@ package struct RedisListener: Sendable {
     /// The address that SENTINEL and CLUSTER give to clients.
     func address(boundTo bound: BoundAddress, nodeHost: String) -> NodeAddress {
         let host = advertised?.host ?? (["0.0.0.0", "::"].contains(listen.host) ? nodeHost : listen.host)
-        return NodeAddress(host: host, port: Int(advertised?.port ?? bound.port))
+        return NodeAddress(host: host, port: advertised?.port ?? Int(bound.port))
     }
 }
 

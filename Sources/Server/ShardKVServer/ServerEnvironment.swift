@@ -3,6 +3,7 @@ import KVAdmin
 import KVCluster
 import KVCore
 import KVMembership
+import KVPlanner
 import KVRegistries
 import KVRegistry
 import KVTLS
@@ -52,7 +53,7 @@ final class ServerEnvironment: NodeEnvironment {
 
     /// Sets the addresses of the other nodes.
     func update(_ addresses: [String: NodeAddress]) {
-        dialer.update(addresses.mapValues { Dialer.Address(host: $0.host, port: $0.port) })
+        dialer.update(addresses)
     }
 
     // MARK: NodeEnvironment

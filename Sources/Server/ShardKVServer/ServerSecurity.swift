@@ -1,4 +1,5 @@
-package import KVCluster
+import KVCluster
+package import KVSharding
 package import KVTLS
 import KVEventLoop
 
@@ -7,7 +8,7 @@ package struct ServerSecurity: Sendable {
     /// The listener without TLS.
     package enum PlainListener: Hashable, Sendable {
         case none
-        case at(ListenAddress)
+        case at(NodeAddress)
     }
 
     /// The stages of a rolling migration to TLS.
@@ -22,7 +23,7 @@ package struct ServerSecurity: Sendable {
     /// The certificates that this server presents to other servers and expects from them.
     var peerCredentials: TLSCredentials?
     /// The address of the TLS listener. It defaults to the node's address.
-    var tlsListen: ListenAddress?
+    var tlsListen: NodeAddress?
     /// The ACLs. If nil, every client that reaches the server has all permissions.
     var rules: FollowedRules?
     /// Whether clients must authenticate, by a token or by a certificate.
@@ -37,7 +38,7 @@ package struct ServerSecurity: Sendable {
     package init(
         node: String,
         plain: PlainListener?,
-        tlsListen: ListenAddress?,
+        tlsListen: NodeAddress?,
         files: TLSFiles?,
         mode: TLSMode,
         tokensPath: String?,
@@ -58,11 +59,11 @@ package struct ServerSecurity: Sendable {
     }
 
     /// Returns the listeners of a node whose address in the shard map is `address`.
-    func listeners(at address: ListenAddress) -> [ListenerConfiguration] {
+    func listeners(at address: NodeAddress) -> [ListenerConfiguration] {
         var listeners: [ListenerConfiguration] = []
         if let plain = plainAddress(at: address) {
             listeners.append(
-                ListenerConfiguration(host: plain.host, port: plain.port, isForThisMachine: !isInsecure)
+                ListenerConfiguration(host: plain.host, port: UInt16(plain.port), isForThisMachine: !isInsecure)
             )
         }
         if credentials != nil { listeners.append(bestListener(at: tlsListen ?? address)) }
@@ -70,14 +71,14 @@ package struct ServerSecurity: Sendable {
     }
 
     /// Returns a listener that uses TLS if the server has a certificate.
-    func bestListener(at address: ListenAddress) -> ListenerConfiguration {
-        var listener = ListenerConfiguration(host: address.host, port: address.port, credentials: credentials)
+    func bestListener(at address: NodeAddress) -> ListenerConfiguration {
+        var listener = ListenerConfiguration(host: address.host, port: UInt16(address.port), credentials: credentials)
         listener.acceptsPlain = mode != .require
         listener.isForThisMachine = !isInsecure && !(credentials != nil && knowsCallers && mode == .require)
         return listener
     }
 
-    private func plainAddress(at address: ListenAddress) -> ListenAddress? {
+    private func plainAddress(at address: NodeAddress) -> NodeAddress? {
         switch plain {
         case .none?: nil
         case .at(let other)?: other
@@ -86,7 +87,7 @@ package struct ServerSecurity: Sendable {
     }
 
     /// The address that `--listen` or `--tls-listen` sets for the listener that other nodes connect to, if any.
-    var listenerOfAddress: ListenAddress? {
+    var listenerOfAddress: NodeAddress? {
         if credentials != nil, tlsListen == nil || plain == PlainListener.none { return tlsListen }
         if case .at(let address)? = plain { return address }
         return nil

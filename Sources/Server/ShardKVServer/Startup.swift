@@ -214,9 +214,9 @@ struct Startup {
         }
         let ownHost = isOneMachine ? "127.0.0.1" : NodeServer.Configuration.hostName
         let listened = configuration.security.listenerOfAddress.map {
-            NodeAddress(host: Self.wildcards.contains($0.host) ? ownHost : $0.host, port: Int($0.port))
+            NodeAddress(host: Self.wildcards.contains($0.host) ? ownHost : $0.host, port: $0.port)
         }
-        let named = configuration.address.map { NodeAddress(host: $0.host, port: Int($0.port)) } ?? filed
+        let named = configuration.address ?? filed
         let address =
             named ?? listened ?? inForce.flatMap { $0.isLocal ? $0 : nil }
             ?? NodeAddress(host: ownHost, port: Self.defaultPort)
@@ -329,7 +329,6 @@ struct Startup {
     // MARK: Opening the ports
 
     private func makeServer(at address: NodeAddress, _ node: Node, _ dialer: Dialer) -> EpollServer {
-        let address = ListenAddress(host: address.host, port: UInt16(address.port))
         var serverConfiguration = configuration.loops
         serverConfiguration.requestLimit = node.settings.requestLimit
         serverConfiguration.memoryBudgetBytes = configuration.memory.connectionBytes(

@@ -1,4 +1,4 @@
-/// Where a node listens: a host name or an IP address (IPv6 without brackets), and a TCP port.
+/// Where a node or a member of etcd listens: a host name or an IP address (IPv6 without brackets), and a TCP port.
 package struct NodeAddress: Sendable, Hashable, CustomStringConvertible {
     package let host: String
     package let port: Int

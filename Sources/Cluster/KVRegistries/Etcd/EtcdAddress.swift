@@ -1,18 +1,11 @@
 package import KVRegistry
+import KVSharding
 
 /// `etcd://HOST:PORT,HOST:PORT/PREFIX`: the members of an etcd cluster, and the key prefix of one ShardKV cluster.
 package struct EtcdAddress: Sendable, Hashable, CustomStringConvertible {
-    struct Endpoint: Hashable, CustomStringConvertible {
-        /// An IPv6 address without its brackets.
-        var host: String
-        var port: Int
-
-        var description: String { host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)" }
-    }
-
     static let scheme = "etcd://"
 
-    let endpoints: [Endpoint]
+    let endpoints: [NodeAddress]
     let prefix: String
 
     package init(_ text: String) throws(RegistryError) {
@@ -34,20 +27,12 @@ package struct EtcdAddress: Sendable, Hashable, CustomStringConvertible {
     }
 
     /// Reads `http://HOST:PORT` or `https://HOST:PORT`.
-    static func endpoint(ofURL url: String) -> Endpoint? {
+    static func endpoint(ofURL url: String) -> NodeAddress? {
         url.split(separator: "/").dropFirst().first.flatMap { endpoint($0) }
     }
 
-    private static func endpoint(_ text: Substring) -> Endpoint? {
-        guard let colon = text.lastIndex(of: ":"), let port = UInt16(text[text.index(after: colon)...]), port > 0 else {
-            return nil
-        }
-        var host = text[..<colon]
-        if host.hasPrefix("["), host.hasSuffix("]") {
-            host = host.dropFirst().dropLast()
-        } else if host.contains(":") {
-            return nil
-        }
-        return host.isEmpty ? nil : Endpoint(host: String(host), port: Int(port))
+    private static func endpoint(_ text: Substring) -> NodeAddress? {
+        guard let address = NodeAddress(parsing: text), address.port > 0 else { return nil }
+        return address
     }
 }

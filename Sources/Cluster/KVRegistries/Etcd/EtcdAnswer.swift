@@ -1,3 +1,5 @@
+internal import KVSharding
+
 #if canImport(FoundationEssentials)
     internal import FoundationEssentials
 #else
@@ -25,7 +27,7 @@ struct EtcdAnswer: Decodable {
         let isLearner: Bool?
 
         /// Where the member serves clients, or empty if it has never started.
-        var endpoints: [EtcdAddress.Endpoint] { (clientURLs ?? []).compactMap(EtcdAddress.endpoint(ofURL:)) }
+        var endpoints: [NodeAddress] { (clientURLs ?? []).compactMap(EtcdAddress.endpoint(ofURL:)) }
     }
 
     struct Pair: Codable {

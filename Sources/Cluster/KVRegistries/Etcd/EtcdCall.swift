@@ -1,4 +1,5 @@
 internal import KVRegistry
+internal import KVSharding
 
 /// Hedges and retries one request across the members of etcd. It has no I/O and no clock.
 ///
@@ -42,7 +43,7 @@ struct EtcdCall {
         var failure = "no answer"
     }
 
-    private let endpoints: [EtcdAddress.Endpoint]
+    private let endpoints: [NodeAddress]
     private var members: [Member]
     private var untried: ArraySlice<Int>
     /// The number of copies of the request that are in flight.
@@ -53,7 +54,7 @@ struct EtcdCall {
 
     /// - Parameter first: the index of the member to ask first.
     /// - Parameter term: the newest known Raft term.
-    init(endpoints: [EtcdAddress.Endpoint], first: Int, term: UInt64) {
+    init(endpoints: [NodeAddress], first: Int, term: UInt64) {
         self.endpoints = endpoints
         members = endpoints.map { _ in Member(term: term) }
         untried = endpoints.indices.map { (first + $0) % endpoints.count }[...]

@@ -1,4 +1,5 @@
 import KVRegistry
+import KVSharding
 
 /// Finds the voting members of etcd, and probes each of them.
 ///
@@ -17,8 +18,7 @@ package struct EtcdMonitor: Sendable {
         package let isUnlisted: Bool
     }
 
-    private typealias Endpoint = EtcdAddress.Endpoint
-    private typealias Replies = [Endpoint: EtcdCall.Reply]
+    private typealias Replies = [NodeAddress: EtcdCall.Reply]
 
     /// The time between probes. Both this and `timeout` are shorter than the connection pool's idle limit, so probes
     /// need no new TLS handshakes.
@@ -26,9 +26,9 @@ package struct EtcdMonitor: Sendable {
     private static let timeout = Duration.seconds(4)
     private static let statusPath = "/v3/maintenance/status"
 
-    private let listed: [Endpoint]
+    private let listed: [NodeAddress]
     private let tls: EtcdRegistry.TLS?
-    private var pools: [Endpoint: ConnectionPool] = [:]
+    private var pools: [NodeAddress: ConnectionPool] = [:]
     /// The voting members that etcd last listed. They are kept while etcd does not answer.
     private var voters: [EtcdAnswer.Member] = []
 
@@ -82,10 +82,10 @@ package struct EtcdMonitor: Sendable {
         }
     }
 
-    private mutating func ask(_ endpoints: [Endpoint], _ path: String) async -> Replies {
+    private mutating func ask(_ endpoints: [NodeAddress], _ path: String) async -> Replies {
         for endpoint in endpoints where pools[endpoint] == nil { pools[endpoint] = ConnectionPool() }
         let posts = endpoints.map { HTTPPost(endpoint: $0, tls: tls, path: path, body: "{}", pool: pools[$0]) }
-        return await withTaskGroup(of: (Endpoint, EtcdCall.Reply).self) { group in
+        return await withTaskGroup(of: (NodeAddress, EtcdCall.Reply).self) { group in
             for post in posts {
                 group.addTask { (post.endpoint, await EtcdRegistry.reply(to: post, timeout: Self.timeout)) }
             }

@@ -1,4 +1,5 @@
 package import KVRegistry
+internal import KVSharding
 package import NIOCore
 internal import Synchronization
 
@@ -51,7 +52,7 @@ package final class EtcdRegistry: Registry {
     static let checkInterval = Duration.seconds(3)
 
     package let location: String
-    let endpoints: [EtcdAddress.Endpoint]
+    let endpoints: [NodeAddress]
     /// One connection pool for each endpoint.
     let pools: [ConnectionPool]
     let messages: EtcdMessages

@@ -1,3 +1,4 @@
+internal import KVSharding
 internal import NIOCore
 internal import NIOHTTP1
 internal import NIOPosix
@@ -15,7 +16,7 @@ struct HTTPConnection: Sendable {
     let established: EventLoopPromise<Void>
     private let reader = Reader()
 
-    init(to endpoint: EtcdAddress.Endpoint, tls: EtcdRegistry.TLS?) async throws {
+    init(to endpoint: NodeAddress, tls: EtcdRegistry.TLS?) async throws {
         let reader = reader
         channel = try await ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton)
             .connectTimeout(Self.connectTimeout)

@@ -1,4 +1,5 @@
 internal import Glibc
+internal import KVSharding
 internal import NIOCore
 internal import NIOHTTP1
 internal import NIOPosix
@@ -12,7 +13,7 @@ struct HTTPPost {
         case lost(String)
     }
 
-    var endpoint: EtcdAddress.Endpoint
+    var endpoint: NodeAddress
     var tls: EtcdRegistry.TLS?
     var path: String
     var body: String

@@ -36,7 +36,7 @@ struct RecoveryCredentials: ParsableArguments {
             options.welcome = { node, hello throws(RPCError) in try introducer.proof(for: node, hello) }
         }
         return NodeConnections(
-            endpoints: status.map.nodes.mapValues { NodeEndpoint(host: $0.host, port: $0.port) },
+            endpoints: status.map.nodes,
             eventLoopGroup: MultiThreadedEventLoopGroup.singleton,
             options: options
         )

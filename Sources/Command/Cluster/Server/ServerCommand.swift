@@ -57,16 +57,16 @@ struct ServerCommand: AsyncParsableCommand {
             otherwise the host's name and port 9000)
             """
     )
-    var address: ListenAddress?
+    var address: NodeAddress?
 
     @Option(help: "Also serve gRPC here, HOST:PORT: any node answers for the whole cluster (docs/grpc.md).")
-    var grpcListen: ListenAddress?
+    var grpcListen: NodeAddress?
 
     @Option(help: "Also serve the Redis protocol here, HOST:PORT: any node executes every command (docs/redis.md).")
-    var redisListen: ListenAddress?
+    var redisListen: NodeAddress?
 
     @Option(help: "The HOST:PORT that Sentinel and Cluster clients are told for this node, if not --redis-listen.")
-    var redisAddress: ListenAddress?
+    var redisAddress: NodeAddress?
 
     /// For tests of large Redis collections.
     @Flag(help: .private)
@@ -144,7 +144,7 @@ struct ServerCommand: AsyncParsableCommand {
     @OptionGroup(title: "Settings of a new cluster (later: shardkv settings)") var settings: SettingsOptions
 
     @Option(help: "Serve the dashboard, /healthz, /readyz and /metrics (Prometheus) over HTTP at this HOST:PORT.")
-    var adminListen: ListenAddress?
+    var adminListen: NodeAddress?
     @OptionGroup(title: "Security") var security: ServerSecurityOptions
     @OptionGroup(title: "Security") var secret: ClusterSecretOption
 

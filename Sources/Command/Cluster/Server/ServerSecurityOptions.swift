@@ -1,5 +1,6 @@
 import ArgumentParser
 import KVCluster
+import KVSharding
 import KVTLS
 package import ShardKVServer
 
@@ -57,7 +58,7 @@ struct ServerSecurityOptions: ParsableArguments {
             valueName: "host:port"
         )
     )
-    var tlsListen: ListenAddress?
+    var tlsListen: NodeAddress?
 
     @Option(
         help: ArgumentHelp(
@@ -100,7 +101,7 @@ extension ServerSecurity.PlainListener: ExpressibleByArgument {
     package init?(argument: String) {
         if argument == "none" {
             self = .none
-        } else if let address = ListenAddress(argument: argument) {
+        } else if let address = NodeAddress(argument: argument) {
             self = .at(address)
         } else {
             return nil

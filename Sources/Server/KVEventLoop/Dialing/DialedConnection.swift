@@ -3,6 +3,7 @@ internal import Glibc
 internal import KVCluster
 internal import KVServing
 internal import KVCore
+internal import KVSharding
 internal import KVWire
 
 /// An outgoing connection from one event loop to another node. Reading is never paused. No request is sent before the
@@ -28,7 +29,7 @@ final class DialedConnection {
     }
 
     let node: String
-    let address: Dialer.Address
+    let address: NodeAddress
     /// On whose account the other node serves the connection.
     let account: Account
     let token: UInt64
@@ -68,7 +69,7 @@ final class DialedConnection {
     /// No request times out before this time, because a large message is moving.
     @exclusivity(unchecked) var transferEndsAt = LoopTime.zero
 
-    init(to node: String, at address: Dialer.Address, account: Account, token: UInt64, loop: LoopDialer) {
+    init(to node: String, at address: NodeAddress, account: Account, token: UInt64, loop: LoopDialer) {
         self.node = node
         self.address = address
         self.account = account

@@ -1,6 +1,7 @@
 internal import Glibc
 package import KVCluster
 internal import KVCore
+package import KVSharding
 package import KVTLS
 package import KVWire
 internal import Synchronization
@@ -11,20 +12,6 @@ internal import Synchronization
 /// request from any other thread goes through the first loop. The completion runs on the thread of that loop, and never
 /// inside `send`. After the server has stopped, no completion runs.
 package final class Dialer: Sendable {
-    /// Where a node listens.
-    package struct Address: Sendable, Hashable, CustomStringConvertible {
-        /// A host name or an IP address, IPv6 without brackets.
-        package var host: String
-        package var port: Int
-
-        package init(host: String, port: Int) {
-            self.host = host
-            self.port = port
-        }
-
-        package var description: String { host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)" }
-    }
-
     /// The request that authenticates a new connection, and a check of its response, which returns nil if it is valid.
     package typealias Introduction = (request: IntroduceRequest, fault: @Sendable (IntroduceResponse) -> RPCError?)
 
@@ -50,7 +37,7 @@ package final class Dialer: Sendable {
     }
 
     private struct State {
-        var addresses: [String: Address] = [:]
+        var addresses: [String: NodeAddress] = [:]
         var wrongPeers: [String: (message: String, seenAt: LoopTime)] = [:]
         /// Requests from threads that run no event loop. The first loop sends them.
         var queued: [any DialedRequest] = []
@@ -76,7 +63,7 @@ package final class Dialer: Sendable {
 
     /// Replaces the addresses of all nodes. A connection to an outdated address closes once its pending requests are
     /// answered.
-    package func update(_ addresses: [String: Address]) {
+    package func update(_ addresses: [String: NodeAddress]) {
         state.withLock { $0.addresses = addresses }
         revision.add(1, ordering: .releasing)
     }
@@ -114,7 +101,7 @@ package final class Dialer: Sendable {
 
     static var now: LoopTime { .now }
 
-    var addresses: [String: Address] { state.withLock { $0.addresses } }
+    var addresses: [String: NodeAddress] { state.withLock { $0.addresses } }
 
     func attach(firstLoop: LoopMailbox) { state.withLock { $0.firstLoop = firstLoop } }
 

@@ -1,5 +1,6 @@
 internal import CLinux
 internal import Glibc
+internal import KVSharding
 internal import Synchronization
 
 /// Finds the socket addresses of a host. A name is resolved on a thread of its own, because that blocks.
@@ -7,7 +8,7 @@ final class HostLookup: Sendable {
     private let found = Mutex<[[UInt8]]?>(nil)
 
     /// - Parameter mailbox: wakes the event loop once the name is resolved.
-    init(_ address: Dialer.Address, waking mailbox: LoopMailbox) {
+    init(_ address: NodeAddress, waking mailbox: LoopMailbox) {
         let numeric = Self.resolve(address, flags: AI_NUMERICHOST)
         guard numeric.isEmpty else {
             found.withLock { $0 = numeric }
@@ -25,7 +26,7 @@ final class HostLookup: Sendable {
     /// binds to one if it can.
     var addresses: [[UInt8]]? { found.withLock { $0 } }
 
-    private static func resolve(_ address: Dialer.Address, flags: Int32) -> [[UInt8]] {
+    private static func resolve(_ address: NodeAddress, flags: Int32) -> [[UInt8]] {
         var hints = addrinfo()
         hints.ai_socktype = Int32(SOCK_STREAM.rawValue)
         hints.ai_flags = AI_NUMERICSERV | flags

@@ -2,6 +2,7 @@ import KVCluster
 internal import Glibc
 internal import KVServing
 internal import KVCore
+internal import KVSharding
 internal import KVWire
 internal import Synchronization
 
@@ -37,7 +38,7 @@ final class LoopDialer {
     }
 
     private final class Peer {
-        let address: Dialer.Address
+        let address: NodeAddress
         var lanes: [Lane: DialedConnection] = [:]
         /// The connection of the lane `replication` too, which then needs no hashing.
         var replication: DialedConnection?
@@ -45,7 +46,7 @@ final class LoopDialer {
         /// The error of the last attempt to connect. Until `retryAt`, requests without a connection fail with it.
         var failure: (error: RPCError, retryAt: LoopTime)?
 
-        init(_ address: Dialer.Address) { self.address = address }
+        init(_ address: NodeAddress) { self.address = address }
     }
 
     /// The epoll tokens of dialled connections have this bit, which no pointer has.

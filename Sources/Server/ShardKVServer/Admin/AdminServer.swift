@@ -1,7 +1,8 @@
 import Dispatch
 import Glibc
-package import KVCluster
+import KVCluster
 import KVNode
+package import KVSharding
 import KVStatus
 import KVWire
 package import Logging
@@ -58,7 +59,7 @@ package final class AdminServer: Sendable {
     private let source = Mutex<Source?>(nil)
 
     /// Binds the address, and starts serving requests.
-    package static func start(at address: ListenAddress, logger: Logger) async throws(StartFailure) -> AdminServer {
+    package static func start(at address: NodeAddress, logger: Logger) async throws(StartFailure) -> AdminServer {
         let admin = AdminServer()
         do {
             let channel = try await ServerBootstrap(group: eventLoopGroup)
@@ -71,8 +72,8 @@ package final class AdminServer: Sendable {
                         try channel.pipeline.syncOperations.addHandler(AdminHandler(admin))
                     }
                 }
-                .bind(host: address.host, port: Int(address.port)).get()
-            let port = channel.localAddress?.port ?? Int(address.port)
+                .bind(host: address.host, port: address.port).get()
+            let port = channel.localAddress?.port ?? address.port
             logger.info("dashboard, health and metrics at http://\(address.host):\(port)")
             return admin
         } catch {

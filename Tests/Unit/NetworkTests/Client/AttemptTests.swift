@@ -1,5 +1,6 @@
 import KVCore
 import KVConnections
+import KVSharding
 import KVWire
 import NIOPosix
 import Testing
@@ -24,7 +25,7 @@ import Testing
             }
             (self.requests, self.cancels) = (requests, cancels)
             connections = NodeConnections(
-                endpoints: ["n1": NodeEndpoint(host: "127.0.0.1", port: scripted.port)],
+                endpoints: ["n1": NodeAddress(host: "127.0.0.1", port: scripted.port)],
                 eventLoopGroup: MultiThreadedEventLoopGroup.singleton
             )
         }

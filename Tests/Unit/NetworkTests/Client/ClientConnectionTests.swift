@@ -1,6 +1,7 @@
 import KVServing
 import KVCore
 import KVConnections
+import KVSharding
 import KVWire
 import NIOCore
 import NIOPosix
@@ -23,7 +24,7 @@ import Testing
         var options = ConnectionOptions()
         configure(&options)
         return NodeConnections(
-            endpoints: ["n1": NodeEndpoint(host: "127.0.0.1", port: server.port)],
+            endpoints: ["n1": NodeAddress(host: "127.0.0.1", port: server.port)],
             eventLoopGroup: MultiThreadedEventLoopGroup.singleton,
             options: options
         )
@@ -453,14 +454,14 @@ import Testing
         let connections = connect(old)
         async let pending = get(connections, "old")
         let (header, payload, peer) = await requests.first { _ in true }!
-        connections.update(endpoints: ["n1": NodeEndpoint(host: "127.0.0.1", port: new.port)])
+        connections.update(endpoints: ["n1": NodeAddress(host: "127.0.0.1", port: new.port)])
         #expect(try await get(connections) == "new")
         Self.echo(header, payload, peer)
         #expect(try await pending == "old")
         connections.update(endpoints: [:])
         let failure = await error { try await get(connections) }
         #expect(failure?.code == .unavailable)
-        connections.learn("n1", at: NodeEndpoint(host: "127.0.0.1", port: new.port))
+        connections.learn("n1", at: NodeAddress(host: "127.0.0.1", port: new.port))
         #expect(try await get(connections) == "new")
         await connections.close()
         try await old.stop()

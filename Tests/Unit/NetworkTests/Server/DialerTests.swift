@@ -2,6 +2,7 @@ import Glibc
 import KVCluster
 import KVServing
 import KVCore
+import KVSharding
 import KVTLS
 import KVWire
 import Logging
@@ -27,7 +28,7 @@ struct DialerTests {
             options.connectTimeoutMilliseconds = 10_000
             configure(&options)
             let dialer = Dialer(options: options)
-            dialer.update(["n1": Dialer.Address(host: host ?? target.host, port: Int(target.port))])
+            dialer.update(["n1": NodeAddress(host: host ?? target.host, port: Int(target.port))])
             let configuration = ServerConfiguration(host: "127.0.0.1", port: 0, threadCount: 2)
             self.dialer = dialer
             server = EpollServer(configuration: configuration, logger: Logger(label: "test"), dialer: dialer) {
@@ -158,7 +159,7 @@ struct DialerTests {
         #expect(try caller.get("big3000000").wait().value.count == 3_000_000)
         for set in sets { _ = try set.wait() }
         guard isSecure else { return }
-        caller.dialer.update(["n2": Dialer.Address(host: target.address.host, port: Int(target.address.port))])
+        caller.dialer.update(["n2": NodeAddress(host: target.address.host, port: Int(target.address.port))])
         #expect(caller.start(Self.delete, to: "n2").error?.reason == .wrongPeer)
         #expect(caller.dialer.wrongPeers["n2"]?.hasSuffix("its certificate is not for n2") == true)
     }

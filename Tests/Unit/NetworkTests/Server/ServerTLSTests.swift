@@ -1,4 +1,5 @@
 import KVCore
+import KVSharding
 import KVTLS
 import KVWire
 import Logging
@@ -54,7 +55,7 @@ struct ServerTLSTests {
 
     private static func client(_ server: TestServer, _ options: ConnectionOptions) -> NodeConnections {
         NodeConnections(
-            endpoints: ["n1": NodeEndpoint(host: "127.0.0.1", port: Int(server.address.port))],
+            endpoints: ["n1": NodeAddress(host: "127.0.0.1", port: Int(server.address.port))],
             eventLoopGroup: MultiThreadedEventLoopGroup.singleton,
             options: options
         )
@@ -98,7 +99,7 @@ struct ServerTLSTests {
         let trust = try TLSCredentials(TLSFiles(authorities: ours.authority), role: .client)
         options.tls = TLSOptions(credentials: trust)
         options.connectTimeoutMilliseconds = 60_000
-        let endpoint = NodeEndpoint(host: host, port: Int(server.address.port))
+        let endpoint = NodeAddress(host: host, port: Int(server.address.port))
         options.gateways = Gateways(addresses: ["\(endpoint)": endpoint], isForced: true)
         let client = Self.client(server, options)
         do throws(RPCError) {
