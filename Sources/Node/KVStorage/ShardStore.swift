@@ -8,7 +8,7 @@ public final class ShardStore: Sendable {
     @usableFromInline package let stripeCount: Int
     @usableFromInline nonisolated(unsafe) let stripes: UnsafeMutableRawPointer
     let digests: BucketDigests
-    nonisolated(unsafe) private let databases = DatabaseCounts()
+    nonisolated(unsafe) private let groups: GroupCounts
     @usableFromInline let purgeVersionWord = Atomic<UInt64>(0)
     /// Whether the store's owner has given it up, and is about to release its records.
     package let isRetired = Atomic(false)
@@ -18,19 +18,20 @@ public final class ShardStore: Sendable {
 
     /// An empty store of `stripeCount` stripes (a power of two), whose digests have `bucketCount` words
     /// (see `BucketLayout`). It takes 64 bytes a stripe and 8 bytes a bucket until something is stored.
-    package init(pool: MemoryPool, stripeCount: Int, bucketCount: Int) {
+    package init(pool: MemoryPool, stripeCount: Int, bucketCount: Int, counting keyGroups: KeyGroups = .none) {
         precondition(stripeCount > 0 && stripeCount & (stripeCount - 1) == 0, "stripes are chosen by bits of the hash")
         precondition(MemoryLayout<StripeState>.size <= StripeState.onlyReferenceOffset, "a stripe is one cache line")
         self.pool = pool
         self.stripeCount = stripeCount
         digests = BucketDigests(BucketLayout(bucketCount: bucketCount))
+        groups = GroupCounts(keyGroups)
         stripes = .allocate(byteCount: stripeCount * StripeState.bytes, alignment: StripeState.bytes)
         for index in 0..<stripeCount {
             let address = stripes + index * StripeState.bytes
             let directory = Stripe.emptyDirectory(address)
             address.initializeMemory(
                 as: StripeState.self,
-                to: StripeState(directory: directory, allocator: pool.allocator, digests: digests, databases: databases)
+                to: StripeState(directory: directory, allocator: pool.allocator, digests: digests, groups: groups)
             )
         }
     }
@@ -39,7 +40,7 @@ public final class ShardStore: Sendable {
         while !release(budget: .max) {}
         stripes.deallocate()
         digests.deallocate()
-        databases.deallocate()
+        groups.deallocate()
     }
 
     /// Presizes a new store for about `count` records, so that its tables need not grow during loading.
@@ -74,8 +75,8 @@ public final class ShardStore: Sendable {
         return total
     }
 
-    /// How many keys of a Redis database the store has, and how many of them have a deadline, which may have passed.
-    package func keyCount(ofDatabase database: Int) -> (keys: Int, expiring: Int) { databases[database] }
+    /// How many live keys the store has in one of its `KeyGroups`, and how many have a deadline, which may have passed.
+    package func keyCount(inGroup group: Int) -> (keys: Int, expiring: Int) { groups[group] }
 
     /// Acquires and releases each stripe's lock, and so waits for all operations that held one of the locks at the time
     /// of the call.

@@ -153,13 +153,13 @@ extension Stripe {
     @inline(__always)
     private func countDeadline(of entry: StoredRecord, after old: StoredRecordHeader) {
         let expires = entry.header.pointee.deadline != 0
-        if expires != (old.deadline != 0) { state.pointee.databases.move(key: entry.key, expires: expires) }
+        if expires != (old.deadline != 0) { state.pointee.groups.move(key: entry.key, expires: expires) }
     }
 
     /// Adds a record to the counters if `amount` is 1, or subtracts it if `amount` is -1.
     func count(_ header: StoredRecordHeader, key: UnsafeRawBufferPointer, by amount: Int) {
         if header.isLive {
-            state.pointee.databases.add(amount, key: key, expires: header.deadline != 0)
+            state.pointee.groups.add(amount, key: key, expires: header.deadline != 0)
             state.pointee.liveCount += Int32(truncatingIfNeeded: amount)
             state.pointee.liveBytes += amount * (header.keyCount + Int(header.valueCount))
         } else {

@@ -11,7 +11,7 @@ struct StripeState: ~Copyable {
     let allocator: Allocator
     /// The store's digests, which all its stripes share.
     let digests: BucketDigests
-    let databases: DatabaseCounts
+    let groups: GroupCounts
     @usableFromInline var liveCount: Int32 = 0
     var tombstoneCount: Int32 = 0
     /// Key and value bytes of the live records.

@@ -156,7 +156,7 @@ final class RunExecutor {
         let database = location.partition.database
         let aclPrefix = RecordSpace.key.prefix(in: RedisPartition(whole: database))
         guard caller!.mayUse(.empty, in: aclPrefix, writing: false) else { return }
-        let count = store.keyCount(ofDatabase: database)
+        let count = store.keyCount(inGroup: database)
         let reply = ReplyWriter(replies, resp3: false)
         reply.integer(count.keys)
         reply.integer(count.expiring)

@@ -2,6 +2,7 @@ import KVCluster
 import KVCore
 import KVDiskLog
 import KVMembership
+import KVRedis
 import KVSharding
 import KVStorage
 import KVWire
@@ -181,10 +182,12 @@ final class LocalReplicas: Sendable {
 
 extension ShardStore {
     /// Chooses enough lock stripes to make contention rare, but few enough to keep thousands of empty shards small.
+    /// The store counts the keys of each Redis database.
     convenience init(pool: MemoryPool, shardCount: Int, bucketCount: Int) {
         var stripeCount = 8
         while stripeCount < 64 && stripeCount * shardCount < 512 { stripeCount *= 2 }
-        self.init(pool: pool, stripeCount: stripeCount, bucketCount: bucketCount)
+        let databases = KeyGroups(count: RedisPartition.databaseCount, group: RecordSpace.database(ofKey:))
+        self.init(pool: pool, stripeCount: stripeCount, bucketCount: bucketCount, counting: databases)
     }
 
     /// The version of the key's value or tombstone, or `.none` if it has neither.
