@@ -95,9 +95,13 @@ let package = Package(
             ["KVConnections", "KVGRPC", "KVNode", "KVRedisPort", "KVRegistries", "KVScripting"],
             resources: [.embedInCode("Admin/page.html")]
         ),
+        .module("Operations/KVOperations", ["CLinux", "KVAdmin", "KVRedis", "ShardKV"]),
+        .module("Operations/KVBackup", ["KVNode", "KVOperations"]),
+        .module("Operations/KVSetup", ["KVOperations", "KVRegistries"]),
+        .module("Operations/KVStress", ["KVOperations", .histogram]),
         .program(
             "ShardKVCommand",
-            ["CEdit", "CSubreaper", "KVRevision", "ShardKV", "ShardKVServer", .argumentParser, .histogram],
+            ["CEdit", "CSubreaper", "KVBackup", "KVRevision", "KVSetup", "KVStress", "ShardKVServer", .argumentParser],
             path: "Sources/Command"
         ),
 

@@ -1,5 +1,6 @@
 import ArgumentParser
 import Glibc
+import KVOperations
 import KVRevision
 import KVTLS
 

@@ -1,8 +1,8 @@
 import ArgumentParser
 import KVConnections
+import KVOperations
 import KVSharding
 import KVWire
-import Logging
 import ShardKV
 
 /// The options of every command that talks to a cluster.
@@ -43,8 +43,6 @@ struct ClientOptions: ParsableArguments {
 
     @OptionGroup(title: "Security") var security: ClientSecurityOptions
 
-    static let defaultTimeout = ShardKVClient.Configuration.defaultTimeout
-
     func validate() throws {
         if let timeout, timeout <= .zero { throw ValidationError("--timeout must be above 0") }
         if [url, shardmap, nodes].count(where: { $0 != nil }) > 1 {
@@ -52,66 +50,21 @@ struct ClientOptions: ParsableArguments {
         }
     }
 
-    /// The timeout of a call that transfers no value.
-    var plainTimeout: Duration { timeout ?? Self.defaultTimeout }
+    var timeouts: CallTimeouts { CallTimeouts(chosen: timeout) }
 
-    /// The timeout of a read, which is longer because the size of the values is not known in advance.
-    var readTimeout: Duration { timeout ?? .seconds(10) }
-
-    /// The timeout of a write, which by default grows with the size of its value.
-    func writeTimeout(valueBytes: Int) -> Duration {
-        timeout ?? Self.defaultTimeout + .milliseconds(1000 * valueBytes / (8 << 20))
-    }
-
-    /// Creates a client, runs `body` with it, and closes it. The client reloads a changed map file meanwhile.
-    /// - Parameter configure: changes the client's options.
-    func withClient<Result>(
-        _ configure: (inout ShardKVClient.Configuration) -> Void = { _ in },
-        _ body: (ShardKVClient) async throws(CommandFailure) -> Result
-    ) async throws(CommandFailure) -> Result {
-        let client = try makeClient(configure)
-        let following = Task { try? await client.run() }
-        let result: Swift.Result<Result, CommandFailure>
-        do throws(CommandFailure) {
-            if let node {
-                var map = try await knownMap(of: client)
-                if map.nodes[node] == nil { map = try await shardMap(of: client) }
-                guard map.nodes[node] != nil else {
-                    let names = map.nodeNames.joined(separator: ", ")
-                    throw CommandFailure("INVALID_ARGUMENT: the shard map has no node \(node); it has \(names)")
-                }
-            }
-            result = .success(try await body(client))
-        } catch {
-            let isLost = error.isUnavailable && client.shardMap == nil && (try? namedSource) == nil
-            let advice = "; start a server, or name the cluster with --url, SHARDKV_URL or SHARDKV_SHARDMAP"
-            result = .failure(isLost ? CommandFailure(error.message + advice) : error)
-        }
-        following.cancel()
-        await client.close()
-        return try result.get()
-    }
-
-    private func makeClient(
-        _ configure: (inout ShardKVClient.Configuration) -> Void
-    ) throws(CommandFailure) -> ShardKVClient {
-        let source = try source
+    /// Combines the options with the environment, and reads the token.
+    func connector() throws(CommandFailure) -> ClusterConnector {
+        let source = try namedSource
         let token = try security.token()
-        do throws(ShardKVError) {
-            var logger = Logger(label: "shardkv")
-            logger.logLevel = .error
-            var configuration = ShardKVClient.Configuration(shardMap: source)
-            configuration.tls = security.tlsOptions
-            configuration.token = token
-            // On a busy machine every handshake may outlast the usual second, and then no retry would succeed.
-            configuration.connections.connectTimeoutMilliseconds =
-                Int64(min(max(plainTimeout / 3, .seconds(1)), .seconds(5)) / .milliseconds(1))
-            // Keep the user's addresses as gateways, which forward requests to nodes that cannot be reached directly,
-            // even if `configure` replaces the source of the shard map.
-            if let named = try? namedSource { configuration.connections.gateways = try named.gateways }
-            configure(&configuration)
-            return try ShardKVClient(configuration: configuration, logger: logger)
-        } catch { throw CommandFailure(error) }
+        return ClusterConnector(source: source, tls: security.tlsOptions, token: token, timeouts: timeouts, node: node)
+    }
+
+    /// See `ClusterConnector.withSession`.
+    func withSession<Result>(
+        _ configure: (inout ShardKVClient.Configuration) -> Void = { _ in },
+        _ body: (ClusterSession) async throws(CommandFailure) -> Result
+    ) async throws(CommandFailure) -> Result {
+        try await connector().withSession(configure, body)
     }
 
     /// The path of the shard map's file, or an empty string if the map comes from the servers.

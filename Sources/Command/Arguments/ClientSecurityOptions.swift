@@ -1,5 +1,5 @@
 import ArgumentParser
-import KVSharding
+import KVOperations
 import ShardKV
 
 /// The TLS and authentication options of client commands.
@@ -66,12 +66,6 @@ struct ClientSecurityOptions: ParsableArguments {
                 throw CommandFailure(error.message)
             }
         }
-        let text: String
-        do throws(ShardMapError) {
-            text = String(decoding: try FileSnapshot(path: tokenFile).content, as: UTF8.self)
-        } catch { throw CommandFailure(error.summary) }
-        do throws(ShardKVError) { return try ShardKVClient.Token(text) } catch {
-            throw CommandFailure("\(tokenFile): \(error.message)")
-        }
+        return try ShardKVClient.Token(file: tokenFile)
     }
 }

@@ -1,5 +1,6 @@
 import ArgumentParser
 import KVCluster
+import KVOperations
 import KVSharding
 import KVWire
 

@@ -1,5 +1,6 @@
 import ArgumentParser
-import Glibc
+import KVBackup
+import KVOperations
 import KVWire
 
 /// The arguments with which `restore` and `export` name their directories, and select keys from them.
@@ -32,46 +33,18 @@ struct ArchiveOptions: ParsableArguments {
         }
     }
 
-    private var selection: KeySelection {
-        let names = prefixes.map(RawArgument.bytes)
-        if databases.isEmpty { return KeySelection(prefixes: names) }
-        return KeySelection(
-            prefixes: databases.flatMap { database in
-                (names.isEmpty ? [[]] : names).map { UserKey(database: database, name: $0).qualifiedName }
-            }
-        )
-    }
-
     /// Opens and surveys the directories, and notes the date and the cluster of each backup on standard error.
     /// - Throws: if a directory is damaged without `--allow-damage`, or the options select no key.
-    func open() throws(CommandFailure) -> (archive: RecordArchive, survey: RecordArchive.Survey) {
-        for directory in directories {
-            if directory.isRemotePath, access(directory, F_OK) != 0 {
-                throw CommandFailure(
-                    "\(directory) is not a directory: download the backup first, such as with rclone copy"
-                )
-            }
-            if let newest = BackupSeries.names(in: directory).last {
-                throw CommandFailure("\(directory) holds a series of backups: name one, such as \(directory)/\(newest)")
-            }
+    func open() throws(CommandFailure) -> SurveyedArchive {
+        let selection = KeySelection(prefixes: prefixes.map(RawArgument.bytes), inDatabases: databases)
+        let archive = try SurveyedArchive(directories, selecting: selection, allowsDamage: allowDamage) {
+            StandardStream.note("warning: \($0)")
         }
-        var archive = try RecordArchive(directories, selecting: selection)
-        archive.allowsDamage = allowDamage
-        let survey = try archive.read()
-        if let fault = survey.faults.first, !allowDamage {
-            throw CommandFailure("\(fault); add --allow-damage to use what is left")
-        }
-        for fault in survey.faults { StandardStream.note("warning: \(fault)") }
-        for (path, label) in survey.backups { StandardStream.note("\(path): \(label)") }
-        if !selection.isEverything, survey.selectedDatabases.isEmpty {
+        for (path, label) in archive.backups { StandardStream.note("\(path): \(label)") }
+        if !selection.isEverything, !archive.hasSelectedKeys {
             let advice = databases.isEmpty ? "--prefix; for Redis keys, add --database" : "--database and --prefix"
             throw CommandFailure("no key matches: check \(advice)", exitCode: 1)
         }
-        return (archive, survey)
+        return archive
     }
-}
-
-extension String {
-    /// Whether a colon comes before the first slash, as in `s3://bucket` or `host:folder`. That is the rule of rsync.
-    var isRemotePath: Bool { prefix { $0 != "/" }.contains(":") }
 }

@@ -1,4 +1,6 @@
 import ArgumentParser
+import KVBackup
+import KVOperations
 import KVStatus
 import KVWire
 import ShardKV
@@ -44,8 +46,8 @@ struct ContentsCommand: AsyncParsableCommand {
     private var shard: Int { words.first.flatMap { Int($0) }! }
 
     func run() async throws {
-        try await options.withClient { client throws(CommandFailure) in
-            try await ShardReader(client, options).read(shard) { records throws(CommandFailure) in
+        try await options.withSession { session throws(CommandFailure) in
+            try await ShardReader(session).read(shard) { records throws(CommandFailure) in
                 try StandardStream.output.write(records.flatMap(line))
             }
         }

@@ -1,5 +1,7 @@
 import ArgumentParser
+import KVBackup
 import KVDiskLog
+import KVOperations
 
 /// `shardkv log` inspects the write-ahead log and checkpoints of a stopped node.
 struct LogCommand: ParsableCommand {

@@ -3,6 +3,7 @@ import KVAdmin
 import KVCluster
 import KVConnections
 import KVCore
+import KVOperations
 import KVStatus
 
 struct RecoverCommand: AsyncParsableCommand {
@@ -73,7 +74,7 @@ struct RecoverCommand: AsyncParsableCommand {
             let status = try await admin.nodes.status(of: nil)
             let servers = try await credentials.connect(to: status, options)
             defer { Task { await servers.close() } }
-            let timeout = UInt32(clamping: options.plainTimeout.saturatedNanoseconds / 1_000_000)
+            let timeout = UInt32(clamping: options.timeouts.plain.saturatedNanoseconds / 1_000_000)
             let recovery = try Recovery(
                 shard: shard,
                 status: status,

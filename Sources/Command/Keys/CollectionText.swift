@@ -1,3 +1,4 @@
+import KVOperations
 import KVRedis
 import ShardKV
 

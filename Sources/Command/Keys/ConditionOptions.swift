@@ -1,4 +1,5 @@
 import ArgumentParser
+import KVOperations
 import ShardKV
 
 /// The options that make a write depend on the key's value.

@@ -1,4 +1,5 @@
 import ArgumentParser
+import KVOperations
 import ShardKV
 
 struct DeleteCommand: AsyncParsableCommand {
@@ -79,7 +80,7 @@ struct DeleteCommand: AsyncParsableCommand {
         var count = 0
         defer { StandardStream.note("keys deleted: \(count)") }
         func deleteBatch() async throws {
-            let results = try await access.store.deleteMany(batch, timeout: options.plainTimeout)
+            let results = try await access.store.deleteMany(batch, timeout: options.timeouts.plain)
             count += results.count { (try? $0.get()) == true }
             batch = []
             for result in results { _ = try result.get() }

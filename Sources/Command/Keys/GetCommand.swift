@@ -1,4 +1,5 @@
 import ArgumentParser
+import KVOperations
 import ShardKV
 
 struct GetCommand: AsyncParsableCommand {
@@ -58,7 +59,7 @@ struct GetCommand: AsyncParsableCommand {
         let output = try await options.withAccess(staleAllowed: stale) { access -> [UInt8]? in
             guard let value = try await value(of: key, access) else { return nil }
             if raw || json.isOn { return value }
-            return try await CollectionText.lines(key: key, value: value, access.client, timeout: options.readTimeout)
+            return try await CollectionText.lines(key: key, value: value, access.client, timeout: options.timeouts.read)
                 ?? value
         }
         guard let output else { throw CommandFailure.notFound }

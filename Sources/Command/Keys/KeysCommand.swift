@@ -1,4 +1,5 @@
 import ArgumentParser
+import KVOperations
 import KVStatus
 import ShardKV
 

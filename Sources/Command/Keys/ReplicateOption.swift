@@ -1,4 +1,5 @@
 import ArgumentParser
+import KVOperations
 import ShardKV
 
 /// The option that makes a command a replicating client.
@@ -17,6 +18,6 @@ struct ReplicateOption: ParsableArguments {
 
     /// Fetches the key's replicas, because a client sends its writes to the primary alone until it knows them.
     func prepare(_ client: ShardKVClient, for key: [UInt8], _ options: ClientOptions) async throws {
-        if isOn { _ = try await client.explain(key, timeout: options.plainTimeout) }
+        if isOn { _ = try await client.explain(key, timeout: options.timeouts.plain) }
     }
 }

@@ -1,4 +1,5 @@
 import ArgumentParser
+import KVOperations
 import ShardKV
 
 struct TouchCommand: AsyncParsableCommand {

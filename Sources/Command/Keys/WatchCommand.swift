@@ -1,4 +1,5 @@
 import ArgumentParser
+import KVOperations
 import KVStatus
 import ShardKV
 
@@ -50,7 +51,7 @@ struct WatchCommand: AsyncParsableCommand {
     func run() async throws {
         let start = after.map(Watch.Start.after) ?? (existing ? .existing : .now)
         let bytes = RawArgument.bytes(of: key ?? prefix ?? "")
-        try await options.withAccess({ $0.timeout = options.readTimeout }) { access in
+        try await options.withAccess({ $0.timeout = options.timeouts.read }) { access in
             let store = try access.store
             let watch = try await key == nil ? store.watch(prefix: bytes, from: start) : store.watch(bytes, from: start)
             for try await event in watch.prefix(count ?? .max) { try StandardStream.output.write(line(event)) }

@@ -1,4 +1,5 @@
 import Glibc
+import KVOperations
 
 /// The question before a change that may lose data.
 enum Confirmation {

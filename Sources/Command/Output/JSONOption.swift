@@ -1,4 +1,5 @@
 import ArgumentParser
+import KVOperations
 import KVStatus
 
 /// The option `--json` of a command that prints data.

@@ -1,10 +1,5 @@
+import KVOperations
 import ShardKV
-
-#if canImport(FoundationEssentials)
-    import FoundationEssentials
-#else
-    import Foundation
-#endif
 
 /// The `--json` output for one key. docs/client.md lists the fields.
 ///
@@ -24,8 +19,8 @@ struct KeyDocument: Encodable {
 
     init(key: [UInt8]?, value: [UInt8]? = nil, version: Entry.Version? = nil, ttl: Duration? = nil, found: Bool? = nil)
     {
-        (self.key, keyBase64) = Self.textOrBase64(key)
-        (self.value, valueBase64) = Self.textOrBase64(value)
+        (self.key, keyBase64) = JSONBytes.textOrBase64(key)
+        (self.value, valueBase64) = JSONBytes.textOrBase64(value)
         self.version = version.map { "\($0)" }
         ttlMs = ttl.map { Int64(clamping: $0.attoseconds / Duration.milliseconds(1).attoseconds) }
         self.found = found
@@ -58,12 +53,5 @@ struct KeyDocument: Encodable {
             self.init(key: nil)
             event = "reset"
         }
-    }
-
-    /// Returns the bytes as text if they are UTF-8, and otherwise in Base64.
-    static func textOrBase64(_ bytes: [UInt8]?) -> (String?, String?) {
-        guard let bytes else { return (nil, nil) }
-        let text = String(validating: bytes, as: UTF8.self)
-        return (text, text == nil ? Data(bytes).base64EncodedString() : nil)
     }
 }

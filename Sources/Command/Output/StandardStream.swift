@@ -1,4 +1,5 @@
 import Glibc
+import KVOperations
 
 /// Unbuffered access to standard input, output and error.
 enum StandardStream: Int32 {

@@ -1,3 +1,5 @@
+import KVOperations
+
 /// Rows of cells printed in columns that are as wide as their widest cell, two spaces apart.
 struct TextTable {
     private var rows: [[String]]
@@ -21,12 +23,5 @@ struct TextTable {
                 column == row.count - 1 ? cell : cell.padded(to: widths[column])
             }.joined(separator: "  ") + "\n"
         }.joined()
-    }
-}
-
-extension String {
-    /// Returns the string, padded on the right with spaces to `width` characters.
-    func padded(to width: Int) -> String {
-        self + String(repeating: " ", count: max(0, width - count))
     }
 }

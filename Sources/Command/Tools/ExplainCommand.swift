@@ -1,6 +1,7 @@
 import ArgumentParser
 import KVClient
 import KVCore
+import KVOperations
 import KVSharding
 import KVStatus
 import KVWire
@@ -32,11 +33,11 @@ struct ExplainCommand: AsyncParsableCommand {
 
     func run() async throws {
         let key = RawArgument.bytes(of: key)
-        try await options.withClient { client throws(CommandFailure) in
-            _ = try await options.shardMap(of: client)
+        try await options.withSession { session throws(CommandFailure) in
+            _ = try await session.shardMap()
             let (text, isAnswered): (String, Bool)
             do throws(ShardKVError) {
-                (text, isAnswered) = try await explain(client, key)
+                (text, isAnswered) = try await explain(session.client, key)
             } catch { throw CommandFailure(error) }
             try StandardStream.output.write(text)
             if !isAnswered { throw CommandFailure("no replica of the key answered; shardkv status shows the nodes") }
@@ -45,7 +46,7 @@ struct ExplainCommand: AsyncParsableCommand {
 
     /// Queries the key's replicas, and returns the report and whether any replica responded.
     private func explain(_ client: ShardKVClient, _ key: [UInt8]) async throws(ShardKVError) -> (String, Bool) {
-        let replicas = try await client.explain(key, timeout: options.plainTimeout).replicas
+        let replicas = try await client.explain(key, timeout: options.timeouts.plain).replicas
         var records: [String: Result<GetResponse, ShardKVError>] = [:]
         for replica in replicas {
             for _ in 0..<Self.samples {
@@ -54,8 +55,8 @@ struct ExplainCommand: AsyncParsableCommand {
                 if case .failure = record { break }
             }
         }
-        let explanation = try await client.explain(key, timeout: options.plainTimeout)
-        let map = try await client.fetchShardMap(timeout: options.plainTimeout)
+        let explanation = try await client.explain(key, timeout: options.timeouts.plain)
+        let map = try await client.fetchShardMap(timeout: options.timeouts.plain)
         let isAnswered = records.values.contains { if case .success = $0 { true } else { false } }
         let routed = Set(records.keys.filter(client.isRouted))
         if json.isOn {
@@ -72,13 +73,13 @@ struct ExplainCommand: AsyncParsableCommand {
     ) async -> Result<GetResponse, ShardKVError> {
         var request = GetRequest(key: key, withMetadata: true, metadataOnly: true, staleAllowed: true)
         do throws(ShardKVError) {
-            return .success(try await client.send(request, to: node, timeout: options.plainTimeout))
+            return .success(try await client.send(request, to: node, timeout: options.timeouts.plain))
         } catch {
             guard client.isRouted(node) else { return .failure(error) }
         }
         request.staleAllowed = false
         do throws(ShardKVError) {
-            return .success(try await client.read(request, ReadOptions(timeout: options.plainTimeout)))
+            return .success(try await client.read(request, ReadOptions(timeout: options.timeouts.plain)))
         } catch { return .failure(error) }
     }
 

@@ -1,6 +1,7 @@
 import ArgumentParser
 import KVAdmin
 import KVCluster
+import KVOperations
 import KVSharding
 
 extension ShardMapCommand {
@@ -17,8 +18,8 @@ extension ShardMapCommand {
         @OptionGroup var options: ClientOptions
 
         func run() async throws {
-            try await options.withClient { client throws(CommandFailure) in
-                try StandardStream.output.write(try await options.mapInForce(client).map.json())
+            try await options.withSession { session throws(CommandFailure) in
+                try StandardStream.output.write(try await session.mapInForce().map.json())
             }
         }
     }

@@ -1,5 +1,6 @@
 import Glibc
 import KVDiskLog
+import KVOperations
 
 #if canImport(FoundationEssentials)
     import FoundationEssentials

@@ -1,5 +1,6 @@
 import KVCluster
 import KVCore
+import KVOperations
 import KVSharding
 import KVWire
 import ShardKV
@@ -12,14 +13,14 @@ struct ClusterTime: Sendable {
     private var offset: Int64 = 0
 
     /// Reads the time from a page of a shard. If no node tells it, this host's clock counts.
-    init(_ client: ShardKVClient, _ options: ClientOptions) async {
-        guard let map = try? await options.shardMap(of: client) else { return }
+    init(_ session: ClusterSession) async {
+        guard let map = try? await session.shardMap() else { return }
         for node in map.nodeNames {
             guard let shard = map.shards.first(where: { map.members(of: $0).contains(node) }) else { continue }
             var request = GetShardContentsRequest(shard: shard, maxPageBytes: 1)
             request.staleAllowed = true
             let askedAt = Int64(clamping: clock.now.milliseconds)
-            guard let page = try? await client.send(request, to: node, timeout: options.readTimeout),
+            guard let page = try? await session.client.send(request, to: node, timeout: session.timeouts.read),
                 page.wallMilliseconds > 0
             else { continue }
             // This is 0 if the round trip explains the difference.

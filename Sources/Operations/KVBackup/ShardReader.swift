@@ -1,28 +1,27 @@
 import KVClient
+package import KVOperations
 import KVSharding
-import KVWire
+package import KVWire
 import ShardKV
 
 /// Reads whole shards, page by page. Only an up-to-date replica answers, so each page reflects all writes acknowledged
 /// before it. Concurrent writes may or may not appear, unless the shard is read as a snapshot.
-struct ShardReader {
-    let client: ShardKVClient
+package struct ShardReader {
     let map: ShardMap
-    let options: ClientOptions
+    let session: ClusterSession
 
     private static let maxPageBytes = 4 << 20
 
-    init(_ client: ShardKVClient, _ options: ClientOptions) async throws(CommandFailure) {
-        self.client = client
-        self.options = options
-        map = try await options.shardMap(of: client)
+    package init(_ session: ClusterSession) async throws(CommandFailure) {
+        self.session = session
+        map = try await session.shardMap()
     }
 
     /// Passes the live records of a shard to `take`, page by page. All pages come from the same node.
     /// - Parameters:
     ///   - asSnapshot: whether all pages show the shard as it was when the first page was read.
     ///   - staleAllowed: whether a member may answer with records that are not committed.
-    func read(
+    package func read(
         _ shard: Int,
         asSnapshot: Bool = false,
         staleAllowed: Bool = false,
@@ -37,11 +36,11 @@ struct ShardReader {
         var request = GetShardContentsRequest(shard: shard, maxPageBytes: window.bytes)
         request.snapshot = asSnapshot
         request.staleAllowed = staleAllowed
-        var source = options.node
+        var source = session.node
         repeat {
             let began = ContinuousClock.now
             let page = try await page(request) { source.map { [$0] } ?? nodes(of: shard) }
-            if let node = options.node, client.isRouted(node) {
+            if let node = session.node, session.client.isRouted(node) {
                 throw CommandFailure("\(node) is reached only through another node: connect to it, or leave out --node")
             }
             window.note(window.bytes, took: began.duration(to: .now))
@@ -58,10 +57,11 @@ struct ShardReader {
     private func nodes(of shard: Int) -> [String] {
         let wanted = map.members(of: shard)
         if wanted.isEmpty { return [] }
-        let members = client.cluster.view(of: shard)?.members.map(\.node) ?? []
+        let members = session.client.cluster.view(of: shard)?.members.map(\.node) ?? []
         var seen: Set<String> = []
         let nodes = (members + wanted + map.nodeNames).filter { seen.insert($0).inserted }
-        return nodes.filter { !client.cluster.nodes.isEjected($0) } + nodes.filter(client.cluster.nodes.isEjected)
+        return nodes.filter { !session.client.cluster.nodes.isEjected($0) }
+            + nodes.filter(session.client.cluster.nodes.isEjected)
     }
 
     /// Fetches a page from the first node that answers. While a node is not ready, it retries until the read timeout.
@@ -69,12 +69,12 @@ struct ShardReader {
         _ request: GetShardContentsRequest,
         from nodes: () -> [String]
     ) async throws(CommandFailure) -> (node: String, response: GetShardContentsResponse) {
-        let deadline = ContinuousClock.now + options.readTimeout
+        let deadline = ContinuousClock.now + session.timeouts.read
         while true {
             var errors: [ShardKVError] = []
             for node in nodes() {
                 do throws(ShardKVError) {
-                    return (node, try await client.send(request, to: node, timeout: options.readTimeout))
+                    return (node, try await session.client.send(request, to: node, timeout: session.timeouts.read))
                 } catch { errors.append(error) }
             }
             let notReady = errors.first { $0.code != .notFound && $0.replicaFailures.contains(where: \.isTransient) }

@@ -1,41 +1,25 @@
-import ArgumentParser
-import ShardKV
+import KVOperations
 import Synchronization
 
-struct TransferOptions: ParsableArguments {
-    @Option(help: "How long to wait for a cluster that pauses or fails over: exit after this time without progress.")
-    var giveUpAfter: Duration = .seconds(120)
-}
-
-/// A running backup or restore. It shows the progress on standard error, and retries calls after transient failures.
-final class Transfer: Sendable {
-    private struct State {
-        var recordCount = 0
-        var bytes = 0
-        var fraction = 0.0
+/// A running backup or restore. It tracks the progress, and retries calls after transient failures.
+package final class Transfer: Sendable {
+    package struct Progress: Sendable {
+        package var recordCount = 0
+        package var bytes = 0
+        /// The completed part of the whole transfer, from 0 to 1.
+        package var fraction = 0.0
         var movedAt = ContinuousClock.now
         /// The newest failure since the last progress.
-        var failure: String?
+        package var failure: String?
     }
 
     private let giveUpAfter: Duration
-    private let state = Mutex(State())
+    private let state = Mutex(Progress())
 
-    private init(_ options: TransferOptions) { giveUpAfter = options.giveUpAfter }
+    /// - Parameter giveUpAfter: how long the transfer may make no progress.
+    package init(giveUpAfter: Duration) { self.giveUpAfter = giveUpAfter }
 
-    /// Shows the progress while `body` runs: on a terminal in one line, otherwise in a new line every 5 s.
-    static func run<Value>(
-        _ options: TransferOptions,
-        _ body: (Transfer) async throws(CommandFailure) -> Value
-    ) async throws(CommandFailure) -> Value {
-        let transfer = Transfer(options)
-        let display = Task { await transfer.show() }
-        let result: Result<Value, CommandFailure>
-        do throws(CommandFailure) { result = .success(try await body(transfer)) } catch { result = .failure(error) }
-        display.cancel()
-        await display.value
-        return try result.get()
-    }
+    package var progress: Progress { state.withLock { $0 } }
 
     /// Adds transferred records to the totals, and restarts the timeout for a stalled transfer.
     func advance(records: Int = 0, bytes: Int = 0) {
@@ -74,31 +58,6 @@ final class Transfer: Sendable {
             if attemptBegan.duration(to: .now) > .milliseconds(500) { factor = min(2 * factor, 16) }
             try? await Task.sleep(for: .milliseconds(.random(in: 100...400)))
         }
-    }
-
-    private func show() async {
-        let isTerminal = StandardStream.error.isTerminal
-        let clearLine = "\r\u{1b}[K"
-        let began = ContinuousClock.now
-        while (try? await Task.sleep(for: isTerminal ? .milliseconds(250) : .seconds(5))) != nil {
-            let state = state.withLock { $0 }
-            let rate = ByteSize(bytes: Int(Double(state.bytes) / (began.duration(to: .now) / .seconds(1))))
-            var line = "\(Int(100 * state.fraction)) %, \(state.recordCount) records, \(ByteSize(bytes: state.bytes))"
-            line += state.failure.map { ", waiting: \($0)" } ?? ", \(rate)/s"
-            try? StandardStream.error.write(isTerminal ? clearLine + line.prefix(79) : line + "\n")
-        }
-        if isTerminal { try? StandardStream.error.write(clearLine) }
-    }
-}
-
-extension ShardKVError {
-    /// The same call may succeed after a pause or a failover, without an operator's help.
-    var isRetryable: Bool {
-        if !replicaFailures.isEmpty, replicaFailures.allSatisfy(\.isWrongPeer) { return false }
-        if code == .resourceExhausted {
-            return isRetryBudgetExhausted || replicaFailures.isEmpty || replicaFailures.contains(where: \.isTransient)
-        }
-        return [.unavailable, .deadlineExceeded, .unknown, .aborted].contains(code)
     }
 }
 

@@ -1,13 +1,13 @@
 import KVCluster
-import KVSharding
-import KVStatus
+package import KVSharding
+package import KVStatus
 import KVWire
-import ShardKV
+package import ShardKV
 
 extension ClusterStatus {
     /// Asks nodes for their status, all at once.
     /// - Parameter nodes: the nodes to ask, or nil for all nodes in the map.
-    static func ask(
+    package static func ask(
         _ client: ShardKVClient,
         _ map: ShardMap,
         nodes: [String]? = nil,

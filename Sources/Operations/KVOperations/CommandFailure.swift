@@ -1,31 +1,65 @@
+import KVAdmin
 import KVStatus
+package import ShardKV
 
 /// An error that makes the command print one line on standard error and exit.
-struct CommandFailure: Error, CustomStringConvertible {
+package struct CommandFailure: Error, CustomStringConvertible {
     /// The exit code: 0 for success, 1 for a negative result (such as "not found" or a failed condition), and 2 or more
     /// for an error.
-    let exitCode: Int32
+    package let exitCode: Int32
     /// The message without the `error:` prefix. If it is empty, nothing is printed.
-    let message: String
+    package let message: String
     /// The same call may succeed later.
-    var isTransient = false
+    package var isTransient = false
     /// The cause is a call that failed with the status UNAVAILABLE.
-    var isUnavailable = false
+    package var isUnavailable = false
     /// The cause is a write that was refused for its size or for lack of memory, so a smaller one may succeed.
-    var isTooLarge = false
+    package var isTooLarge = false
 
-    init(_ message: String, exitCode: Int32 = 2) {
+    package init(_ message: String, exitCode: Int32 = 2) {
         self.message = message
         self.exitCode = exitCode
     }
 
-    static let notFound = CommandFailure("", exitCode: 1)
+    package static let notFound = CommandFailure("", exitCode: 1)
 
     /// The reader has closed the output, as `head` does. That is not an error.
-    static let readerLeft = CommandFailure("", exitCode: 0)
+    package static let readerLeft = CommandFailure("", exitCode: 0)
 
-    var description: String { message }
+    package var description: String { message }
 
     /// The text for standard error. It is one line even if a server's message contained newlines.
-    var line: String { "error: \(message.onOneLine)" }
+    package var line: String { "error: \(message.onOneLine)" }
+}
+
+extension CommandFailure {
+    /// Formats an error as `CODE: message`, or as `CODE: NODE: message` if a single node failed.
+    package init(_ error: ShardKVError) {
+        if let replica = error.replicaFailures.first, error.replicaFailures.count == 1, replica.code == error.code {
+            self.init("\(error.code): \(replica.node): \(replica.message)")
+        } else {
+            self.init("\(error.code): \(error.message)")
+        }
+        isTransient = error.isRetryable
+        isUnavailable = error.code == .unavailable
+        isTooLarge = error.code == .resourceExhausted && !error.isRetryable && !error.isIndeterminate
+    }
+
+    package init(wrapping error: any Error) {
+        self = error as? CommandFailure ?? CommandFailure("\(error)")
+        guard let failure = error as? AdminFailure else { return }
+        isTransient = failure.isTransient
+        isUnavailable = failure.isUnanswered
+    }
+}
+
+extension ShardKVError {
+    /// The same call may succeed after a pause or a failover, without an operator's help.
+    package var isRetryable: Bool {
+        if !replicaFailures.isEmpty, replicaFailures.allSatisfy(\.isWrongPeer) { return false }
+        if code == .resourceExhausted {
+            return isRetryBudgetExhausted || replicaFailures.isEmpty || replicaFailures.contains(where: \.isTransient)
+        }
+        return [.unavailable, .deadlineExceeded, .unknown, .aborted].contains(code)
+    }
 }

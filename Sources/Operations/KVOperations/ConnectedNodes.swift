@@ -5,22 +5,21 @@ import KVStatus
 import KVWire
 import ShardKV
 
-/// Reaches the nodes for KVAdmin, through a command's client.
+/// Reaches the nodes for KVAdmin, through a session.
 struct ConnectedNodes: NodeAccess {
-    let client: ShardKVClient
-    let options: ClientOptions
+    let session: ClusterSession
 
-    var chosenNode: String? { options.node }
-    var timeout: Duration? { options.timeout }
+    var chosenNode: String? { session.node }
+    var timeout: Duration? { session.timeouts.chosen }
 
     func status(of nodes: [String]?) async throws(AdminFailure) -> ClusterStatus {
-        await ClusterStatus.ask(client, try await shardMap(), nodes: nodes, timeout: options.plainTimeout)
+        await ClusterStatus.ask(session.client, try await shardMap(), nodes: nodes, timeout: session.timeouts.plain)
     }
 
     func send<Request: RequestMessage>(_ request: Request, to node: String, timeout: Duration)
         async throws(AdminFailure) -> Request.Response
     {
-        do throws(ShardKVError) { return try await client.send(request, to: node, timeout: timeout) } catch {
+        do throws(ShardKVError) { return try await session.client.send(request, to: node, timeout: timeout) } catch {
             throw AdminFailure(error)
         }
     }
@@ -29,14 +28,12 @@ struct ConnectedNodes: NodeAccess {
     /// off from the registry is skipped.
     func sendToAny<Request: RequestMessage>(_ request: Request) async throws(AdminFailure) -> Request.Response {
         let map = try await shardMap()
-        let client = client
-        let probeTimeout = options.plainTimeout
         var result = Result<Request.Response, AdminFailure>.failure(AdminFailure("the shard map has no nodes"))
         await withTaskGroup(of: Result<String, AdminFailure>.self) { probes in
             for name in chosenNode.map({ [$0] }) ?? map.nodeNames {
-                probes.addTask {
+                probes.addTask { [session] in
                     do throws(ShardKVError) {
-                        _ = try await client.send(GetStatusRequest(), to: name, timeout: probeTimeout)
+                        _ = try await session.client.send(GetStatusRequest(), to: name, timeout: session.timeouts.plain)
                         return .success(name)
                     } catch { return .failure(AdminFailure(error)) }
                 }
@@ -51,7 +48,7 @@ struct ConnectedNodes: NodeAccess {
                 case .success(let name):
                     hasAnswer = true
                     do throws(AdminFailure) {
-                        result = .success(try await send(request, to: name, timeout: options.readTimeout))
+                        result = .success(try await send(request, to: name, timeout: session.timeouts.read))
                         return
                     } catch {
                         result = .failure(error)
@@ -66,14 +63,14 @@ struct ConnectedNodes: NodeAccess {
     /// Returns the shard map in force, and makes the client use it. If no node answers, it returns the last known one.
     private func shardMap() async throws(AdminFailure) -> ShardMap {
         let known: ShardMap
-        do throws(CommandFailure) { known = try await options.knownMap(of: client) } catch {
+        do throws(CommandFailure) { known = try await session.knownMap() } catch {
             var failure = AdminFailure(error.message, isTransient: error.isTransient)
             failure.isUnanswered = error.isUnavailable
             throw failure
         }
-        guard let inForce = try? await options.mapInForce(client, timeout: min(options.plainTimeout, .seconds(1)))
+        guard let inForce = try? await session.mapInForce(timeout: min(session.timeouts.plain, .seconds(1)))
         else { return known }
-        options.follow(inForce, client)
+        session.follow(inForce)
         return inForce.map
     }
 }

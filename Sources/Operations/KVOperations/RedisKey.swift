@@ -1,29 +1,29 @@
-import KVRedis
-import KVWire
-import ShardKV
+package import KVRedis
+package import KVWire
+package import ShardKV
 
 /// A key of a Redis database, for the commands that must read or write a large collection by Redis commands.
-struct RedisKey: Sendable {
-    typealias Command = [[UInt8]]
+package struct RedisKey: Sendable {
+    package typealias Command = [[UInt8]]
 
-    let partition: RedisPartition
-    let name: [UInt8]
+    package let partition: RedisPartition
+    package let name: [UInt8]
 
     /// Returns nil unless the record holds a Redis key.
-    init?(record key: [UInt8]) {
+    package init?(record key: [UInt8]) {
         guard let partition = RedisPartition(ofRecord: key), key.starts(with: RecordSpace.key.prefix(in: partition))
         else { return nil }
         self.partition = partition
         name = Array(key.dropFirst(RecordSpace.key.prefix(in: partition).count))
     }
 
-    static func command(_ name: String, _ key: [UInt8], _ words: String...) -> Command {
+    package static func command(_ name: String, _ key: [UInt8], _ words: String...) -> Command {
         [Array(name.utf8), key] + words.map { Array($0.utf8) }
     }
 
     /// The commands that add a collection's items to a key, in order. Each has few enough items that its changes
     /// usually fit into one Run.
-    static func insertions(of collection: StoredCollection, at key: [UInt8], _ body: (Command) -> Void) {
+    package static func insertions(of collection: StoredCollection, at key: [UInt8], _ body: (Command) -> Void) {
         let name =
             switch collection.type {
             case .hash: "HSET"
@@ -52,7 +52,7 @@ struct RedisKey: Sendable {
     }
 
     /// A command has the same encoding as a reply that is an array of bulk strings.
-    static func encode(_ command: Command, to output: OutputBuffer) {
+    package static func encode(_ command: Command, to output: OutputBuffer) {
         let writer = ReplyWriter(output, resp3: false)
         writer.array(command.count)
         for word in command { writer.bulk(word) }
@@ -60,7 +60,7 @@ struct RedisKey: Sendable {
 
     /// Executes commands atomically in the key's partition.
     /// - Returns: the strings and numbers of all replies, without their nesting.
-    func run(
+    package func run(
         _ commands: [Command],
         readOnly: Bool = false,
         by client: ShardKVClient,

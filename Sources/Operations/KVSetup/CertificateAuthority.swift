@@ -1,9 +1,10 @@
 import COpenSSL
+import KVOperations
 
 /// A certificate authority (CA), stored in a folder as NAME.pem and NAME.key. It issues RFC 5280 certificates for P-256
 /// keys, and never replaces an existing key.
-struct CertificateAuthority {
-    static let lifetimeDays = 3650
+package struct CertificateAuthority {
+    package static let lifetimeDays = 3650
 
     /// Owns an object of OpenSSL.
     private final class Object {
@@ -43,6 +44,17 @@ struct CertificateAuthority {
             throw CommandFailure(
                 "\(folder[keyFile]) is not the key of the first CA in \(folder[pem]): put that key back"
             )
+        }
+    }
+
+    /// Writes NAME.pem and NAME.key for each holder into a folder, and ca.pem and ca.key unless it has them.
+    package static func issue(to holders: [(name: String, hosts: [HostName])], in path: String, days: Int) throws {
+        let folder = try PrivateFolder(path)
+        try FollowedFile.withLock(folder["ca.pem"]) {
+            let authority = try CertificateAuthority("ca", in: folder, creates: true)
+            for holder in holders {
+                try authority.issue(holder.name, in: folder, to: holder.name, hosts: holder.hosts, days: days)
+            }
         }
     }
 

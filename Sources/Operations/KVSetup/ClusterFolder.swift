@@ -1,7 +1,7 @@
-import ArgumentParser
 import CLinux
 import Glibc
-import KVCluster
+package import KVCluster
+import KVOperations
 import KVWire
 
 #if canImport(FoundationEssentials)
@@ -13,30 +13,48 @@ import KVWire
 /// The files of `shardkv setup`. `operator/` has the originals, from which each `hosts/NODE/` is derived.
 ///
 /// `packaging/shardkv-install` copies a host's folder to /etc/shardkv.
-final class ClusterFolder {
-    static let defaultDays = 365
+package final class ClusterFolder {
+    /// Returns why a server would not start with these environment files, or nil if it would. Each file is a list of
+    /// `NAME=VALUE` entries, and later files override earlier ones.
+    package typealias ServerCheck = (_ files: [[String]]) -> String?
+
+    package static let defaultDays = 365
     private static let inventoryFile = "inventory.json"
     private static let installed = "/etc/shardkv"
 
     /// The operator's files.
     let own: PrivateFolder
-    private(set) var inventory: Inventory
+    package private(set) var inventory: Inventory
     private let root: PrivateFolder
     /// The descriptor whose `flock` keeps other `shardkv setup` commands out of the folder.
     private let lock: Int32
+    private let serverCheck: ServerCheck
 
     /// Opens an existing folder.
-    convenience init(_ path: String) throws {
+    package convenience init(_ path: String, serverCheck: @escaping ServerCheck) throws {
         guard access("\(path)/operator/\(Self.inventoryFile)", F_OK) == 0 else {
             throw CommandFailure(
                 "\(path) has no operator/\(Self.inventoryFile): name the folder of shardkv setup create"
             )
         }
-        try self.init(path, new: nil)
+        try self.init(path, new: nil, serverCheck)
+    }
+
+    /// Creates the folder of a new cluster, or opens it if it already describes the same cluster.
+    package convenience init(_ path: String, creating new: Inventory, serverCheck: @escaping ServerCheck) throws {
+        try self.init(path, new: new, serverCheck)
+        guard inventory.hosts == new.hosts, inventory.shards == new.shards, inventory.sharedNames == new.sharedNames
+        else {
+            throw CommandFailure(
+                "\(path) has a cluster with other hosts or options: change it with shardkv setup add, "
+                    + "replace or renew, or name a new folder"
+            )
+        }
     }
 
     /// - Parameter new: the inventory for a folder that has none. Only such a folder gets CAs, a secret and tokens.
-    init(_ path: String, new: Inventory?) throws {
+    private init(_ path: String, new: Inventory?, _ serverCheck: @escaping ServerCheck) throws {
+        self.serverCheck = serverCheck
         root = try PrivateFolder(path)
         own = try PrivateFolder(root["operator"])
         lock = open(root.path, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
@@ -63,7 +81,11 @@ final class ClusterFolder {
     /// - Parameters:
     ///   - days: the lifetime of the certificates that it issues.
     ///   - renews: whether to reissue all certificates, and not only the missing ones.
-    func update(days: Int = defaultDays, renews: Bool = false, _ change: (inout Inventory) throws -> Void = { _ in })
+    package func update(
+        days: Int = defaultDays,
+        renews: Bool = false,
+        _ change: (inout Inventory) throws -> Void = { _ in }
+    )
         throws
     {
         try checkEditedFiles()
@@ -86,7 +108,7 @@ final class ClusterFolder {
     }
 
     /// Begins a rotation of the CAs and the secret, or its next stage.
-    func rotate(days: Int) throws {
+    package func rotate(days: Int) throws {
         guard inventory.isBootstrapped else {
             throw CommandFailure("the cluster was never installed: run shardkv setup create with a new folder instead")
         }
@@ -106,7 +128,7 @@ final class ClusterFolder {
     /// Issues or renews a client's certificate, and lists it in the tokens file.
     /// - Parameter permissions: the client's permissions, or nil to keep those in the tokens file.
     /// - Returns: the path of the folder with the client's certificate and key.
-    func issueClient(_ name: HostName, allow permissions: Permissions?, days: Int) throws -> String {
+    package func issueClient(_ name: HostName, allow permissions: Permissions?, days: Int) throws -> String {
         let serverNames = (inventory.hosts.map(\.address) + inventory.sharedNames).map { $0.rawValue.lowercased() }
         if name.isAddress || Inventory.isNodeName(name.rawValue) || serverNames.contains(name.rawValue.lowercased()) {
             throw CommandFailure("\(name) is reserved for servers: give the client another name")
@@ -127,13 +149,11 @@ final class ClusterFolder {
     private func checkEditedFiles() throws {
         let tokens = try own.read("tokens")
         do { _ = try AccessList(tokens) } catch { throw CommandFailure("\(own["tokens"]): \(error)") }
-        let options = try [nodeSettings(of: inventory.hosts[0]), own.read("server.env")].flatMap { text in
+        let files = try [nodeSettings(of: inventory.hosts[0]), own.read("server.env")].map { text in
             let unquoted: String = text.filter { $0 != "\"" && $0 != "'" }
-            return ServerVariables(unquoted.split(whereSeparator: \.isNewline).map { String($0) }).options
+            return unquoted.split(whereSeparator: \.isNewline).map { String($0) }
         }
-        do { _ = try ServerCommand.parse(options) } catch {
-            throw CommandFailure("\(own["server.env"]): \(ServerCommand.message(for: error))")
-        }
+        if let fault = serverCheck(files) { throw CommandFailure("\(own["server.env"]): \(fault)") }
     }
 
     private func createSecrets() throws {

@@ -1,11 +1,11 @@
-import ArgumentParser
 import Glibc
+import KVOperations
 
 /// A DNS name or an IP address. It has no character that is special to a shell, to systemd or to OpenSSL.
-struct HostName: RawRepresentable, Codable, Hashable, CustomStringConvertible {
-    let rawValue: String
+package struct HostName: RawRepresentable, Codable, Hashable, CustomStringConvertible {
+    package let rawValue: String
 
-    init?(rawValue: String) {
+    package init?(rawValue: String) {
         self.rawValue = rawValue
         if isAddress { return }
         let labels = rawValue.split(separator: ".", omittingEmptySubsequences: false)
@@ -16,13 +16,13 @@ struct HostName: RawRepresentable, Codable, Hashable, CustomStringConvertible {
         guard labels.allSatisfy(isValid), labels.last?.allSatisfy(\.isNumber) == false else { return nil }
     }
 
-    static func parse(_ text: String) throws -> HostName {
+    package static func parse(_ text: String) throws -> HostName {
         let canonical = canonicalIPv6(text) ?? text
         if canonical == "0.0.0.0" || canonical == "::" {
-            throw ValidationError("'\(text)' names no host; give the address at which the others reach it")
+            throw CommandFailure("'\(text)' names no host; give the address at which the others reach it")
         }
         if let name = HostName(rawValue: canonical) { return name }
-        throw ValidationError("'\(text)' is neither a DNS name nor an IP address; give it without a port or a user")
+        throw CommandFailure("'\(text)' is neither a DNS name nor an IP address; give it without a port or a user")
     }
 
     /// Returns the canonical spelling of an IPv6 address, or nil if the text is not one.
@@ -39,7 +39,7 @@ struct HostName: RawRepresentable, Codable, Hashable, CustomStringConvertible {
         return inet_pton(AF_INET, rawValue, &address) == 1 || inet_pton(AF_INET6, rawValue, &address) == 1
     }
 
-    var description: String { rawValue }
+    package var description: String { rawValue }
 
     /// Returns `host:port`, with brackets around an IPv6 address.
     func at(_ port: Int) -> String { rawValue.contains(":") ? "[\(self)]:\(port)" : "\(self):\(port)" }

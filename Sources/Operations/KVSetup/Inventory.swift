@@ -1,32 +1,32 @@
-import ArgumentParser
+package import KVOperations
 
 /// The hosts of a cluster that `shardkv setup` manages, and the changes that are not installed yet.
-struct Inventory: Codable, Equatable {
+package struct Inventory: Codable, Equatable {
     /// A host as given on the command line: `HOST` or `HOST=ZONE`.
-    struct Place {
-        let address: HostName
-        var zone: String?
+    package struct Place {
+        package let address: HostName
+        package var zone: String?
 
-        init(_ text: String) throws {
+        package init(_ text: String) throws {
             let parts = text.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false).map(String.init)
             address = try HostName.parse(parts[0].lowercased())
             zone = parts.dropFirst().first
             guard let zone else { return }
             guard (1...63).contains(zone.count), zone.allSatisfy({ $0.isLetter || $0.isNumber || "-_.".contains($0) })
-            else { throw ValidationError("a zone has 1 to 63 letters, digits, dots, hyphens and underscores") }
+            else { throw CommandFailure("a zone has 1 to 63 letters, digits, dots, hyphens and underscores") }
         }
     }
 
-    struct Host: Codable, Equatable {
-        let node: String
-        let address: HostName
-        var zone: String?
+    package struct Host: Codable, Equatable {
+        package let node: String
+        package let address: HostName
+        package var zone: String?
         /// The number of the host's etcd member, or nil if it runs none. Each new member gets a higher number.
         var member: Int?
 
-        var memberName: String? { member.map { "e\($0)" } }
+        package var memberName: String? { member.map { "e\($0)" } }
         var peerURL: String { "https://\(address.at(Port.etcdPeer))" }
-        var label: String { "\(node) (\(address))" }
+        package var label: String { "\(node) (\(address))" }
     }
 
     /// The ports of each host. etcd does not use its default ports, so that it can run beside another etcd.
@@ -41,16 +41,16 @@ struct Inventory: Codable, Equatable {
 
     let shards: Int
     /// Further names in each node's certificate, such as that of a load balancer.
-    var sharedNames: [HostName]
-    private(set) var hosts: [Host]
+    package var sharedNames: [HostName]
+    package private(set) var hosts: [Host]
     /// Hosts that were replaced or removed, until their nodes and etcd members have left the cluster.
     var retired: [Host] = []
     /// The etcd members up to this number have started. It is 0 if the cluster is not bootstrapped yet.
     var startedMembers = 0
     /// It is nil if no backups are scheduled.
-    var backups: BackupSchedule?
+    package var backups: BackupSchedule?
     /// The replacement of the CAs and the secret that is under way.
-    var rotation: Rotation?
+    package var rotation: Rotation?
     /// The number of the newest node. Numbers are never reused, so a retired host that comes back cannot be mistaken
     /// for a new node.
     private var lastNode: Int
@@ -60,7 +60,7 @@ struct Inventory: Codable, Equatable {
     var hasNewEtcd: Bool?
 
     /// Creates the inventory of a new cluster, and spreads etcd's members over the zones.
-    init(_ places: [Place], memberCount: Int, shards: Int, sharedNames: [HostName]) throws(CommandFailure) {
+    package init(_ places: [Place], memberCount: Int, shards: Int, sharedNames: [HostName]) throws(CommandFailure) {
         guard places.count >= memberCount else {
             throw CommandFailure("name at least \(memberCount) hosts, one for each member of etcd")
         }
@@ -91,7 +91,7 @@ struct Inventory: Codable, Equatable {
     /// Whether a name has the form reserved for nodes: n1, n2, and so on.
     static func isNodeName(_ name: String) -> Bool { name.lowercased().first == "n" && UInt(name.dropFirst()) != nil }
 
-    mutating func add(_ place: Place) throws(CommandFailure) {
+    package mutating func add(_ place: Place) throws(CommandFailure) {
         if let other = hosts.first(where: { $0.address == place.address }) {
             throw CommandFailure("\(place.address) is already the host of \(other.node)")
         }
@@ -109,7 +109,7 @@ struct Inventory: Codable, Equatable {
 
     /// Replaces a host. The new host inherits the zone, and gets a new etcd member if the old host had one. At the same
     /// address it also keeps the node's name.
-    mutating func replace(_ name: String, by place: Place) throws(CommandFailure) {
+    package mutating func replace(_ name: String, by place: Place) throws(CommandFailure) {
         guard isBootstrapped else {
             throw CommandFailure("the cluster was never installed: run shardkv setup create with a new folder instead")
         }
@@ -135,7 +135,7 @@ struct Inventory: Codable, Equatable {
     }
 
     /// Replaces all members of etcd at once. The new ones found an empty etcd on the same hosts.
-    mutating func replaceEtcd() throws(CommandFailure) {
+    package mutating func replaceEtcd() throws(CommandFailure) {
         guard isBootstrapped else { throw CommandFailure("the cluster was never installed, so it has no etcd yet") }
         var number = hosts.compactMap(\.member).max()!
         for index in hosts.indices where hosts[index].member != nil {
@@ -147,7 +147,7 @@ struct Inventory: Codable, Equatable {
         hasNewEtcd = true
     }
 
-    mutating func remove(_ name: String) throws(CommandFailure) {
+    package mutating func remove(_ name: String) throws(CommandFailure) {
         let index = try index(of: name)
         guard hosts[index].member == nil else {
             throw CommandFailure("\(hosts[index].label) runs a member of etcd: use shardkv setup replace")
@@ -156,7 +156,7 @@ struct Inventory: Codable, Equatable {
     }
 
     /// - Parameter name: a host's address, or else its node's name.
-    func index(of name: String) throws(CommandFailure) -> Int {
+    package func index(of name: String) throws(CommandFailure) -> Int {
         let found = hosts.indices.filter { hosts[$0].address.rawValue == name || hosts[$0].node == name }
         if let index = found.first(where: { hosts[$0].node != name }) ?? found.first { return index }
         throw CommandFailure("there is no host \(name); there are \(hosts.map(\.label).joined(separator: ", "))")

@@ -1,4 +1,5 @@
 import Glibc
+import KVOperations
 
 #if canImport(FoundationEssentials)
     import FoundationEssentials

@@ -1,3 +1,5 @@
+import KVOperations
+
 /// Sends a host its folder over SSH, and runs `shardkv-install` there.
 struct RemoteInstaller {
     enum Step: String {
@@ -41,9 +43,4 @@ struct RemoteInstaller {
         default: throw CommandFailure("shardkv-install fails on \(host.label): see its message above")
         }
     }
-}
-
-extension String {
-    /// The string, quoted as a single word for a POSIX shell.
-    var quotedForShell: String { "'" + map { $0 == "'" ? #"'\''"# : String($0) }.joined() + "'" }
 }

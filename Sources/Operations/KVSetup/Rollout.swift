@@ -1,37 +1,38 @@
-import ArgumentParser
 import KVAdmin
 import KVCluster
+import KVOperations
 import KVRegistries
 import KVRegistry
 import KVSharding
-import KVStatus
+package import KVStatus
+import KVTLS
 import KVWire
+import NIOCore
+import ShardKV
 
 /// `shardkv setup install`: makes the running cluster match its folder. Each step can be retried after a failure.
-struct Rollout {
-    let folder: ClusterFolder
-    /// Installs each host's folder over SSH. It is nil if the operator copies the folders by hand.
-    let installer: RemoteInstaller?
-    /// The timeout of each step.
-    let timeout: Duration
+package struct Rollout {
+    /// How far a rollout has come, if no step has failed.
+    package enum Ending {
+        /// A new etcd runs. The operator must rebuild the registry in it.
+        case etcdIsEmpty
+        /// A node needs a restart, but may not stop. The last verdict says why.
+        case restartIsUnsafe
+        /// All hosts run with the folder. The status has obstacles if the cluster did not become ready in time.
+        /// `nextStep` tells the operator how to continue after a stage of a rotation.
+        case installed(ClusterStatus, nextStep: String?)
+    }
+
+    private let folder: ClusterFolder
+    private let installer: RemoteInstaller?
+    private let timeout: Duration
+    private let note: (String) -> Void
 
     private var inventory: Inventory { folder.inventory }
-    private var timeoutArgument: String { "\(Int(timeout / .milliseconds(1)))ms" }
-
-    private var clientArguments: [String] {
-        ["--url", inventory.url, "--tls-ca", folder.own["ca.pem"], "--token-file", folder.own["admin.token"]]
-    }
-
-    private var registryArguments: [String] {
-        [
-            "--registry", inventory.registry, "--etcd-ca", folder.own["etcd-ca.pem"],
-            "--etcd-certificate", folder.own["etcd-client.pem"], "--etcd-key", folder.own["etcd-client.key"],
-        ]
-    }
 
     private typealias Outcomes = [(host: Inventory.Host, outcome: RemoteInstaller.Outcome)]
 
-    /// Ends the whole command, unlike the failure of one host.
+    /// Ends the whole rollout, unlike the failure of one host.
     private struct OutdatedFolder: Error, CustomStringConvertible {
         let host: Inventory.Host
 
@@ -41,7 +42,19 @@ struct Rollout {
         }
     }
 
-    func run() async throws {
+    /// - Parameters:
+    ///   - ssh: the shell command that logs in to a host, or nil if the operator copies the folders by hand.
+    ///   - timeout: how long each step may take.
+    ///   - note: receives progress and warnings, one line at a time.
+    package init(_ folder: ClusterFolder, ssh: String?, timeout: Duration, note: @escaping (String) -> Void) {
+        self.folder = folder
+        installer = ssh.map(RemoteInstaller.init)
+        self.timeout = timeout
+        self.note = note
+    }
+
+    /// - Parameter onVerdict: is told before each restart whether the node may stop.
+    package func run(onVerdict: (StopVerdict) throws -> Void) async throws -> Ending {
         try folder.update()
         let hosts = inventory.hosts.filter { !inventory.joiners.contains($0) }
         // Ask all hosts before any is changed, because one that was down may not know of the newest folder.
@@ -64,23 +77,45 @@ struct Rollout {
                     + "repair that or run shardkv setup replace, then install again"
             )
         }
-        if inventory.hasNewEtcd == true { return try await finishNewEtcd() }
+        if inventory.hasNewEtcd == true {
+            try await finishNewEtcd()
+            return .etcdIsEmpty
+        }
         try await replaceNodes()
         try await restartMembers(on: installed.filter { $0.outcome == .etcdIsOutdated }.map(\.host))
         for (host, outcome) in installed where outcome != .done {
             let verdict = try await withAdmin { try await $0.verdict(onStopping: host.node, wait: timeout) }
-            try StandardStream.output.write(verdict.text)
-            guard verdict.mayStop else { throw CommandFailure("", exitCode: 1) }
+            try onVerdict(verdict)
+            guard verdict.mayStop else { return .restartIsUnsafe }
             try run(.restart, on: host)
         }
-        try await StatusCommand.parse(["--wait-ready", timeoutArgument] + clientArguments).run()
-        guard let rotation = inventory.rotation else { return }
+        let status = try await waitUntilReady()
+        guard status.obstacles.isEmpty, let rotation = inventory.rotation else {
+            return .installed(status, nextStep: nil)
+        }
         try folder.completeRotationStage()
-        StandardStream.note(rotation.advice)
+        return .installed(status, nextStep: rotation.advice)
+    }
+
+    private func connector() throws -> ClusterConnector {
+        ClusterConnector(
+            source: try ShardMapSource(url: inventory.url),
+            tls: ClientVariables.ofProcess.tls(completing: ShardKVClient.TLS(authorities: folder.own["ca.pem"])),
+            token: try ShardKVClient.Token(file: folder.own["admin.token"])
+        )
     }
 
     private func withAdmin<Result>(_ body: (Admin) async throws -> Result) async throws -> Result {
-        try await ClientOptions.parse(clientArguments).withAdmin(nil, body)
+        try await connector().withAdmin(note: note, body)
+    }
+
+    /// Returns the first status that is ready, or the last one after the timeout.
+    private func waitUntilReady() async throws -> ClusterStatus {
+        try await connector().withSession { session throws(CommandFailure) in
+            let deadline = ContinuousClock.now + timeout
+            var reader = try await StatusReader(session, waitingUntil: deadline, note: note)
+            return await reader.ask(untilReadyOr: deadline)
+        }
     }
 
     /// Runs a step on hosts. In a running cluster it continues after a failed host, so that changes such as a revoked
@@ -91,7 +126,7 @@ struct Rollout {
             do {
                 return (host, try run(step, on: host))
             } catch let failure as CommandFailure where inventory.isBootstrapped {
-                StandardStream.note("warning: \(failure.message)")
+                note("warning: \(failure.message)")
                 return nil
             }
         }
@@ -102,7 +137,7 @@ struct Rollout {
         let path = folder.path(of: host)
         guard let installer else {
             if step == .install {
-                StandardStream.note("copy \(path) to \(host.address) now, and run shardkv-install there")
+                note("copy \(path) to \(host.address) now, and run shardkv-install there")
             }
             return .done
         }
@@ -114,17 +149,21 @@ struct Rollout {
     // MARK: etcd
 
     private func openEtcd() throws -> EtcdRegistry {
-        guard let etcd = try RegistryOptions.parse(registryArguments).open() as? EtcdRegistry else {
-            preconditionFailure("the inventory names an etcd")
-        }
-        return etcd
+        let files = TLSFiles(
+            certificate: folder.own["etcd-client.pem"],
+            key: folder.own["etcd-client.key"],
+            authorities: folder.own["etcd-ca.pem"]
+        )
+        let security: EtcdSecurity
+        do { security = try EtcdSecurity(files) } catch { throw RegistryError(.unusable, "no TLS with etcd: \(error)") }
+        return EtcdRegistry(try EtcdAddress(inventory.registry)) { security.makeHandler(host: $0) }
     }
 
     /// Initializes the cluster in etcd. This runs only once, so that lost metadata is never replaced by an empty
     /// cluster.
     private func bootstrap() async throws {
         try await waitForMembers(inventory.members, of: openEtcd())
-        let service = try RegistryOptions.parse(registryArguments).service()
+        let service = AdminService(GenerationalRegistry(try openEtcd()))
         _ = try await Bootstrap(nodeCount: inventory.hosts.count, shardCount: inventory.shards).run(on: service)
         try folder.update { $0.startedMembers = $0.members.count }
     }
@@ -185,7 +224,6 @@ struct Rollout {
     private func finishNewEtcd() async throws {
         try await waitForMembers(inventory.members, of: openEtcd())
         try folder.update { $0.hasNewEtcd = nil }
-        StandardStream.note("etcd is empty. Next: shardkv registry rebuild; if hosts have changed, then install again")
     }
 
     private func isRetired(_ member: EtcdPeer) -> Bool {
@@ -230,7 +268,7 @@ struct Rollout {
             do {
                 _ = try await withAdmin { try await $0.call(ChangePolicyRequest(remove: [host.node])) }
             } catch let failure as CommandFailure where !failure.isTransient {}
-            StandardStream.note(
+            note(
                 "\(host.label) has left the cluster: shut it down. Keep its disks until shardkv status is ready and "
                     + "reports no loss, because they may have the last copy. Its keys stay valid until a new "
                     + "shardkv setup rotate has been completed"
@@ -241,7 +279,7 @@ struct Rollout {
 
     /// Retries `attempt` until it returns true or the timeout expires. An error counts as false.
     private func wait(for subject: String, _ advice: String, _ attempt: () async throws -> Bool) async throws {
-        StandardStream.note("waiting for \(subject)")
+        note("waiting for \(subject)")
         let start = ContinuousClock.now
         var hasAdvised = false
         while true {
@@ -250,7 +288,7 @@ struct Rollout {
             let waited = ContinuousClock.now - start
             let message = "waiting for \(subject)\(reason): \(advice)"
             if waited >= timeout { throw CommandFailure("gave up \(message); then install again") }
-            if waited >= .seconds(20), !exchange(&hasAdvised, with: true) { StandardStream.note("still \(message)") }
+            if waited >= .seconds(20), !exchange(&hasAdvised, with: true) { note("still \(message)") }
             try await Task.sleep(for: .milliseconds(500))
         }
     }

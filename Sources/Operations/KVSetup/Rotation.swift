@@ -1,12 +1,13 @@
 import KVCluster
+import KVOperations
 import KVSharding
 
 /// The replacement of both CAs and of the cluster's secret, in stages that are installed one after the other. Hosts in
 /// neighbouring stages accept each other, so there is no outage.
 ///
 /// Meanwhile `operator/rotation/old` and `new` have the two sets of files, and those in `operator/` are derived.
-struct Rotation: Codable, Equatable {
-    enum Stage: Int, Codable {
+package struct Rotation: Codable, Equatable {
+    package enum Stage: Int, Codable {
         /// The new CAs and the new secret are accepted, and the old ones are used.
         case trust = 1
         /// The new ones are used, and the old ones are still accepted.
@@ -21,7 +22,7 @@ struct Rotation: Codable, Equatable {
     private static let lists = authorities.map { "\($0).pem" } + ["secret"]
     private static let keys = authorities.map { "\($0).key" }
 
-    private(set) var stage = Stage.trust
+    package private(set) var stage = Stage.trust
     /// Whether all hosts run with this stage.
     var isInstalled = false
     /// The labels of the hosts that have left since the rotation began. They may know the new keys too.

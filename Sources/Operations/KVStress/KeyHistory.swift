@@ -3,12 +3,12 @@
 /// any moment after its start, or never. A Get's answer is correct if some choice of these moments explains it.
 ///
 /// Times are in nanoseconds on one monotonic clock. The starts of requests must be reported in time order.
-struct KeyHistory {
-    struct Rules: Sendable, Hashable {
+package struct KeyHistory {
+    package struct Rules: Sendable, Hashable {
         /// Whether a value that outlived its TTL is a wrong answer.
-        var checksTTL = true
+        package var checksTTL = true
         /// The clock skew between servers and tester that is tolerated when a TTL expires, in nanoseconds.
-        var ttlBuffer: UInt64 = 10_000_000
+        package var ttlBuffer: UInt64 = 10_000_000
     }
 
     /// How a Set ended.

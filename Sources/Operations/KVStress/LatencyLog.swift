@@ -2,7 +2,7 @@ import Histogram
 import Synchronization
 
 /// Logs latencies over time, with one line per kind of request for each interval in which such requests completed.
-final class LatencyLog: Sendable {
+package final class LatencyLog: Sendable {
     static let intervalMilliseconds: UInt64 = 100
     static let header = "unix_ms\toperation\tsucceeded\tfailed\tp50_us\tp99_us\tmax_us"
 
@@ -20,7 +20,7 @@ final class LatencyLog: Sendable {
     /// - Parameters:
     ///   - wallMilliseconds: returns the Unix time, so that the lines can be correlated with other logs.
     ///   - write: is called with each line, in order.
-    init(wallMilliseconds: @escaping @Sendable () -> UInt64, write: @escaping @Sendable (String) -> Void) {
+    package init(wallMilliseconds: @escaping @Sendable () -> UInt64, write: @escaping @Sendable (String) -> Void) {
         self.wallMilliseconds = wallMilliseconds
         self.write = write
         write(Self.header)

@@ -1,8 +1,9 @@
 import Glibc
+import KVOperations
 import Synchronization
 
 /// The live output of a stress test: wrong answers up to a limit and, in verbose mode, one sampled request per second.
-final class StressLog: Sendable {
+package final class StressLog: Sendable {
     private struct State {
         var lastSampleSecond: time_t = 0
         var reportedCount = 0
@@ -17,7 +18,7 @@ final class StressLog: Sendable {
     /// - Parameters:
     ///   - isVerbose: Whether to show progress.
     ///   - write: is called with each line.
-    init(isVerbose: Bool, write: @escaping @Sendable (String) -> Void) {
+    package init(isVerbose: Bool, write: @escaping @Sendable (String) -> Void) {
         self.isVerbose = isVerbose
         self.write = write
     }

@@ -1,3 +1,4 @@
+import KVOperations
 import Synchronization
 
 /// Records the requests of a stress test. It keeps each key's history, checks the answers, and collects statistics.

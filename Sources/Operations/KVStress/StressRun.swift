@@ -1,9 +1,10 @@
+import KVOperations
 import KVSharding
 import Synchronization
 
 /// An open-loop load generator. It sends Gets and Sets at the configured rates without waiting for earlier answers, and
 /// passes the answers to the checker.
-final class StressRun<Target: StressTarget>: Sendable {
+package final class StressRun<Target: StressTarget>: Sendable {
     private enum Operation: CaseIterable { case get, set }
 
     let recorder: StressRecorder
@@ -17,7 +18,7 @@ final class StressRun<Target: StressTarget>: Sendable {
     private let origin: ContinuousClock.Instant
     private let isStopped = Atomic(false)
 
-    init(_ configuration: StressConfiguration, target: Target, log: StressLog, latencies: LatencyLog? = nil) {
+    package init(_ configuration: StressConfiguration, target: Target, log: StressLog, latencies: LatencyLog? = nil) {
         let clock = ContinuousClock()
         let origin = clock.now
         self.origin = origin
@@ -33,13 +34,16 @@ final class StressRun<Target: StressTarget>: Sendable {
         }
     }
 
+    /// The most recent request that failed.
+    package var lastFailure: StressFailure? { recorder.lastFailure }
+
     /// Ends the run early. `run` still waits for the requests in flight.
-    func stop() {
+    package func stop() {
         isStopped.store(true, ordering: .relaxed)
     }
 
     /// Runs for the configured duration, whether or not the rates can be met, then waits for the requests in flight.
-    func run() async -> StressSummary {
+    package func run() async -> StressSummary {
         var generator = SeededRandom(seed: configuration.seed)
         let keys = configuration.keys(using: &generator)
         var buckets: [(operation: Operation, bucket: TokenBucket)] = []

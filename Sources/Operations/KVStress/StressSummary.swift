@@ -1,10 +1,11 @@
 import Histogram
+import KVOperations
 import KVSharding
 import KVStatus
 
 /// The latencies and successes of one kind of request.
-struct OperationResult {
-    var succeeded = 0
+package struct OperationResult {
+    package var succeeded = 0
     var failed = 0
     /// The latencies of successful requests, in microseconds. Percentiles are accurate to 0.1 %.
     var latencies = Histogram<UInt64>(highestTrackableValue: 3_600_000_000, numberOfSignificantValueDigits: .three)
@@ -22,11 +23,11 @@ struct OperationResult {
 }
 
 /// The results of a stress test.
-struct StressSummary {
-    var gets = OperationResult()
-    var sets = OperationResult()
+package struct StressSummary {
+    package var gets = OperationResult()
+    package var sets = OperationResult()
     /// The number of wrong answers, or nil if checking was off.
-    var wrongAnswers: Int?
+    package var wrongAnswers: Int?
     /// The number of requests that were delayed because too many were already in flight.
     var heldBack = 0
     /// The time during which requests were sent.
@@ -34,15 +35,15 @@ struct StressSummary {
     /// Failed requests by status code.
     var failures: [String: Int] = [:]
     /// The Get requests that each node received, including retries and hedged reads.
-    var getsByNode: [String: Int] = [:]
+    package var getsByNode: [String: Int] = [:]
     /// The Sets that ended on the followers' receipts, or nil if the client does not replicate.
-    var setsEndedOnReceipts: Int?
+    package var setsEndedOnReceipts: Int?
 
     var total: Int { gets.total + sets.total }
     var queriesPerSecond: Double { elapsedSeconds > 0 ? Double(total) / elapsedSeconds : 0 }
 
     /// The final report as text.
-    var text: String {
+    package var text: String {
         var lines = [
             "Get requests: \(Self.share(gets.succeeded, of: gets.total, " succeeded", " success rate"))",
             "Set requests: \(Self.share(sets.succeeded, of: sets.total, " succeeded", " success rate"))",
@@ -70,7 +71,7 @@ struct StressSummary {
     }
 
     /// The final report for `--json`.
-    var document: some Encodable { Document(self) }
+    package var document: some Encodable { Document(self) }
 
     private var sortedFailures: [(key: String, value: Int)] { failures.sorted { $0.key < $1.key } }
 

@@ -1,4 +1,5 @@
 import Glibc
+import KVOperations
 import Testing
 
 @testable import ShardKVCommand

@@ -1,5 +1,6 @@
 import Testing
 
+@testable import KVSetup
 @testable import ShardKVCommand
 
 struct HostNameParsingTests {

@@ -5,6 +5,7 @@ import KVDiskLog
 import KVSharding
 import Testing
 
+@testable import KVBackup
 @testable import ShardKVCommand
 @testable import ShardKVServer
 

@@ -1,6 +1,7 @@
 import KVSharding
 import Testing
 
+@testable import KVStress
 @testable import ShardKVCommand
 
 /// Checks by trying: whether some moments for all Sets and for the Get explain the answer.

@@ -1,5 +1,6 @@
 import Testing
 
+@testable import KVStress
 @testable import ShardKVCommand
 
 @Suite struct KeyHistoryTests {

@@ -1,5 +1,7 @@
+import KVOperations
 import Testing
 
+@testable import KVBackup
 @testable import ShardKVCommand
 
 @Suite struct KeySelectionTests {

@@ -1,6 +1,7 @@
 import Synchronization
 import Testing
 
+@testable import KVStress
 @testable import ShardKVCommand
 
 @Suite struct LatencyLogTests {

@@ -1,6 +1,7 @@
 import Foundation
 import KVCore
 import KVDiskLog
+import KVOperations
 import Testing
 
 @testable import ShardKVCommand

@@ -1,3 +1,4 @@
+import KVOperations
 import Testing
 
 @testable import ShardKVCommand

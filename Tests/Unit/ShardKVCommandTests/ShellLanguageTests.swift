@@ -1,3 +1,4 @@
+import KVOperations
 import KVSharding
 import ShardKV
 import Testing

@@ -3,6 +3,7 @@ import ShardKVServer
 import Testing
 
 @testable import KVStatus
+@testable import KVStress
 @testable import ShardKVCommand
 
 @Suite struct StressValueTests {

@@ -1,6 +1,7 @@
 import Synchronization
 import Testing
 
+@testable import KVStress
 @testable import ShardKVCommand
 
 /// A store in memory, with one fault.

@@ -37,6 +37,30 @@ struct ModuleTests {
         }
     }
 
+    @Test func theOperationsNeitherParseArgumentsNorPrint() throws {
+        let sources = try Self.sources(in: "Sources/Operations")
+        try #require(sources.contains { $0.path.hasSuffix("/Rollout.swift") })
+        let calls = #"\b(?:print|debugPrint|dump|f?puts|perror|readLine|_?exit)\(|\bwrite\([12],"#
+        let names = #"\b(?:ArgumentParser|CommandLine|std(?:in|out|err)(?:_FILENO)?|standard(?:Input|Output|Error))\b"#
+        for (path, text) in sources {
+            let found = try Repository.matches(of: "\(calls)|\(names)", in: text)
+            #expect(found == [], "\(path): take values, and return the result or pass it to a closure")
+        }
+    }
+
+    @Test func noCommandCallsAnotherOnesCommandLine() throws {
+        let sources = try Self.sources(in: "Sources/Command")
+        let types = try sources.flatMap {
+            try Repository.matches(of: #"struct (\w+): (?:Async)?Parsable"#, in: $0.text)
+        }
+        try #require(types.contains("StatusCommand") && types.contains("ClientOptions"))
+        let parsing = #"\b(?:Self|\#(types.joined(separator: "|")))\.(?:parse|asyncParse|main)|parseAsRoot"#
+        let parsers = try sources.filter { try !Repository.matches(of: parsing, in: $0.text).isEmpty }
+        // Both parse what a user has written: the program's arguments, and the options in a server.env.
+        let expected: Set = ["RootCommand.swift", "ServerVariables+fault.swift"]
+        #expect(Set(parsers.map { URL(filePath: $0.path).lastPathComponent }) == expected, "call a function instead")
+    }
+
     /// Counts every line of the modules that `ShardKV` needs, generated ones included.
     @Test func aUserOfTheClientCompilesAtMost15000Lines() throws {
         let modules = try Repository.swiftModules()

@@ -1,6 +1,7 @@
 import ArgumentParser
 import KVAdmin
 import KVCluster
+import KVOperations
 import KVRegistries
 import KVRegistry
 import KVSharding
@@ -39,8 +40,8 @@ struct AdminOptions: ParsableArguments {
         guard let directory = try? RegistryLocation().directory(ofMap: path), let map = try? ShardMap(path: path)
         else { return nil }
         do throws(CommandFailure) {
-            try await client.withClient { connection throws(CommandFailure) in
-                _ = try await client.mapInForce(connection)
+            try await client.withSession { session throws(CommandFailure) in
+                _ = try await session.mapInForce()
             }
             return nil
         } catch { guard error.isUnavailable else { return nil } }
@@ -54,21 +55,11 @@ struct AdminOptions: ParsableArguments {
 }
 
 extension ClientOptions {
-    /// Runs `body` with connections to the nodes.
-    /// - Parameter service: answers in place of the nodes. Its shard map then tells where they are.
+    /// See `ClusterConnector.withAdmin`. Progress goes to standard error.
     func withAdmin<Result>(_ service: AdminService? = nil, _ body: (Admin) async throws -> Result)
         async throws(CommandFailure) -> Result
     {
-        let map: ShardMap?
-        do throws(RPCError) { map = try await service?.record().map } catch { throw CommandFailure(error.message) }
-        return try await withClient {
-            if let map { $0.shardMap = .json(Array(map.json().utf8)) }
-        } _: { client throws(CommandFailure) in
-            let nodes = ConnectedNodes(client: client, options: self)
-            do { return try await body(Admin(nodes: nodes, service: service) { StandardStream.note($0) }) } catch {
-                throw CommandFailure(wrapping: error)
-            }
-        }
+        try await connector().withAdmin(service, note: StandardStream.note, body)
     }
 }
 
@@ -81,14 +72,5 @@ extension RegistryOptions {
         do throws(RegistryError) { registry = try open() } catch { throw CommandFailure(error.message) }
         guard let registry else { throw CommandFailure("name the servers' --registry") }
         return GenerationalRegistry(registry)
-    }
-}
-
-extension CommandFailure {
-    init(wrapping error: any Error) {
-        self = error as? CommandFailure ?? CommandFailure("\(error)")
-        guard let failure = error as? AdminFailure else { return }
-        isTransient = failure.isTransient
-        isUnavailable = failure.isUnanswered
     }
 }

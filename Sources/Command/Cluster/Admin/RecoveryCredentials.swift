@@ -3,6 +3,7 @@ import Glibc
 import KVAdmin
 import KVCluster
 import KVConnections
+import KVOperations
 import KVRegistry
 import KVSharding
 import KVStatus

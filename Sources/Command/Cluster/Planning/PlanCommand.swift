@@ -1,6 +1,7 @@
 import ArgumentParser
 import KVAdmin
 import KVCluster
+import KVOperations
 import KVPlanner
 import KVSharding
 import KVWire

@@ -2,6 +2,7 @@ import ArgumentParser
 import KVAdmin
 import KVCluster
 import KVCore
+import KVOperations
 import KVSharding
 import KVWire
 

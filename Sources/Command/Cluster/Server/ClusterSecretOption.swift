@@ -1,4 +1,5 @@
 import ArgumentParser
+import KVOperations
 
 /// The option that reads the cluster's secret from a file, so that the registry (the metadata store) holds only its
 /// fingerprint.

@@ -4,6 +4,7 @@ import KVCluster
 import KVCore
 import KVEventLoop
 import KVNode
+import KVOperations
 import KVRegistries
 import KVRegistry
 import KVSharding

@@ -2,6 +2,7 @@ import ArgumentParser
 import KVAdmin
 import KVCluster
 import KVDiskLog
+import KVOperations
 import KVStatus
 
 struct SettingsCommand: AsyncParsableCommand {

@@ -1,6 +1,9 @@
 import ArgumentParser
 import KVCluster
+import KVOperations
+import KVSetup
 import KVSharding
+import KVStatus
 
 struct SetupCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
@@ -24,7 +27,7 @@ struct SetupCommand: ParsableCommand {
     struct Target: ParsableArguments {
         @Argument(help: "The cluster's folder.", completion: .directory) var folder: String
 
-        func open() throws -> ClusterFolder { try ClusterFolder(folder) }
+        func open() throws -> ClusterFolder { try ClusterFolder(folder, serverCheck: ServerVariables.fault) }
 
         /// Changes the folder, and prints its hosts.
         func update(
@@ -105,16 +108,9 @@ struct SetupCommand: ParsableCommand {
 
         func run() throws {
             let new = try Inventory(hosts, memberCount: etcdMembers, shards: shards, sharedNames: shared.names)
-            let cluster = try ClusterFolder(target.folder, new: new)
-            let found = cluster.inventory
-            guard (found.hosts, found.shards, found.sharedNames) == (new.hosts, new.shards, new.sharedNames) else {
-                throw CommandFailure(
-                    "\(target.folder) has a cluster with other hosts or options: change it with shardkv setup add, "
-                        + "replace or renew, or name a new folder"
-                )
-            }
+            let cluster = try ClusterFolder(target.folder, creating: new, serverCheck: ServerVariables.fault)
             try cluster.update(days: lifetime.days)
-            try target.show(found)
+            try target.show(cluster.inventory)
         }
     }
 
@@ -152,7 +148,20 @@ struct SetupCommand: ParsableCommand {
         }
 
         func run() async throws {
-            try await Rollout(folder: target.open(), installer: noSsh ? nil : .init(ssh: ssh), timeout: wait).run()
+            let rollout = Rollout(try target.open(), ssh: noSsh ? nil : ssh, timeout: wait, note: StandardStream.note)
+            switch try await rollout.run(onVerdict: { try StandardStream.output.write($0.text) }) {
+            case .etcdIsEmpty:
+                StandardStream.note(
+                    "etcd is empty. Next: shardkv registry rebuild; if hosts have changed, then install again"
+                )
+            case .restartIsUnsafe:
+                throw CommandFailure("", exitCode: 1)
+            case .installed(let status, let nextStep):
+                let report = StatusReport(status, showsAll: false)
+                try StandardStream.output.write(report.text)
+                if let failure = report.readinessFailure { throw failure }
+                if let nextStep { StandardStream.note(nextStep) }
+            }
         }
     }
 
@@ -321,13 +330,7 @@ struct SetupCommand: ParsableCommand {
         }
 
         func run() throws {
-            let folder = try PrivateFolder(folder)
-            try FollowedFile.withLock(folder["ca.pem"]) {
-                let authority = try CertificateAuthority("ca", in: folder, creates: true)
-                for holder in holders {
-                    try authority.issue(holder.name, in: folder, to: holder.name, hosts: holder.hosts, days: days)
-                }
-            }
+            try CertificateAuthority.issue(to: holders.map { ($0.name, $0.hosts) }, in: folder, days: days)
         }
     }
 }

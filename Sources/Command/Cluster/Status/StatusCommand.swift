@@ -1,4 +1,5 @@
 import ArgumentParser
+import KVOperations
 import KVSharding
 import KVStatus
 import ShardKV
@@ -50,44 +51,18 @@ struct StatusCommand: AsyncParsableCommand {
     }
 
     func run() async throws {
-        try await options.withClient { client throws(CommandFailure) in
+        try await options.withSession { session throws(CommandFailure) in
             let deadline = ContinuousClock.now + (waitReady?.duration ?? .zero)
-            var reader = try await StatusReader(client, options, waitingUntil: waitReady.map { _ in deadline })
+            var reader = try await StatusReader(
+                session,
+                waitingUntil: waitReady.map { _ in deadline },
+                note: StandardStream.note
+            )
             if watch { return try await show(&reader) }
-            let status = await ask(&reader, untilReadyOr: deadline)
+            let status = await reader.ask(untilReadyOr: deadline)
             let report = StatusReport(status, showsAll: all)
             try StandardStream.output.write(json ? status.document.jsonText : report.text)
             if let failure = waitReady == nil ? report.failure : report.readinessFailure { throw failure }
-        }
-    }
-
-    /// How long the replicas' content hashes must differ to count. A write needs less to reach all replicas.
-    private static let settlingTime = Duration.seconds(1)
-    private static let pollingPause = Duration.milliseconds(100)
-
-    /// Polls until the cluster is ready or the deadline passes. Only the latest status decides, because a node may seem
-    /// ready for a moment before it learns that it was removed from its shards.
-    private func ask(_ reader: inout StatusReader, untilReadyOr deadline: ContinuousClock.Instant) async
-        -> ClusterStatus
-    {
-        while true {
-            let isLast = ContinuousClock.now >= deadline || Task.isCancelled
-            var status = await reader.ask()
-            if status.mayDiffer, isLast || status.obstacles.isEmpty { status = await settle(status, &reader) }
-            if isLast || status.obstacles.isEmpty { return status }
-            try? await Task.sleep(for: Self.pollingPause)
-        }
-    }
-
-    /// Polls until each difference between replicas in `first` has changed, or has lasted for `settlingTime`.
-    private func settle(_ first: ClusterStatus, _ reader: inout StatusReader) async -> ClusterStatus {
-        let end = ContinuousClock.now + Self.settlingTime
-        while true {
-            try? await Task.sleep(for: Self.pollingPause)
-            let isLast = ContinuousClock.now >= end || Task.isCancelled
-            var status = await reader.ask()
-            status.differing = status.differing(since: first)
-            if isLast || status.differing.isEmpty { return status }
         }
     }
 
@@ -100,7 +75,7 @@ struct StatusCommand: AsyncParsableCommand {
             let text = json ? status.document.jsonText : StatusReport(status, showsAll: all).text
             // On a terminal, clear the screen so that only the newest status is visible.
             try StandardStream.output.write(StandardStream.output.isTerminal ? "\u{1b}[H\u{1b}[2J\(text)" : text + "\n")
-            try? await Task.sleep(for: Self.settlingTime)
+            try? await Task.sleep(for: StatusReader.settlingTime)
         }
     }
 }

@@ -1,4 +1,5 @@
 import KVCluster
+import KVOperations
 import KVSharding
 import KVStatus
 import KVWire

@@ -1,5 +1,6 @@
 import ArgumentParser
 import KVCluster
+import KVOperations
 import KVSharding
 import KVWire
 import ShardKV
@@ -37,10 +38,10 @@ struct TopCommand: AsyncParsableCommand {
     func run() async throws {
         let isScreen = StandardStream.output.isTerminal && !json.isOn
         let isLive = watch ?? isScreen
-        try await options.withClient { client throws(CommandFailure) in
-            var map = try await options.shardMap(of: client)
+        try await options.withSession { session throws(CommandFailure) in
+            var map = try await session.shardMap()
             repeat {
-                let answers = await ask(options.node.map { [$0] } ?? map.nodeNames, client)
+                let answers = await ask(options.node.map { [$0] } ?? map.nodeNames, session.client)
                 let report = TopReport(answers, rows: rows)
                 if report.failures.count == answers.count, let failure = report.failures.first {
                     throw CommandFailure("\(failure.node): \(failure.error)")
@@ -49,13 +50,13 @@ struct TopCommand: AsyncParsableCommand {
                 try json.print(report, or: clearing + report.text)
                 guard isLive else { return }
                 try? await Task.sleep(for: .seconds(2))
-                map = (try? await options.shardMap(of: client)) ?? map
+                map = (try? await session.shardMap()) ?? map
             } while !Task.isCancelled
         }
     }
 
     private func ask(_ nodes: [String], _ client: ShardKVClient) async -> [TopReport.Answer] {
-        await withTaskGroup(of: TopReport.Answer.self) { [timeout = options.plainTimeout] group in
+        await withTaskGroup(of: TopReport.Answer.self) { [timeout = options.timeouts.plain] group in
             for node in nodes {
                 group.addTask {
                     do throws(ShardKVError) {

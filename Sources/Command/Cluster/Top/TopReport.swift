@@ -1,4 +1,5 @@
 import KVCluster
+import KVOperations
 import KVWire
 import ShardKV
 

@@ -1,6 +1,7 @@
 import ArgumentParser
 import Dispatch
 import Glibc
+import KVOperations
 import ShardKV
 import Synchronization
 
@@ -75,7 +76,7 @@ struct LockCommand: AsyncParsableCommand {
     /// Runs the program while holding the lock, and returns its exit code.
     private func hold(for program: LockedProgram) async throws -> Int32 {
         let configure = { (configuration: inout ShardKVClient.Configuration) in
-            configuration.timeout = options.plainTimeout
+            configuration.timeout = options.timeouts.plain
         }
         return try await options.withAccess(configure) { access in
             do {

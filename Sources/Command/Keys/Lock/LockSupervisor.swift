@@ -1,5 +1,6 @@
 import Dispatch
 import Glibc
+import KVOperations
 import Synchronization
 
 /// The process between `shardkv lock` and its program. It can kill all the program's descendants even after

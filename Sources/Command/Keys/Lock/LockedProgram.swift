@@ -1,5 +1,6 @@
 import Dispatch
 import Glibc
+import KVOperations
 import Synchronization
 
 /// The program that `shardkv lock` runs. It never outlives the lock: it is killed when its task is cancelled or this

@@ -1,5 +1,6 @@
 import CSubreaper
 import Glibc
+import KVOperations
 
 /// The descendants of this process, whichever process group or session they have joined.
 enum ProcessTree {

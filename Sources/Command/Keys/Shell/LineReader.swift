@@ -1,5 +1,6 @@
 import Dispatch
 import Glibc
+import KVOperations
 
 /// A source of the shell's input lines. Implementations read on their own dispatch queue, so that a blocking read does
 /// not occupy one of the few threads that run the client.

@@ -1,4 +1,5 @@
 import ArgumentParser
+import KVOperations
 import KVStatus
 import ShardKV
 
@@ -44,8 +45,8 @@ struct ShellCommand: AsyncParsableCommand {
         let editor = LineEditor()
         defer { editor?.close() }
         let input: any LineSource = editor ?? LineReader()
-        try await options.withClient(replicate.apply) { client throws(CommandFailure) in
-            let access = KeyValueAccess(client, options)
+        try await options.withSession(replicate.apply) { session throws(CommandFailure) in
+            let access = KeyValueAccess(session)
             var failures = 0
             reading: while let line = try await input.next() {
                 switch await perform(line, access) {

@@ -1,3 +1,4 @@
+import KVOperations
 import ShardKV
 
 /// A parsed line of shell input.

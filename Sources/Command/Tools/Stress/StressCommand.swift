@@ -1,8 +1,10 @@
 public import ArgumentParser
 import Glibc
 import KVCluster
+import KVOperations
 import KVSharding
 import KVStatus
+import KVStress
 import KVWire
 public import ShardKV
 
@@ -130,38 +132,38 @@ struct StressCommand: AsyncParsableCommand {
         if let json { try checkWritable(json) }
         let latencies = try openLatencyLog()
         var options = options
-        options.timeout = options.plainTimeout
+        options.timeout = options.timeouts.plain
         let configure = { (configuration: inout ShardKVClient.Configuration) in
             replicate.apply(to: &configuration)
             configuration.balancing = balancing
             configuration.hedging = hedge
         }
-        try await options.withClient(configure) { client throws(CommandFailure) in
+        try await options.withSession(configure) { session throws(CommandFailure) in
             // Check for debug builds concurrently with the load, so that a hung server cannot delay the start.
-            let warning = Task { [options] in await Self.warnOfDebugServers(client, options) }
+            let warning = Task { await Self.warnOfDebugServers(session) }
             let log = StressLog(isVerbose: StandardStream.error.isTerminal, write: StandardStream.note)
-            let access = KeyValueAccess(client, options)
+            let access = KeyValueAccess(session)
             let run = StressRun(configuration, target: ClusterTarget(access), log: log, latencies: latencies)
             let signals = EarlyEnd { run.stop() }
             var summary = await run.run()
-            if summary.gets.succeeded > 0 { summary.getsByNode = client.readsByNode }
-            if replicate.isOn { summary.setsEndedOnReceipts = client.writesEndedOnReceipts }
+            if summary.gets.succeeded > 0 { summary.getsByNode = session.client.readsByNode }
+            if replicate.isOn { summary.setsEndedOnReceipts = session.client.writesEndedOnReceipts }
             signals.cancel()
             await warning.value
-            if let last = run.recorder.lastFailure, summary.gets.succeeded + summary.sets.succeeded > 0 {
+            if let last = run.lastFailure, summary.gets.succeeded + summary.sets.succeeded > 0 {
                 StandardStream.note("note: the last failure: \(last.code): \(last.message)")
             }
-            var fault = Self.fault(summary, run.recorder.lastFailure)
+            var fault = Self.fault(summary, run.lastFailure)
             do throws(CommandFailure) { try StandardStream.output.write(summary.text) } catch { fault = fault ?? error }
             if let json { try write(summary.document.jsonText, to: json) }
             if let fault { throw fault }
         }
     }
 
-    private static func warnOfDebugServers(_ client: ShardKVClient, _ options: ClientOptions) async {
-        guard let map = try? await options.shardMap(of: client) else { return }
-        let nodes = options.node.map { [$0] }
-        let status = await ClusterStatus.ask(client, map, nodes: nodes, timeout: options.plainTimeout)
+    private static func warnOfDebugServers(_ session: ClusterSession) async {
+        guard let map = try? await session.shardMap() else { return }
+        let nodes = session.node.map { [$0] }
+        let status = await ClusterStatus.ask(session.client, map, nodes: nodes, timeout: session.timeouts.plain)
         let count = status.statuses.count { $0.serverVersion.contains(RootCommand.Version.debugMark) }
         guard count > 0 else { return }
         StandardStream.note(
@@ -180,20 +182,21 @@ struct StressCommand: AsyncParsableCommand {
     }
 
     private var configuration: StressConfiguration {
-        StressConfiguration(
-            getsPerSecond: getQps,
-            setsPerSecond: setQps,
-            ttl: ttl.duration == .zero ? nil : ttl.duration,
-            duration: duration,
-            keyCount: numKeys,
-            maxPending: maxPending,
-            burst: qpsBurst,
-            isChecking: check,
-            rules: .init(checksTTL: checkTtl, ttlBuffer: ttlCheckBuffer.saturatedNanoseconds),
-            valueBytes: valueBytes?.bytes,
-            seed: seed ?? .random(in: .min ... .max),
-            run: .random(in: .min ... .max)
-        )
+        var configuration = StressConfiguration.defaults
+        configuration.getsPerSecond = getQps
+        configuration.setsPerSecond = setQps
+        configuration.ttl = ttl.duration == .zero ? nil : ttl.duration
+        configuration.duration = duration
+        configuration.keyCount = numKeys
+        configuration.maxPending = maxPending
+        configuration.burst = qpsBurst
+        configuration.isChecking = check
+        configuration.rules.checksTTL = checkTtl
+        configuration.rules.ttlBuffer = ttlCheckBuffer.saturatedNanoseconds
+        configuration.valueBytes = valueBytes?.bytes
+        configuration.seed = seed ?? .random(in: .min ... .max)
+        configuration.run = .random(in: .min ... .max)
+        return configuration
     }
 
     /// Opens the file given by --latency-log, which stays open until the process exits.

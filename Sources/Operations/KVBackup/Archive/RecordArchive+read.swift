@@ -1,6 +1,7 @@
 import Dispatch
 import KVCore
 import KVDiskLog
+import KVOperations
 import KVRedis
 
 extension RecordArchive {
@@ -68,8 +69,8 @@ extension RecordArchive {
                 if !batch.records.isEmpty { handOver() }
                 for key in damaged {
                     let fault = "the collection \(Quoting.excerpt(key)) lacks pages, and was left out"
-                    guard allowsDamage else { throw CommandFailure("\(fault); add --allow-damage to accept that") }
-                    StandardStream.note("warning: \(fault)")
+                    guard let onDamage else { throw CommandFailure("\(fault); add --allow-damage to accept that") }
+                    onDamage(fault)
                 }
             } catch { continuation.yield(.failure(error)) }
             continuation.finish()

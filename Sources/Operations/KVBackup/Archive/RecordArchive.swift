@@ -1,6 +1,7 @@
 import KVCore
 import KVDiskLog
 import KVNode
+import KVOperations
 import KVSharding
 
 /// Reads the records of a set of data directories and backups, for `shardkv restore` and `export`.
@@ -56,8 +57,9 @@ struct RecordArchive: Sendable {
     static let distinctKeysNote = "distinct keys"
 
     let selection: KeySelection
-    /// Whether to leave out a large collection that lacks pages. Otherwise it is an error, after all other keys.
-    var allowsDamage = false
+    /// Is told of each large collection that is left out because it lacks pages. If it is nil, such a collection is an
+    /// error, after all other keys.
+    var onDamage: (@Sendable (String) -> Void)?
     private let disks: [(path: String, disk: FileDisk)]
 
     /// Opens the directories, including the subdirectories in which a node has set aside older copies of shards.

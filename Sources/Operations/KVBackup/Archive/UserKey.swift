@@ -70,11 +70,19 @@ enum UserValue {
 }
 
 /// The keys that `restore` or `export` was asked for.
-struct KeySelection: Sendable {
+package struct KeySelection: Sendable {
     /// Prefixes of qualified names. Without any, everything is selected.
-    var prefixes: [[UInt8]] = []
+    private let prefixes: [[UInt8]]
 
-    var isEverything: Bool { prefixes.isEmpty }
+    /// - Parameter databases: if it is not empty, only these Redis databases are selected, and `prefixes` apply to the
+    ///   names of their keys.
+    package init(prefixes: [[UInt8]] = [], inDatabases databases: [Int] = []) {
+        let names = prefixes.isEmpty ? [[]] : prefixes
+        let keys = databases.flatMap { database in names.map { UserKey(database: database, name: $0) } }
+        self.prefixes = databases.isEmpty ? prefixes : keys.map(\.qualifiedName)
+    }
+
+    package var isEverything: Bool { prefixes.isEmpty }
 
     /// Whether a record holds a selected key, or is needed to use one.
     func includes(record key: some Collection<UInt8>) -> Bool {

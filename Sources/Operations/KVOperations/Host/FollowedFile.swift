@@ -1,12 +1,12 @@
-import CLinux
+package import CLinux
 import Glibc
 
 /// Safely updates a file that running servers watch, such as the shard map or the tokens file.
-enum FollowedFile {
+package enum FollowedFile {
     /// Replaces the file atomically. It keeps its owner, group, mode and ACL, because the servers may run as another
     /// user. For a symbolic link, the target is replaced.
     /// - Parameter mode: the permissions to use if the file does not exist yet.
-    static func replace(_ path: String, with text: String, mode: mode_t) throws(CommandFailure) {
+    package static func replace(_ path: String, with text: String, mode: mode_t) throws(CommandFailure) {
         let target = try resolve(path)
         let next = "\(target).\(getpid()).next"
         let file = open(next, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, mode)
@@ -25,7 +25,7 @@ enum FollowedFile {
     }
 
     /// Runs `body` under a lock that excludes other commands that change the same file.
-    static func withLock(_ path: String, _ body: () throws -> Void) throws {
+    package static func withLock(_ path: String, _ body: () throws -> Void) throws {
         // Lock the folder. Each change replaces the file, which would discard a lock on the file itself.
         let folder = try openFolder(of: resolve(path))
         defer { close(folder) }

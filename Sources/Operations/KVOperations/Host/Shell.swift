@@ -1,9 +1,9 @@
 import Glibc
 
 /// Runs scripts with /bin/sh.
-enum Shell {
+package enum Shell {
     /// Runs a shell script and returns its exit code, or nil if the shell did not start or was killed by a signal.
-    static func exitCode(of script: String) -> Int32? {
+    package static func exitCode(of script: String) -> Int32? {
         let words: [UnsafeMutablePointer<CChar>?] = [strdup("sh"), strdup("-c"), strdup(script), nil]
         defer { for word in words { free(word) } }
         // Clear the signal mask that Swift's worker threads pass on, so that Ctrl-C can interrupt ssh.
@@ -19,4 +19,9 @@ enum Shell {
         while waitpid(child, &status, 0) < 0, errno == EINTR {}
         return status & 0x7f == 0 ? status >> 8 : nil
     }
+}
+
+extension String {
+    /// The string, quoted as a single word for a POSIX shell.
+    package var quotedForShell: String { "'" + map { $0 == "'" ? #"'\''"# : String($0) }.joined() + "'" }
 }

@@ -1,15 +1,15 @@
 import Glibc
-import KVCluster
+package import KVCluster
 import KVTLS
 import KVSharding
 
 /// Edits the servers' tokens file (their ACL), and preserves the lines that it does not change.
-struct TokenFile {
+package struct TokenFile {
     private let path: String
     private var lines: [Substring]
 
     /// Reads the file. A missing file is treated as empty.
-    init(path: String) throws(CommandFailure) {
+    package init(path: String) throws(CommandFailure) {
         self.path = path
         guard access(path, F_OK) == 0 else {
             lines = []
@@ -18,7 +18,7 @@ struct TokenFile {
         lines = try Self.read(path).split(whereSeparator: \.isNewline)
     }
 
-    static func read(_ path: String) throws(CommandFailure) -> String {
+    package static func read(_ path: String) throws(CommandFailure) -> String {
         do throws(ShardMapError) { return String(decoding: try FileSnapshot(path: path).content, as: UTF8.self) } catch
         {
             throw CommandFailure(error.summary)
@@ -28,7 +28,7 @@ struct TokenFile {
     /// Adds a token for `name`, and revokes the oldest one if the name already has two. If `allow` or `prefixes` is
     /// nil, it is copied from the name's newest token.
     /// - Returns: whether a token was revoked.
-    mutating func add(_ token: TokenDigest, for name: String, allow: Permissions?, prefixes: [KeyPrefix]? = nil)
+    package mutating func add(_ token: TokenDigest, for name: String, allow: Permissions?, prefixes: [KeyPrefix]? = nil)
         throws(CommandFailure) -> Bool
     {
         var known: [(line: Int, entry: AccessList.Credential)] = []
@@ -55,7 +55,7 @@ struct TokenFile {
     }
 
     /// Removes all entries of a name. Returns whether it had any.
-    mutating func revokeAll(of name: String) -> Bool {
+    package mutating func revokeAll(of name: String) -> Bool {
         let count = lines.count
         lines.removeAll { (try? AccessList.entry($0, number: 0))?.name == name }
         return lines.count < count
@@ -63,7 +63,7 @@ struct TokenFile {
 
     /// Adds an entry for a client certificate's name. An existing entry is kept, with any restrictions that it has.
     /// - Parameter allow: the permissions. It may be nil only if the name is already listed.
-    mutating func listCertificate(_ name: String, allow: Permissions?) throws(CommandFailure) {
+    package mutating func listCertificate(_ name: String, allow: Permissions?) throws(CommandFailure) {
         let entries = lines.compactMap { try? AccessList.entry($0, number: 0) }
         if let listed = entries.first(where: { $0.name == name && $0.proof == .certificate }) {
             if allow == nil || allow == listed.permissions { return }
@@ -74,7 +74,7 @@ struct TokenFile {
     }
 
     /// Replaces the file atomically, so that servers never read a partial change.
-    func write() throws(CommandFailure) {
+    package func write() throws(CommandFailure) {
         try FollowedFile.replace(path, with: lines.joined(separator: "\n") + "\n", mode: 0o600)
     }
 }

@@ -1,24 +1,26 @@
 /// Formats keys and values for the shell. Bytes are printed bare if that is unambiguous, and otherwise in double quotes
 /// with the escapes `\n`, `\"`, `\\` and `\xNN` (two hexadecimal digits).
-enum Quoting {
+package enum Quoting {
     /// The beginning of a key, quoted for an error message.
-    static func excerpt(_ key: [UInt8]) -> String { String(decoding: quoted(Array(key.prefix(100))), as: UTF8.self) }
+    package static func excerpt(_ key: [UInt8]) -> String {
+        String(decoding: quoted(Array(key.prefix(100))), as: UTF8.self)
+    }
 
     /// Formats a value as a reply. It is quoted if it has special characters, or looks like `OK`, `(nil)` or an error.
-    static func reply(_ bytes: [UInt8]?) -> [UInt8] {
+    package static func reply(_ bytes: [UInt8]?) -> [UInt8] {
         guard let bytes else { return Array("(nil)".utf8) }
         return isPlain(bytes) ? bytes : quoted(bytes)
     }
 
     /// Joins words that are already quoted into one line.
-    static func line(_ words: [[UInt8]]) -> [UInt8] {
+    package static func line(_ words: [[UInt8]]) -> [UInt8] {
         var line: [UInt8] = []
         for (index, word) in words.enumerated() { line += index == 0 ? word : [UInt8(ascii: " ")] + word }
         return line + [UInt8(ascii: "\n")]
     }
 
     /// Puts bytes in double quotes. Printable UTF-8 stays readable, and other bytes are escaped.
-    static func quoted(_ bytes: [UInt8]) -> [UInt8] {
+    package static func quoted(_ bytes: [UInt8]) -> [UInt8] {
         var result: [UInt8] = []
         result.reserveCapacity(bytes.count + 2)
         result.append(UInt8(ascii: "\""))

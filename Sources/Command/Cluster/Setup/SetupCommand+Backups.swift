@@ -1,0 +1,84 @@
+import ArgumentParser
+import KVOperations
+import KVSetup
+
+extension SetupCommand {
+    struct Backups: ParsableCommand {
+        static let configuration = CommandConfiguration(
+            abstract: "Schedule backups, with retention and a command that copies each off the site.",
+            discussion: """
+                One host runs shardkv backup --keep, and keeps the backups in \(BackupSchedule.directory). If that \
+                host leaves the cluster, another one takes over. An option that you leave out keeps its value.
+
+                EXAMPLES
+                  shardkv setup backups cluster --every 6h --keep 8
+                  shardkv setup backups cluster --copy 'rclone copy "$BACKUP" "offsite:kv/$BACKUP_NAME"'
+                """
+        )
+
+        @OptionGroup var target: Target
+
+        @Option(parsing: .unconditional, help: "How often, counted from midnight UTC: 5m to 24h. (at first: 24h)")
+        var every: Duration?
+
+        @Option(
+            parsing: .unconditional,
+            help: ArgumentHelp("How many backups the host keeps. (at first: 7)", valueName: "count")
+        )
+        var keep: Int?
+
+        @Option(
+            help: ArgumentHelp(
+                "As --copy of shardkv backup. It runs as the user shardkv; '' removes it.",
+                valueName: "command"
+            )
+        )
+        var copy: String?
+
+        @Option(help: "The host that takes the backups, or the name of its node. (at first: the first host)")
+        var host: String?
+
+        @Flag(help: "Take no more backups. Those that exist stay.")
+        var off = false
+
+        private var everyMinutes: Int? { BackupSchedule.intervals.first { Duration.seconds(60 * $0) == every } }
+
+        func validate() throws {
+            if every != nil, everyMinutes == nil {
+                throw ValidationError("--every must be 5m, 10m, 15m, 20m, 30m, 1h, 2h, 3h, 4h, 6h, 8h, 12h or 24h")
+            }
+            if let keep, keep < 1 { throw ValidationError("--keep must be 1 or more") }
+            if off, every != nil || keep != nil || copy != nil || host != nil {
+                throw ValidationError("--off takes no other option")
+            }
+        }
+
+        func run() throws {
+            let cluster = try target.open()
+            try cluster.update { inventory in inventory.backups = off ? nil : try changedSchedule(of: inventory) }
+            guard let schedule = cluster.inventory.backups else {
+                return try StandardStream.output.write("no backups are scheduled\n\(target.nextStep)")
+            }
+            let minutes = schedule.everyMinutes
+            let interval = minutes < 60 ? "\(minutes)m" : "\(minutes / 60)h"
+            try StandardStream.output.write(
+                """
+                \(schedule.host(in: cluster.inventory).label) takes a backup every \(interval), \
+                and keeps \(schedule.keep) in \(BackupSchedule.directory)
+                \(schedule.copy.map { "each is copied by: \($0)" } ?? "none is copied off the site: add --copy")
+                \(target.nextStep)then try it on that host: systemctl start shardkv-backup
+
+                """
+            )
+        }
+
+        private func changedSchedule(of inventory: Inventory) throws(CommandFailure) -> BackupSchedule {
+            var schedule = inventory.backups ?? BackupSchedule()
+            schedule.everyMinutes = everyMinutes ?? schedule.everyMinutes
+            schedule.keep = keep ?? schedule.keep
+            if let copy { schedule.copy = copy.isEmpty ? nil : copy }
+            if let host { schedule.node = inventory.hosts[try inventory.index(of: host)].node }
+            return schedule
+        }
+    }
+}

@@ -1,0 +1,81 @@
+import KVCore
+import KVDiskLog
+import KVNode
+import KVOperations
+import KVSharding
+import KVWire
+
+/// Writes a backup in the format of a node's write-ahead log.
+final class BackupWriter {
+    private static let flushBytes = 4 << 20
+
+    private let time: ClusterTime
+    private let disk: FileDisk
+    private let log: RecordLog
+    private let appender: LogAppender
+    private(set) var hasFailed = false
+
+    init(_ directory: String, label: BackupLabel, routing: KeyRouting, time: ClusterTime) throws(CommandFailure) {
+        self.time = time
+        do {
+            disk = try FileDisk(path: directory, creates: true)
+            var configuration = RecordLog.Configuration()
+            configuration.reservedSegments = 0
+            let identity = LogIdentity(cluster: label.cluster, node: LogIdentity.backupNode)
+            try Self.clear(disk, for: identity)
+            let logReplay = try LogReplay(disk: disk, identity: identity, configuration: configuration)
+            while logReplay.loadNext({ _ in }) {}
+            log = try logReplay.start(now: 0)
+            log.note(routing)
+            log.setNote(BackupLabel.timeNote, to: Array("\(label.takenAt.milliseconds)".utf8))
+            appender = log.makeAppender()
+        } catch { throw CommandFailure("can't write a backup to \(directory): \(error)") }
+    }
+
+    /// Removes an unfinished backup of the same cluster. Throws if the directory has anything else.
+    private static func clear(_ disk: FileDisk, for identity: LogIdentity) throws {
+        // Ignore lost+found, which exists even on a freshly formatted volume.
+        let names = try disk.names().filter { $0 != "lost+found" }
+        if names.isEmpty { return }
+        let report = try? LogReplay(disk: disk, identity: nil).report
+        let manifests = names.filter { $0.hasPrefix("manifest") }
+        let segments = names.filter { $0.hasPrefix("log-") && Int($0.dropFirst(4)) != nil }
+        guard report?.identity == identity, report?.wasClosed == false, manifests.count + segments.count == names.count
+        else { throw CommandFailure("it is not empty") }
+        // Delete the manifests last, so that an interruption still leaves a recognizable unfinished backup.
+        for name in segments + manifests { try disk.remove(name) }
+    }
+
+    func append(_ records: [ShardValue]) throws(CommandFailure) {
+        let now = time.milliseconds
+        for record in records {
+            record.key.withUnsafeBytes { key in
+                record.value.withUnsafeBytes { value in
+                    let ttl = record.ttlMillisecondsRemaining
+                    let deadline = TimeToLive.deadline(ttlMilliseconds: ttl, now: now)
+                    appender.append(
+                        LogRecord(key: key, value: value, version: record.version, deadline: deadline, kind: .live)
+                    )
+                }
+            }
+        }
+        if log.backlog(now: 0).bytes >= Self.flushBytes { try flush() }
+    }
+
+    /// Logs that the shard's records written so far must be ignored.
+    func erase(_ shard: Int) { appender.append(.isErased, of: shard) }
+
+    private func flush() throws(CommandFailure) {
+        if !log.flush(now: 0) || log.state != .healthy {
+            hasFailed = true
+            throw CommandFailure("the backup is not complete: \(log.state.reason ?? "the disk fails")")
+        }
+    }
+
+    func finish() throws(CommandFailure) {
+        log.setNote(RecordArchive.distinctKeysNote, to: [1])
+        try flush()
+        do { try log.close() } catch { throw CommandFailure("the backup is not complete: \(error)") }
+        log.giveBackRoom()
+    }
+}

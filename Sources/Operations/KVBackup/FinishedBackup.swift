@@ -1,0 +1,49 @@
+import Glibc
+import KVAdmin
+import KVCluster
+package import KVOperations
+
+/// A backup that is complete on the local disk.
+package struct FinishedBackup: Sendable {
+    /// Why a backup may lack acknowledged writes.
+    package enum Doubt: Sendable {
+        /// Replicas that cannot commit were allowed to answer.
+        case staleReads
+        /// The cluster reports a loss that no operator has acknowledged.
+        case reportedLoss
+    }
+
+    package internal(set) var path: String
+    let label: BackupLabel
+    package let recordCount: Int
+    /// Nil for a good backup.
+    package let doubt: Doubt?
+
+    /// Runs a shell command with the variables `BACKUP` and `BACKUP_NAME`. Throws if any step of it fails.
+    package func copyOffSite(by command: String) throws(CommandFailure) {
+        // The absolute path stays valid if the command changes its directory.
+        let resolved = realpath(path, nil)
+        defer { free(resolved) }
+        let absolute = resolved.map { String(cString: $0) } ?? path
+        // Standard output is kept for the result, which may be JSON. Any step that fails is a failure of the copy, as
+        // in `tar … | ssh …`. Debian's sh cannot notice that in a pipeline.
+        let script = """
+            export BACKUP=\(absolute.quotedForShell); export BACKUP_NAME="${BACKUP##*/}"; exec >&2
+            set -- -e -c \(command.quotedForShell)
+            if command -v bash >/dev/null; then exec bash -o pipefail "$@"; else exec /bin/sh "$@"; fi
+            """
+        let code = Shell.exitCode(of: script)
+        guard code != 0 else { return }
+        let outcome = code.map { "exited with code \($0)" } ?? "was killed, or there is no /bin/sh"
+        throw CommandFailure("the backup in \(path) is complete, but was not copied: the command of --copy \(outcome)")
+    }
+
+    /// Tells the cluster about a good backup, so that its status shows the backup's age.
+    package func recordIfGood(through connector: ClusterConnector) async throws(CommandFailure) {
+        guard doubt == nil else { return }
+        let request = ChangeSettingsRequest(lastBackupMilliseconds: label.takenAt.milliseconds)
+        var connector = connector
+        connector.timeouts.chosen = connector.timeouts.plain
+        _ = try await connector.withAdmin(note: { _ in }) { try await $0.call(request) }
+    }
+}

@@ -1,0 +1,5 @@
+// KVBackup copies records between a running cluster and directories in the format of a node's write-ahead log.
+//
+// `Backup` writes such a directory. `RecordArchive` reads backups and data directories, and finds the newest value of
+// each key. `Restore` writes those values into a cluster, and `Export` encodes them for other programs. A `Transfer`
+// retries through pauses and failovers, and tracks the progress.
