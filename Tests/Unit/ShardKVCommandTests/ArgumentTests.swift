@@ -1,4 +1,5 @@
 import ArgumentParser
+import KVOperations
 import ShardKV
 import Testing
 
@@ -104,13 +105,13 @@ import Testing
 
     @Test func largeValuesGetMoreTimeUnlessTheUserSaysHowMuch() throws {
         let options = try parse(SetCommand.self, "set", "k", "v").options
-        #expect(options.writeTimeout(valueBytes: 0) == .seconds(3))
-        #expect(options.writeTimeout(valueBytes: 4 << 20) == .milliseconds(3500))
-        #expect(options.writeTimeout(valueBytes: 64 << 20) == .seconds(11))
-        #expect(options.readTimeout == .seconds(10) && options.plainTimeout == .seconds(3))
+        #expect(options.timeouts.write(valueBytes: 0) == .seconds(3))
+        #expect(options.timeouts.write(valueBytes: 4 << 20) == .milliseconds(3500))
+        #expect(options.timeouts.write(valueBytes: 64 << 20) == .seconds(11))
+        #expect(options.timeouts.read == .seconds(10) && options.timeouts.plain == .seconds(3))
         let given = try parse(SetCommand.self, "set", "k", "v", "--timeout", "2s").options
-        #expect(given.writeTimeout(valueBytes: 64 << 20) == .seconds(2))
-        #expect(given.readTimeout == .seconds(2) && given.plainTimeout == .seconds(2))
+        #expect(given.timeouts.write(valueBytes: 64 << 20) == .seconds(2))
+        #expect(given.timeouts.read == .seconds(2) && given.timeouts.plain == .seconds(2))
     }
 
     @Test func stressHasItsKnownFlagsAndDefaults() throws {

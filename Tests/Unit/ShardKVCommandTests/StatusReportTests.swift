@@ -1,5 +1,6 @@
 import KVCluster
 import KVNode
+import KVOperations
 import KVSharding
 import KVWire
 import ShardKVServer
