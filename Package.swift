@@ -48,6 +48,7 @@ let package = Package(
         .system("CEdit", pkgConfig: "libedit", apt: ["libedit-dev"]),
         .system("CSubreaper"),
         .system("CFloatText"),
+        .system("CAddressSanitizer"),
 
         // Layers 1 and 2: formats and data structures
         .module("Shared/KVCore"),
@@ -62,7 +63,7 @@ let package = Package(
         .module("Shared/KVSharding", ["KVCore"]),
         .module("Shared/KVTLS", ["COpenSSL", "KVCore"]),
         .module("Node/KVDiskLog", ["CLinux", "KVCore"]),
-        .module("Node/KVStorage", ["CLinux", "KVCore"]),
+        .module("Node/KVStorage", ["CAddressSanitizer", "CLinux", "KVCore"]),
         .module("Cluster/KVRegistry"),
         .module("Cluster/KVCluster", ["CClusterProto", "COpenSSL", "KVSharding", "KVWire"]),
         .module("Cluster/KVPlanner", ["KVCluster"]),

@@ -13,6 +13,9 @@ done
 # Builds for tests also check each target's imports. That takes some seconds, and changes no compiled file.
 # shellcheck disable=SC2034
 debug_options=("${compiler_options[@]}" --explicit-target-dependency-import-check error)
+# With ADDRESS_SANITIZER defined, the server's own allocators tell the sanitizer which memory is free.
+# shellcheck disable=SC2034
+address_sanitizer_options=(--sanitize address -Xswiftc -DADDRESS_SANITIZER)
 
 # This command runs the tests of the debug build. It starts their executable, because two `swift test` cannot share a
 # build folder. They run one at a time, so that those with deadlines do not wait for a core behind those that compute.

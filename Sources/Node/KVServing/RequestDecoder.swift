@@ -35,6 +35,10 @@ package final class RequestDecoder {
         let capacity = block.pointee.count
         // Grow the block if necessary, or shrink it after an unusually large request.
         if wanted > capacity || (capacity > 16 * usualBytes && capacity > 2 * wanted) { resize(to: wanted) }
+        #if ADDRESS_SANITIZER
+            // Replace the block, so that the last batch's requests stay poisoned while the next batch is in use.
+            resize(to: block.pointee.count)
+        #endif
         arena.pointee = Arena(block: block.pointee)
     }
 

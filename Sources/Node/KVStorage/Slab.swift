@@ -53,10 +53,12 @@ struct SlabList: ~Copyable {
         let block: UnsafeMutableRawPointer
         if let free = slab.pointee.freeBlock {
             block = free
+            AddressSanitizer.unpoison(block, bytes: blockBytes)
             slab.pointee.freeBlock = free.load(as: UnsafeMutableRawPointer?.self)
         } else {
             let offset = Slab.headerBytes + Int(slab.pointee.freshIndex) * blockBytes
             block = UnsafeMutableRawPointer(slab) + offset
+            AddressSanitizer.unpoison(block, bytes: blockBytes)
             slab.pointee.freshIndex += 1
         }
         slab.pointee.usedCount += 1
@@ -71,6 +73,7 @@ struct SlabList: ~Copyable {
         of slab: UnsafeMutablePointer<Slab>
     ) -> UnsafeMutablePointer<Slab>? {
         block.storeBytes(of: slab.pointee.freeBlock, as: UnsafeMutableRawPointer?.self)
+        AddressSanitizer.poison(block, bytes: blockBytes)
         slab.pointee.freeBlock = block
         if slab.pointee.usedCount == blocksPerSlab { link(slab) }
         slab.pointee.usedCount -= 1

@@ -46,6 +46,7 @@ struct SlabSource: ~Copyable {
         }
         if isExhausted(region) { available = region.pointee.nextAvailable }
         let slab = (region.pointee.base + index * slabBytes).assumingMemoryBound(to: Slab.self)
+        AddressSanitizer.unpoison(slab, bytes: Slab.headerBytes)
         slab.initialize(to: Slab(freshIndex: 0, usedCount: 0, region: region))
         return slab
     }
@@ -54,6 +55,7 @@ struct SlabSource: ~Copyable {
     mutating func give(_ slab: UnsafeMutablePointer<Slab>) {
         let region = slab.pointee.region
         let index = (UnsafeMutableRawPointer(slab) - region.pointee.base) / slabBytes
+        AddressSanitizer.poison(slab, bytes: slabBytes)
         madvise(slab, slabBytes, MADV_DONTNEED)
         lock.lock()
         defer { lock.unlock() }
@@ -69,6 +71,7 @@ struct SlabSource: ~Copyable {
     mutating func releaseAll() {
         while let region = regions {
             regions = region.pointee.nextRegion
+            AddressSanitizer.unpoison(region.pointee.base, bytes: SlabRegion.bytes)
             munmap(region.pointee.base, SlabRegion.bytes)
             region.pointee.returned.deallocate()
             region.deallocate()
@@ -84,6 +87,7 @@ struct SlabSource: ~Copyable {
 
     private mutating func addRegion() {
         guard let base = Pages.reserve(bytes: SlabRegion.bytes, alignment: slabBytes) else { return }
+        AddressSanitizer.poison(base, bytes: SlabRegion.bytes)
         let region = UnsafeMutablePointer<SlabRegion>.allocate(capacity: 1)
         region.initialize(
             to: SlabRegion(base: base, returned: .allocate(capacity: slabsPerRegion), nextRegion: regions)

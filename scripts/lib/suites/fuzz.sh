@@ -18,7 +18,7 @@ fi
 server_options=()
 if [[ " $* " = *" --address-sanitizer "* ]]; then
     # A separate build folder keeps the ordinary build intact.
-    server_options=(--scratch-path "$repository/.build-address-sanitizer" --sanitize address)
+    server_options=(--scratch-path "$repository/.build-address-sanitizer" "${address_sanitizer_options[@]}")
     # By default the sanitizer keeps hundreds of MiB in each of the nine servers.
     export ASAN_OPTIONS=detect_leaks=0:quarantine_size_mb=16:max_uar_stack_size_log=16
 fi

@@ -241,7 +241,7 @@ private struct ItemIndex {
 private struct RunMemory: ~Copyable {
     private static var blockBytes: Int { 64 << 10 }
 
-    private let firstBlock = UnsafeMutableRawPointer.allocate(byteCount: blockBytes, alignment: 8)
+    private var firstBlock = UnsafeMutableRawPointer.allocate(byteCount: blockBytes, alignment: 8)
     private var moreBlocks: [UnsafeMutableRawPointer] = []
     private var next: UnsafeMutableRawPointer
     private var freeBytes = blockBytes
@@ -257,6 +257,11 @@ private struct RunMemory: ~Copyable {
 
     mutating func reset() {
         while !moreBlocks.isEmpty { moreBlocks.removeLast().deallocate() }
+        #if ADDRESS_SANITIZER
+            // Replace the block, so that the last Run's keys and values stay poisoned during the next Run.
+            firstBlock.deallocate()
+            firstBlock = .allocate(byteCount: Self.blockBytes, alignment: 8)
+        #endif
         next = firstBlock
         freeBytes = Self.blockBytes
         extraBytes = 0

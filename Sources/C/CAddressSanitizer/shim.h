@@ -1,0 +1,1 @@
+#include <sanitizer/asan_interface.h>
