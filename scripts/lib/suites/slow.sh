@@ -97,11 +97,13 @@ cat .build/drill.log
 step "rest of the debug build"
 wait "$debug_build" || fail "the debug build failed: $(cat .build/debug-build.log)"
 
+# The seeds follow from the commit's sources, so each change of them tries new ones, and a second run the same.
+sources=$(git rev-parse HEAD:Sources 2>/dev/null || echo 00000001)
+seed=$((16#${sources:0:8}))
+
 random_histories() {
-    # The seeds follow from the commit's sources, so each change of them tries new ones, and a second run the same.
-    sources=$(git rev-parse HEAD:Sources 2>/dev/null || echo 00000001)
     SHARDKV_ABLATIONS=0 nice -n 19 "${build_release[@]}" --product Simulate &&
-        nice -n 19 "$release/Simulate" --histories 300 --seed $((16#${sources:0:8}))
+        nice -n 19 "$release/Simulate" --histories 300 --seed "$seed"
 }
 
 # They take the CPU that the next steps leave.
@@ -140,8 +142,8 @@ step "rest of the slow Swift tests that compute"
 check wait "$computing"
 cat .build/computing-tests.log
 
-step "fuzzing"
-check .build/debug/Fuzz --binary "$SHARDKV_BINARY" --seconds "$fuzz_seconds" --seed 1
+step "fuzzing with the seed $seed"
+check .build/debug/Fuzz --binary "$SHARDKV_BINARY" --seconds "$fuzz_seconds" --seed "$seed"
 
 step "chaos"
 SHARDKV_CHAOS=1 SHARDKV_BINARY=$chaos_server check "${swift_tests[@]}" --filter "$chaos_tests"
