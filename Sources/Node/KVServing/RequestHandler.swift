@@ -71,9 +71,15 @@ package protocol LateAnswers: Sendable {
     /// Sends one whole RESPONSE without a lock or a wake-up. Only the loop's own thread calls it, inside `endPass`. All
     /// frames of a pass for one connection are sent in one write.
     func sendFromLoop(_ frame: UnsafeRawBufferPointer, to connection: UInt64)
+
+    /// Whether the caller runs on the handler's event loop. Only assertions use it.
+    var isCurrent: Bool { get }
 }
 
 extension LateAnswers {
+    /// A loop without a thread of its own, as in the simulation, runs wherever it is called.
+    package var isCurrent: Bool { true }
+
     package func sendFromLoop(_ frame: UnsafeRawBufferPointer, to connection: UInt64) {
         send(LateAnswer(connection: connection, frames: Array(frame)))
     }

@@ -51,9 +51,11 @@ final class LoopMailbox: Sendable, LateAnswers {
     /// Records the calling thread as the loop's thread.
     func claim() { thread.store(pthread_self(), ordering: .relaxed) }
 
+    var isCurrent: Bool { thread.load(ordering: .relaxed) == pthread_self() }
+
     /// Requests another iteration of the loop. Wake-ups are coalesced, and the loop's own thread needs no system call.
     func wake() {
-        if thread.load(ordering: .relaxed) == pthread_self() {
+        if isCurrent {
             wantsPass = true
         } else if !isRung.exchange(true, ordering: .sequentiallyConsistent) {
             ring()
@@ -87,6 +89,7 @@ final class LoopMailbox: Sendable, LateAnswers {
     }
 
     func sendFromLoop(_ frame: UnsafeRawBufferPointer, to connection: UInt64) {
+        assert(isCurrent, "other threads must use send")
         lateFrames.append(frame, to: connection)
     }
 

@@ -59,11 +59,18 @@ final class LoopContext {
         readSection = node.replicas.reclamation.makeReadSection()
     }
 
+    /// Traps in a debug build unless the caller runs on this loop. A completion calls it before it uses a loop's state.
+    @inline(__always)
+    func assertIsCurrent(file: StaticString = #fileID, line: UInt = #line) {
+        assert(responder.answers.isCurrent, "another thread uses the state of loop \(index)", file: file, line: line)
+    }
+
     // MARK: Shards
 
     /// Runs `body` under the shard's lock, and then notifies the event loops that wait for its changes.
     @inline(__always)
     func withReplica<Result>(_ shard: Int, _ body: (inout ShardReplica) -> Result) -> Result {
+        assertIsCurrent()
         let (result, loops) = table.withReplica(shard, body)
         if loops & loopBit != 0 { look(at: shard) }
         // With more than 64 loops, another loop may have the same bit as this one.
@@ -75,6 +82,7 @@ final class LoopContext {
 
     /// Runs `body`. No store that it finds in `table` is freed before it returns. Calls may be nested.
     func withStores<Result>(_ body: () -> Result) -> Result {
+        assertIsCurrent()
         if readSection.isInside { return body() }
         readSection.begin()
         defer { readSection.end() }
@@ -83,7 +91,10 @@ final class LoopContext {
 
     /// Protects the stores as `withStores` does, until `endBatch`. Batches must not be nested.
     @inline(__always)
-    func beginBatch() { readSection.begin() }
+    func beginBatch() {
+        assertIsCurrent()
+        readSection.begin()
+    }
 
     @inline(__always)
     func endBatch() { readSection.end() }
@@ -106,7 +117,10 @@ final class LoopContext {
     var hasDueShards: Bool { !dueShards.isEmpty }
 
     /// Schedules a visit to the shard before the loop's pass ends.
-    func look(at shard: Int) { dueShards.append(shard) }
+    func look(at shard: Int) {
+        assertIsCurrent()
+        dueShards.append(shard)
+    }
 
     /// Schedules visits to these shards, ahead of the visits that are already scheduled.
     func lookFirst(at shards: some Collection<Int>) { dueShards.insert(contentsOf: shards, at: 0) }
@@ -114,6 +128,7 @@ final class LoopContext {
     /// Calls `visit` for each scheduled shard, including those that a visit schedules.
     @inline(__always)
     func visitDueShards(now: MonotonicTime, _ visit: (Int) -> Void) {
+        assertIsCurrent()
         inbox.take(into: &dueShards)
         responder.addShardsForDeadlineCheck(to: &dueShards, now: now)
         var next = 0

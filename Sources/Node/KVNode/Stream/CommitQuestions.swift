@@ -44,6 +44,7 @@ final class CommitQuestions: @unchecked Sendable {
         for (primary, request) in due {
             asked.insert(primary)
             node.environment.send(request, to: primary, timeoutMilliseconds: timeout) { result in
+                self.loop.assertIsCurrent()
                 self.asked.remove(primary)
                 for commit in (try? result.get())?.commits ?? [] where node.isShard(commit.shard) {
                     self.loop.withReplica(commit.shard) { $0.learn(readable: commit.version, in: commit.view) }

@@ -222,6 +222,7 @@ final class ReplicationSender: @unchecked Sendable {
         on link: Int,
         _ result: Result<AppendEntriesResponse, RPCError>
     ) {
+        loop.assertIsCurrent()
         links[link].entries.inFlight -= 1
         links[link].entries.bytesInFlight -= bytes
         node.budget.replication.subtract(bytes, ordering: .relaxed)

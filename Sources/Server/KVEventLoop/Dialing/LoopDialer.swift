@@ -90,6 +90,7 @@ final class LoopDialer {
     }
 
     func send(_ request: any DialedRequest) {
+        assert(mailbox.isCurrent, "other threads must use the Dialer")
         if shared.revision.load(ordering: .acquiring) != revision { follow() }
         route(request)
     }
