@@ -32,7 +32,16 @@ from targets import MEASURED
 FIGURES = [*MEASURED, "instructions"]
 """The modules of figures/: each is a command, and has PARTS by name."""
 STEP_LIMIT_SECONDS = 15 * 60
-RECORDED = ["simulation", "chaos", "drill", "upgrade", "fuzz", "fuzz-address-sanitizer", "threads"]
+RECORDED = [
+    "simulation",
+    "chaos",
+    "drill",
+    "upgrade",
+    "fuzz",
+    "fuzz-address-sanitizer",
+    "address-sanitizer",
+    "thread-sanitizer",
+]
 """The sections of docs/results that test scripts write."""
 
 

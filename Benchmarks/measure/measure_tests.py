@@ -114,7 +114,8 @@ class FigureTests(unittest.TestCase):
 class ResultTests(unittest.TestCase):
     def test_a_section_replaces_only_itself(self) -> None:
         with tempfile.TemporaryDirectory() as name:
-            folder, texts = Path(name), {"fuzz": "# Fuzz\n\n## Part\nnew\n", "chaos": "# A\n", "threads": "# B\n"}
+            folder = Path(name)
+            texts = {"fuzz": "# Fuzz\n\n## Part\nnew\n", "chaos": "# A\n", "thread-sanitizer": "# B\n"}
             for section, text in [("fuzz", "# Old\n"), *reversed(texts.items())]:
                 save_section(section, text, folder)
             self.assertEqual({section: read_section(section, folder) for section in texts}, texts)

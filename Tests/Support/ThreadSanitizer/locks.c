@@ -1,4 +1,4 @@
-// Linked into the servers of scripts/test.sh threads, which wraps each function that has a __wrap_ here. Shows our
+// Linked into the servers of scripts/test.sh sanitizers, which wraps each function that has a __wrap_ here. Shows our
 // locks to ThreadSanitizer as they are.
 #include <sanitizer/tsan_interface.h>
 #include <stdint.h>

@@ -19,7 +19,10 @@ PAGES = {
     "drill": ("The disaster drill", ["drill"]),
     "upgrade": ("Upgrade and rollback", ["upgrade"]),
     "simulation": ("Deterministic simulation", ["simulation"]),
-    "chaos": ("Chaos, fuzzing and sanitizers", ["chaos", "fuzz", "fuzz-address-sanitizer", "threads"]),
+    "chaos": (
+        "Chaos, fuzzing and sanitizers",
+        ["chaos", "fuzz", "fuzz-address-sanitizer", "address-sanitizer", "thread-sanitizer"],
+    ),
     "tests": ("Generated stubs, containers and the dashboard", ["grpc-faults", "containers", "dashboard"]),
     "instructions": ("Instructions per request", ["instructions"]),
 }

@@ -28,10 +28,11 @@ tests=("$environment/bin/pytest" --quiet --numprocesses 4 --dist worksteal "${se
 generator=../../proto/conformance/generator
 check "$environment/bin/ruff" check --config pyproject.toml --quiet . "$generator"
 check "$environment/bin/ruff" format --config pyproject.toml --quiet --check . "$generator"
-examples=(../../Tests/Process/{GRPC,Recovery,Redis,Releases} ../../Tests/Tools/{CostFuzz,Drill} ../../examples)
+examples=(../../Tests/Process/{GRPC,Recovery,Redis,Releases,Sanitizers} ../../Tests/Tools/{CostFuzz,Drill})
+examples+=(../../examples)
 check "$environment/bin/ruff" check --config pyproject.toml --quiet "${examples[@]}"
 check "$environment/bin/ruff" format --config pyproject.toml --quiet --check "${examples[@]}"
-measure=(--target-version py39 ../../Benchmarks/measure ../../Tests/Support/harness ../../Tests/Process/Threads)
+measure=(--target-version py39 ../../Benchmarks/measure ../../Tests/Support/harness)
 check "$environment/bin/ruff" check --config pyproject.toml --quiet "${measure[@]}"
 check "$environment/bin/ruff" format --config pyproject.toml --quiet --check "${measure[@]}"
 check "$environment/bin/mypy"
