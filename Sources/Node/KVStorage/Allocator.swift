@@ -22,8 +22,8 @@ struct AllocatorState: ~Copyable {
     /// An estimate of the part of `allocatedBytes` that tombstones (the records of deleted keys) occupy.
     let tombstoneBytes = Atomic<Int>(0)
     let isCompacting = Atomic<Bool>(false)
-    var smallSlabs = SlabSource(slabBytes: SlabSource.smallSlabBytes)
-    var largeSlabs = SlabSource(slabBytes: SlabSource.largeSlabBytes)
+    let smallSlabs = SlabSource(slabBytes: SlabSource.smallSlabBytes)
+    let largeSlabs = SlabSource(slabBytes: SlabSource.largeSlabBytes)
     let lists: UnsafeMutablePointer<SlabList>
 }
 

@@ -1,5 +1,6 @@
 import CLinux
 import Glibc
+import Synchronization
 
 /// A reserved range of addresses that slabs are taken from. Pages cost memory only while a slab uses them; the range
 /// itself stays reserved, which keeps the kernel's list of mappings short however slabs come and go.
@@ -21,8 +22,32 @@ struct SlabSource: ~Copyable {
     static let smallSlabBytes = 64 << 10
     static let largeSlabBytes = 512 << 10
 
-    let slabBytes: Int
-    private let lock = SpinLock()
+    private let slabBytes: Int
+    private let regions: Mutex<SlabRegions>
+
+    init(slabBytes: Int) {
+        self.slabBytes = slabBytes
+        regions = Mutex(SlabRegions(slabBytes: slabBytes))
+    }
+
+    /// Returns an empty slab, or nil if the system is out of memory.
+    func take() -> UnsafeMutablePointer<Slab>? { regions.withLock { $0.take() } }
+
+    /// Gives a slab's memory back to the system.
+    func give(_ slab: UnsafeMutablePointer<Slab>) {
+        let region = slab.pointee.region
+        AddressSanitizer.poison(slab, bytes: slabBytes)
+        madvise(slab, slabBytes, MADV_DONTNEED)
+        regions.withLock { $0.give(slab, to: region) }
+    }
+
+    /// Unmaps all regions. No slab may be used afterwards.
+    func releaseAll() { regions.withLock { $0.releaseAll() } }
+}
+
+/// The regions of a `SlabSource`, whose mutex also guards the memory behind these pointers.
+private struct SlabRegions: @unchecked Sendable {
+    private let slabBytes: Int
     private var regions: UnsafeMutablePointer<SlabRegion>?
     private var available: UnsafeMutablePointer<SlabRegion>?
 
@@ -30,10 +55,7 @@ struct SlabSource: ~Copyable {
         self.slabBytes = slabBytes
     }
 
-    /// Returns an empty slab, or nil if the system is out of memory.
     mutating func take() -> UnsafeMutablePointer<Slab>? {
-        lock.lock()
-        defer { lock.unlock() }
         if available == nil { addRegion() }
         guard let region = available else { return nil }
         let index: Int
@@ -51,14 +73,8 @@ struct SlabSource: ~Copyable {
         return slab
     }
 
-    /// Gives a slab's memory back to the system.
-    mutating func give(_ slab: UnsafeMutablePointer<Slab>) {
-        let region = slab.pointee.region
+    mutating func give(_ slab: UnsafeMutablePointer<Slab>, to region: UnsafeMutablePointer<SlabRegion>) {
         let index = (UnsafeMutableRawPointer(slab) - region.pointee.base) / slabBytes
-        AddressSanitizer.poison(slab, bytes: slabBytes)
-        madvise(slab, slabBytes, MADV_DONTNEED)
-        lock.lock()
-        defer { lock.unlock() }
         if isExhausted(region) {
             region.pointee.nextAvailable = available
             available = region
@@ -67,7 +83,6 @@ struct SlabSource: ~Copyable {
         region.pointee.returnedCount += 1
     }
 
-    /// Unmaps all regions. No slab may be used afterwards.
     mutating func releaseAll() {
         while let region = regions {
             regions = region.pointee.nextRegion
