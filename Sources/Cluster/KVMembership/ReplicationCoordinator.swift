@@ -151,7 +151,8 @@ package struct ReplicationCoordinator: Sendable {
     private var now: MonotonicTime { known.now }
 
     private subscript(shard: Int) -> Replica {
-        _read { yield replicas[shard - 1] }
+        // With `_read`, Swift 6.3 copies a large field of the replica only after it has freed the accessor's frame.
+        get { replicas[shard - 1] }
         _modify { yield &replicas[shard - 1] }
     }
 
