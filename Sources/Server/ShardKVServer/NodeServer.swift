@@ -49,7 +49,7 @@ package final class NodeServer: Sendable {
         /// The folder for the registry if all servers of the map file are started together, and nil otherwise.
         package var runFolder: String?
         package var drainTimeout = Duration.zero
-        package var copyOptions = Node.CopyOptions()
+        package var copyOptions = CopyOptions()
         package var dataDirectory: String?
         package var ablations: Ablations = []
 

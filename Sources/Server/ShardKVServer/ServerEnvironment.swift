@@ -119,13 +119,13 @@ final class ServerEnvironment: NodeEnvironment {
 
     func administer<Request: AdminRequest>(
         _ request: Request,
-        at node: Node,
+        planner: PlannerDriver,
         _ completion: @escaping @Sendable (Result<Request.Response, RPCError>) -> Void
     ) {
         let service = AdminService(registry) {
-            let observation = node.plannerObservation
+            let observation = planner.observation
             let statuses: [GetStatusResponse] = await withCheckedContinuation { continuation in
-                node.survey(observation.conditions) { continuation.resume(returning: $0) }
+                planner.survey(observation.conditions) { continuation.resume(returning: $0) }
             }
             return (statuses, observation)
         }

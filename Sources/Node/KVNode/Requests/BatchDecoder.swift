@@ -9,22 +9,18 @@ import Synchronization
 /// Turns a batch of frames into validated, authorized commands, and prefetches the memory that they will need. Looking
 /// up a key takes two dependent cache misses, and prefetching overlaps the misses of a whole batch.
 final class BatchDecoder {
+    private let locator: KeyLocator
     private let decoder = RequestDecoder()
     private let commands = UnsafeMutablePointer<Command>.allocate(capacity: ServerConnection.batchLimit)
     private let identified = UnsafeMutablePointer<NodeRequest>.allocate(capacity: ServerConnection.batchLimit)
 
     // Copied from the loop's context, to save each request an indirection.
     private let table: ShardTable
-    private let pool: MemoryPool
-    private let settings: NodeSettings
-    private let routing: KeyRouting
     private let access: AccessControl
 
     init(_ loop: LoopContext) {
         table = loop.table
-        pool = loop.pool
-        settings = loop.settings
-        routing = loop.routing
+        locator = KeyLocator(loop.table)
         access = loop.access
     }
 
@@ -67,7 +63,7 @@ final class BatchDecoder {
             if verdict == .limited, !get.allKeys(satisfy: { access.allows($0, to: .read, on: request.connection) }) {
                 return .denied
             }
-            return locate(get.key) { .get(get, $0) }
+            return command(at: locator.locate(get), key: get.key) { .get(get, $0) }
         case .write: return write(request.method, request.payload, verdict, on: request.connection)
         case .replicate: return replicate(request.payload, verdict, on: request.connection)
         case .appendEntries:
@@ -111,29 +107,20 @@ final class BatchDecoder {
         if verdict == .limited, !mutation.allKeys(satisfy: { access.allows($0, to: .write, on: connection) }) {
             return .denied
         }
-        return command(mutation, within: settings.limits)
+        return command(at: locator.locate(mutation), key: mutation.key) { .write(mutation, $0) }
     }
 
-    private func command(_ mutation: Mutation, within limits: Limits) -> Command {
-        let rules = RequestRules(limits: limits, storedKeyBytes: settings.storedLimits.maxKeyBytes, routing: routing)
-        do throws(Refusal) {
-            try mutation.options.checkID()
-            try mutation.check(rules)
-        } catch { return .refused(error) }
-        return locate(mutation.key) { .write(mutation, $0) }
-    }
-
-    /// Validates a key, and finds its shard and its stripe (a separately locked part of the shard's hash table).
     @inline(__always)
-    private func locate(_ key: UnsafeRawBufferPointer, _ command: (Target) -> Command) -> Command {
-        if key.isEmpty { return .refused(.emptyKey) }
-        if key.count > settings.storedLimits.maxKeyBytes { return .refused(.longKey(bytes: key.count)) }
-        let place = KeyPlace(key, pool)
-        let shard = routing.shard(of: key, fingerprint: place.fingerprint)
-        guard let store = table.store(shard) else { return .elsewhere(key: key, shard: shard) }
-        let stripe = store._withUnsafeGuaranteedRef { $0.stripe(place.hash) }
-        stripe.prefetch()
-        return command(Target(shard: shard, place: place, store: UInt(bitPattern: store.toOpaque()), stripe: stripe))
+    private func command(
+        at location: KeyLocator.Location,
+        key: @autoclosure () -> UnsafeRawBufferPointer,
+        _ command: (Target) -> Command
+    ) -> Command {
+        switch location {
+        case .here(let target): command(target)
+        case .elsewhere(let shard): .elsewhere(key: key(), shard: shard)
+        case .refused(let refusal): .refused(refusal)
+        }
     }
 
     private func prefetch(_ count: Int) {
@@ -144,7 +131,7 @@ final class BatchDecoder {
             if case .get = commands[index] {} else { target.stripe.prefetchHeader(target.place.hash) }
             target.stripe.unlock()
             guard case .write(let mutation, _) = commands[index] else { continue }
-            table.prefetchCall(.slot, of: mutation.options.call.client, in: target.shard)
+            table.prefetchCall(.slot, of: mutation, in: target.shard)
         }
         for index in 0..<count {
             guard let target = commands[index].target else { continue }
@@ -152,7 +139,7 @@ final class BatchDecoder {
             target.stripe.prefetchRecord(target.place.hash)
             target.stripe.unlock()
             guard case .write(let mutation, _) = commands[index] else { continue }
-            table.prefetchCall(.outcomes, of: mutation.options.call.client, in: target.shard)
+            table.prefetchCall(.outcomes, of: mutation, in: target.shard)
             target.stripe.prefetchDigest(target.place.fingerprint)
         }
     }

@@ -2,16 +2,6 @@ import KVCluster
 import KVStorage
 import KVWire
 
-/// The location of a request's key. It is looked up without a lock, so the shard's store may have been replaced by the
-/// time it is used.
-struct Target {
-    let shard: Int
-    let place: KeyPlace
-    /// The address of the shard's store at the time of the lookup, used to detect that it has been replaced.
-    let store: UInt
-    let stripe: Stripe
-}
-
 /// A request of a batch, decoded and checked. The messages are protobuf-c's, in the decoder's arena.
 enum Command {
     case get(GetRequest.Borrowed, Target)

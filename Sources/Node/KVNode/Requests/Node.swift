@@ -1,5 +1,4 @@
 package import KVCluster
-package import KVPlanner
 package import KVServing
 package import KVCore
 package import KVDiskLog
@@ -18,14 +17,6 @@ import Synchronization
 /// `Checkpointer` make them durable, `StatusReporter` describes them, and `PlannerDriver` moves shards between nodes.
 /// No part refers back to the node. Requests arrive through one `NodeHandler` for each event loop.
 package final class Node: Sendable {
-    /// How a node copies shards.
-    package struct CopyOptions: Sendable {
-        /// The rate limit of all copies together, or 0 for no limit.
-        package var bytesPerSecond = 0
-        package var pageBytes = 256 << 10
-
-        package init() {}
-    }
 
     let context: NodeContext
     let replicas: LocalReplicas
@@ -42,7 +33,7 @@ package final class Node: Sendable {
     private let quarantine: QuarantineWriter
     private let checkpointer: Checkpointer?
     private let damage: DamageWatch
-    private let planner: PlannerDriver
+    let planner: PlannerDriver
     /// The revision under which this process has registered, or 0.
     private let claimedIncarnation = Atomic<UInt64>(0)
     private let registrationIsLost = Atomic(false)
@@ -91,7 +82,7 @@ package final class Node: Sendable {
         report: @escaping @Sendable (ReplicationEvent) -> Void = { _ in }
     ) {
         precondition(
-            Sweeper.tombstoneRetentionMilliseconds > times.longestCall + 2 * times.bulk,
+            Housekeeping.tombstoneRetentionMilliseconds > times.longestCall + 2 * times.bulk,
             "a tombstone must outlive every request in flight"
         )
         let now = environment.now
@@ -125,7 +116,7 @@ package final class Node: Sendable {
         damage = DamageWatch(context)
         info = NodeInfo(serverVersion: serverVersion, registry: registry, startedAt: now)
         rebuilder = RegistryRebuilder(context, membership: membership, location: registry)
-        redis = RedisSupport(context)
+        redis = RedisSupport(node: name, budget: context.budget, clocks: environment)
         reporter = StatusReporter(
             context,
             info: info,
@@ -256,17 +247,6 @@ package final class Node: Sendable {
 
     /// The planner's policy, or nil if the cluster follows a map file.
     package var policy: ClusterPolicy? { membership.read { $0.policy } }
-
-    /// The condition of all nodes as this node sees it, which is the planner's input.
-    package var plannerObservation: Planner.Observation { membership.read { $0.plannerObservation } }
-
-    /// Collects the status of this node, and of every other node that responds.
-    package func survey(
-        _ conditions: [String: Planner.Condition],
-        _ completion: @escaping @Sendable ([GetStatusResponse]) -> Void
-    ) {
-        planner.survey(conditions, completion)
-    }
 
     // MARK: Draining
 

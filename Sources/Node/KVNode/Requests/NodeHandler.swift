@@ -227,8 +227,8 @@ package final class NodeHandler: RequestHandler {
         let isHolding = responder.isHolding(for: shard)
         let isWatched = waiting.existing?.isHolding(for: shard) ?? false
         let progress = loop.withReplica(shard) { replica in
-            replica.loops.noteLook(by: loop.loopBit)
-            if isHolding || isWatched { replica.loops.waiting |= loop.loopBit }
+            replica.noteVisit(by: loop.loopBit)
+            if isHolding || isWatched { replica.notifyOfProgress(loop.loopBit) }
             if isWatched || isHolding, !replica.role.isPrimary { commitQuestions.ask(for: &replica) }
             if replica.role.isPrimary, replica.needsFlush { flushes?.follow(&replica) }
             sender?.collect(from: &replica, now: now)

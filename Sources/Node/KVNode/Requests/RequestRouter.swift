@@ -84,7 +84,7 @@ final class RequestRouter {
     private func forward(_ lock: LockRequest, _ frame: NodeRequest, of shard: Int, now: MonotonicTime) {
         let wait = min(
             UInt64(clamping: lock.waitMilliseconds),
-            LockWaiter.longestWait,
+            CallTimes.longestLockWait,
             WaitingRoom.latestEnd(of: frame, now: now).milliseconds(since: now)
         )
         var lock = lock

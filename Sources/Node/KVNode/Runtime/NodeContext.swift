@@ -50,7 +50,7 @@ final class NodeContext: Sendable {
         callers = Callers(cluster: cluster.name)
         self.environment = environment
         let passed = log.flatMap { $0.clock.inherited.absolute ?? $0.clock.inherited.relative }
-        clock = ClusterClock(node: name, times: times, passed: passed, environment: environment)
+        clock = ClusterClock(node: name, times: times, passed: passed, host: environment)
         self.report = report
     }
 

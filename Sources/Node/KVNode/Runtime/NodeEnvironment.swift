@@ -6,15 +6,11 @@ package import KVWire
 /// The node's external dependencies: other nodes, the registry, and the clocks. Tests simulate them.
 ///
 /// Completions are called once, on any thread, perhaps before the call returns.
-package protocol NodeEnvironment: Sendable {
-    /// The monotonic clock.
-    var now: MonotonicTime { get }
+package protocol NodeEnvironment: HostClocks {
     /// A monotonic clock in nanoseconds, for measuring durations.
     var stopwatch: StopwatchTime { get }
     /// The CPU time of the calling thread, in nanoseconds.
     var workNanoseconds: UInt64 { get }
-    /// The host's wall clock, which may be wrong. The node's parts use `ClusterClock` instead.
-    var wall: WallTime { get }
     /// An observer of the writes that the node executes as a primary. It is nil outside the simulation.
     var replicaObserver: (any ReplicaObserver)? { get }
 
@@ -54,7 +50,7 @@ package protocol NodeEnvironment: Sendable {
     /// Has `AdminService` answer an operator's request, off the event loops.
     func administer<Request: AdminRequest>(
         _ request: Request,
-        at node: Node,
+        planner: PlannerDriver,
         _ completion: @escaping @Sendable (Result<Request.Response, RPCError>) -> Void
     )
 }
@@ -80,7 +76,7 @@ extension NodeEnvironment {
 
     package func administer<Request: AdminRequest>(
         _ request: Request,
-        at node: Node,
+        planner: PlannerDriver,
         _ completion: @escaping @Sendable (Result<Request.Response, RPCError>) -> Void
     ) {
         completion(.failure(RPCError(.failedPrecondition, "the settings and the policy of this cluster are fixed")))

@@ -1,3 +1,4 @@
+import KVWire
 import KVCore
 import KVStorage
 import Synchronization
@@ -71,6 +72,16 @@ struct ShardTable: @unchecked Sendable {
         now < gate(shard).pointee.readsUntil.load(ordering: .relaxed)
     }
 
+    /// Lets the shard's replica answer reads until `end` (rule R7 of docs/replication.md).
+    func setLease(of shard: Int, until end: MonotonicTime) {
+        gate(shard).pointee.readsUntil.store(end, ordering: .relaxed)
+    }
+
+    /// Prefetches the part of the shard's deduplication table that a write will use.
+    func prefetchCall(_ part: DeduplicationTable.Prefetch, of mutation: Mutation, in shard: Int) {
+        prefetchCall(part, of: mutation.options.call.client, in: shard)
+    }
+
     /// Prefetches a client's part of the shard's call table, which keeps results for retries. It does nothing if
     /// `client` is 0 or the shard is locked.
     @inline(__always)
@@ -78,6 +89,60 @@ struct ShardTable: @unchecked Sendable {
         guard client != 0, case let slot = slots + (shard - 1), slot.pointee.lock._unsafeTryLock() else { return }
         slot.pointee.replica.calls.prefetch(part, of: client)
         slot.pointee.lock._unsafeUnlock()
+    }
+
+    /// How many records are prefetched together.
+    private static var prefetchedCount: Int { 32 }
+
+    /// Returns whether the Store's runs of entries are well formed. Also prefetches the records and the slots of the
+    /// call table (the results kept for retries) that they will change.
+    func checkAndPrefetch(_ batches: UnsafeRawBufferPointer) -> Bool {
+        let pool = settings.pool
+        var isValid = true
+        var count = 0
+        let capacity = Self.prefetchedCount
+        typealias Found = (stripe: Stripe, hash: UInt64, shard: Int, client: UInt64)
+        return withUnsafeTemporaryAllocation(of: Found.self, capacity: capacity) { found in
+            func prefetchRecords() {
+                for index in 0..<count {
+                    found[index].stripe.lock()
+                    found[index].stripe.prefetchRecord(found[index].hash)
+                    found[index].stripe.unlock()
+                    prefetchCall(.outcomes, of: found[index].client, in: found[index].shard)
+                }
+                count = 0
+            }
+            let isWhole = EntryBatch.forEach(in: batches) { batch, entries in
+                guard batch.shard >= 1, batch.shard <= shardCount else {
+                    isValid = false
+                    return
+                }
+                let store = batches.count > 4 * ReplicationEntry.headerBytes ? self.store(Int(batch.shard)) : nil
+                // Prefetch only for the first entry's client: with many shards, most runs have just one entry.
+                var client =
+                    entries.count < ReplicationEntry.headerBytes
+                    ? 0 : ReplicationEntry(start: entries.baseAddress!).header.call.client
+                let isWhole = ReplicationEntry.check(entries) { record in
+                    if record.key.count > Limits.largestPayloadBytes { isValid = false }
+                    let hash = pool.hash(record.key)
+                    guard let stripe = store?._withUnsafeGuaranteedRef({ $0.stripe(hash) }) else { return }
+                    stripe.lock()
+                    stripe.prefetchSlot(hash)
+                    stripe.prefetchHeader(hash)
+                    stripe.unlock()
+                    prefetchCall(.slot, of: client, in: Int(batch.shard))
+                    found.initializeElement(
+                        at: count,
+                        to: (stripe, hash, Int(batch.shard), Swift.exchange(&client, with: 0))
+                    )
+                    count += 1
+                    if count == capacity { prefetchRecords() }
+                }
+                if !isWhole { isValid = false }
+            }
+            prefetchRecords()
+            return isWhole && isValid
+        }
     }
 
     /// Runs `body` under the shard's lock.
@@ -89,6 +154,6 @@ struct ShardTable: @unchecked Sendable {
         defer { slot.pointee.lock._unsafeUnlock() }
         let result = body(&slot.pointee.replica)
         slot.pointee.replica.countBytes()
-        return (result, slot.pointee.replica.loops.takeDue())
+        return (result, slot.pointee.replica.takeDueLoops())
     }
 }

@@ -66,7 +66,7 @@ final class LoopMaintenance {
             var bytes = 0
             let result = replica.store?.sweep(
                 now: now.milliseconds,
-                tombstoneRetentionMilliseconds: isCrowded ? 0 : Sweeper.tombstoneRetentionMilliseconds,
+                tombstoneRetentionMilliseconds: isCrowded ? 0 : Housekeeping.tombstoneRetentionMilliseconds,
                 removable: replica.removableTombstones,
                 maxExpiryLagMilliseconds: isCrowded || replica.settings.interests.wantsRemovals ? 0 : lag,
                 budget: budget

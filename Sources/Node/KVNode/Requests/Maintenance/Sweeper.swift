@@ -15,8 +15,6 @@ struct Sweeper {
     /// Whether the last slice found many records to expire, remove or move.
     private var hasBacklog = false
 
-    /// How long a tombstone is kept, in milliseconds: longer than any write can be in flight.
-    static let tombstoneRetentionMilliseconds: UInt64 = 60_000
     /// The estimated work of a slice, in nanoseconds. The estimate is low if the records are not in a cache.
     private static let budget = 50_000
     /// How long a pass should take.

@@ -144,19 +144,3 @@ final class ContentsAnswer: LongAnswer {
         loop.holdPage(frame, from: start!, in: output, of: request.shard, replicaID, until: newest, need, now: now)
     }
 }
-
-extension ShardValue {
-    /// A copy of a record in memory.
-    init(_ record: RecordView, now: MonotonicTime) {
-        self.init(
-            key: Array(record.key),
-            value: Array(record.value),
-            ttlMillisecondsRemaining: TimeToLive.remainingMilliseconds(
-                deadline: record.expiresAt,
-                now: now.milliseconds
-            ),
-            version: record.version,
-            kind: record.kind
-        )
-    }
-}

@@ -94,9 +94,9 @@ struct ContentsService {
             if token == nil, !replica.settings.hasRoomForSnapshots { return .failure(Overload.error) }
             let owner = frame.caller.id
             let found =
-                token == nil
-                ? replica.beginSnapshot(for: owner, now: now)
-                : replica.snapshots.first { $0.id == token?.store && $0.owner == owner }
+                if let token { replica.snapshot(token.store, of: owner) } else {
+                    replica.beginSnapshot(for: owner, now: now)
+                }
             guard let snapshot = found else { return .failure(.stalePage(of: request.shard)) }
             var next: PageToken {
                 let cursor = ScanCursor(stripe: 0, position: snapshot.pageCount)
@@ -107,7 +107,7 @@ struct ContentsService {
             }
             response.values = snapshot.nextPage(maxBytes: maxBytes, now: now)
             if snapshot.isComplete {
-                replica.snapshots.removeAll { $0 === snapshot }
+                replica.end(snapshot)
             } else {
                 response.nextPageToken = next.bytes
             }
@@ -144,14 +144,8 @@ struct ContentsService {
                 response.digests = replica.store?.allDigests ?? []
                 return replica.last
             }
-            let count =
-                cursor.position > 0
-                ? Int(clamping: cursor.position)
-                : replica.calls.partCount(
-                    partBytes: min(4 << 20, loop.settings.maxResponseBytes / 4),
-                    in: replica.store
-                )
-            response.calls = replica.calls.part(Int(cursor.stripe), of: count, in: replica.store)
+            let count = cursor.position > 0 ? Int(clamping: cursor.position) : replica.callPageCount
+            response.calls = replica.callPage(Int(cursor.stripe), of: count)
             if Int(cursor.stripe) + 1 < count {
                 let next = ScanCursor(stripe: cursor.stripe &+ 1, position: UInt64(count))
                 response.nextPageToken = PageToken(incarnation: node.process, store: replicaID, cursor: next).bytes

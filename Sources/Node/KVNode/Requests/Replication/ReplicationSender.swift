@@ -91,7 +91,7 @@ final class ReplicationSender: @unchecked Sendable {
         guard replica.role.isPrimary else { return }
         for index in replica.followers.indices {
             let link = replica.followers[index].link ?? link(to: replica.followers[index].node)
-            replica.followers[index].link = link
+            replica.setLink(link, for: index)
             if !collect(from: &replica, for: index, into: &links[link], now: now) {
                 links[link].blocked.insert(replica.shard)
             }
@@ -129,7 +129,7 @@ final class ReplicationSender: @unchecked Sendable {
             link.lastBatches[replica.shard] = link.batchCount
         }
         if !follower.isQueued, replica.needsEmptyBatch(for: index) {
-            replica.followers[index].isQueued = true
+            replica.setQueued(true, for: index)
             link.queued.append(replica.shard)
             link.queuedAt = min(link.queuedAt, now)
         }
@@ -182,7 +182,7 @@ final class ReplicationSender: @unchecked Sendable {
         {
             loop.withReplica(shard) { replica in
                 guard let index = replica.followers.index(ofLink: link) else { return }
-                replica.followers[index].isQueued = false
+                replica.setQueued(false, for: index)
                 guard replica.needsEmptyBatch(for: index) else { return }
                 links[link].entries.append(from: &replica, for: index)
             }

@@ -104,7 +104,7 @@ final class ReceiptService {
             return Receipt(view: replica.view, version: version, response: response)
         }
         guard mayWait else { return declined }
-        replica.loops.waiting |= loop.loopBit
+        replica.notifyOfProgress(loop.loopBit)
         return nil
     }
 

@@ -68,13 +68,8 @@ struct ClusterService {
     func gather(_ request: GatherRequest, now: MonotonicTime) throws(RPCError) -> GatherResponse {
         try node.check(shard: request.shard)
         node.membership.take(views: request.views)
-        let entries = loop.withReplica(request.shard) { replica -> [UInt8]? in
-            guard replica.view == request.view else { return nil }
-            let found = replica.tail.entries(
-                from: replica.tail.position(after: request.after),
-                maxBytes: replica.settings.messageBytes
-            )
-            return found.map { Array($0.bytes) } ?? []
+        let entries = loop.withReplica(request.shard) {
+            $0.view == request.view ? $0.entries(after: request.after) : nil
         }
         guard let entries else { throw node.directory.notReady(request.shard) }
         if entries.isEmpty { node.membership.step(.handedOver(shard: request.shard, view: request.view)) }

@@ -78,7 +78,7 @@ struct ColdService {
     }
 
     private func administer(_ request: some AdminRequest) {
-        node.environment.administer(request, at: node, respondLater())
+        node.environment.administer(request, planner: node.planner, respondLater())
     }
 
     /// Sends the request on to the node `name`.

@@ -136,9 +136,3 @@ final class ReadService {
         )
     }
 }
-
-extension RecordView {
-    /// Whether the record has a deadline that has passed.
-    @inline(__always)
-    func isExpired(at now: MonotonicTime) -> Bool { TimeToLive.isExpired(deadline: expiresAt, now: now.milliseconds) }
-}

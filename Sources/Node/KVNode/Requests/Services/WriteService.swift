@@ -48,7 +48,7 @@ final class WriteService {
                 write.call = responder.assignID(of: shard, .write, began: replica.newCallTime(now: context.now))
             }
             write.diskRefusal = diskRefusal(in: replica)
-            let end = replica.tail.end
+            let end = replica.appendedBytes
             let reply = Reply(frames: frames, output: exchange.output, requestID: exchange.id)
             let execution = replica.execute(mutation, at: place, as: write, context, reply: reply)
             guard case .done(let version, let isRepeated) = execution else {
@@ -60,7 +60,7 @@ final class WriteService {
             if replica.keeps(isRepeated ? .holdRetry : .holdWrite) {
                 hold = replica.hold(until: version, .write, for: loop.loopBit)
             }
-            loggedBytes = replica.tail.end - end
+            loggedBytes = replica.appendedBytes - end
             return execution
         }
         if case .refused = execution { exchange.output.truncate(to: start) }

@@ -9,7 +9,7 @@ import Synchronization
 /// so that they do not delay other requests for long.
 final class WaitingRoom {
     /// Delivers events from any thread to the event loop.
-    final class Mailbox: Sendable {
+    final class Mailbox: InterestListener {
         enum Event: Sendable {
             case written(Interest)
             case wake(waiter: Int)
@@ -30,6 +30,8 @@ final class WaitingRoom {
             }
             if !hadEvents { loop.wake() }
         }
+
+        func wasWritten(_ interest: Interest) { post(.written(interest)) }
 
         fileprivate func take() -> [Event] {
             guard hasEvents.load(ordering: .acquiring) else { return [] }

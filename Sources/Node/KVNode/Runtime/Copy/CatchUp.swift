@@ -163,8 +163,7 @@ final class CatchUp: Sendable {
     @Sendable private func discard(_ key: [UInt8], _ version: Version, _: ShardStore) {
         _ = copier.handle.change { replica, store in
             guard remove(key, version, from: store, if: { _ in true }), replica.keeps(.suspects) else { return }
-            let log = replica.log
-            key.withUnsafeBytes { log?.append(ReplicationEntry.Record(key: $0), version) }
+            replica.logRemoval(of: key, version)
         }
     }
 

@@ -1,6 +1,15 @@
 import KVCore
 import Synchronization
 
+/// How a node copies shards.
+package struct CopyOptions: Sendable {
+    /// The rate limit of all copies together, or 0 for no limit.
+    package var bytesPerSecond = 0
+    package var pageBytes = 256 << 10
+
+    package init() {}
+}
+
 /// Tracks the progress of the shard transfers into this node, and limits their combined rate.
 final class Copies: Sendable {
     struct Progress {
@@ -26,7 +35,7 @@ final class Copies: Sendable {
     /// The running copies, by shard.
     private let running = Mutex<[Int: Progress]>([:])
 
-    init(_ options: Node.CopyOptions) {
+    init(_ options: CopyOptions) {
         pageBytes = options.pageBytes
         pacer = Mutex(CopyPacer(bytesPerSecond: options.bytesPerSecond))
     }

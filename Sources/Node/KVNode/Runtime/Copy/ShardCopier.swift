@@ -64,7 +64,7 @@ struct ShardCopier: Sendable {
                 if node.ablations.contains(.copyCalls) { return next(.success(())) }
                 copy(ShardCopy(part: .calls, view: view), next)
             },
-            { next in next(handle.update { $0.hasAllPages = true }) },
+            { next in next(handle.update { $0.noteAllPagesCopied() }) },
         ]
         let finish: [Step] = [
             { next in next(handle.update { $0.complete() }) },
@@ -155,11 +155,7 @@ struct ShardCopier: Sendable {
 
     /// Raises the replica's horizon, the version up to which tombstones may have been removed (R11).
     func raisePurgeVersion(to version: Version) -> Result<Void, RPCError> {
-        let isRaised: Void? = handle.change { replica, store in
-            guard version > store.purgeVersion else { return }
-            store.raisePurgeVersion(to: version)
-            replica.log?.append(.purgeVersion(version))
-        }
+        let isRaised: Void? = handle.change { replica, _ in replica.raisePurgeVersion(to: version) }
         return isRaised == nil ? .failure(.replicaEnded) : .success(())
     }
 
@@ -167,10 +163,7 @@ struct ShardCopier: Sendable {
     func take(_ page: GetShardContentsResponse) throws(RPCError) {
         if !page.calls.isEmpty {
             let isMerged = handle.replicas.withReplica(shard) { replica in
-                guard replica.replicaID == handle.replicaID else { return false }
-                return page.calls.withUnsafeBytes {
-                    replica.calls.merge($0, in: replica.store) { node.budget.admitsLargeResult }
-                }
+                replica.replicaID == handle.replicaID && replica.merge(callPage: page.calls)
             }
             guard isMerged else { throw .replicaEnded }
         }
@@ -195,33 +188,6 @@ struct ShardCopier: Sendable {
         guard let step = steps.first else { return completion(.success(())) }
         step { result in
             if case .success = result { run(steps.dropFirst(), completion) } else { completion(result) }
-        }
-    }
-}
-
-extension ShardReplica {
-    /// Merges one record of a page. Returns false if there is no memory for it.
-    mutating func put(
-        _ value: ShardValue,
-        in store: ShardStore,
-        ignoresLimit: Bool,
-        logs: Bool = true,
-        _ context: ReplicaContext
-    )
-        -> Bool
-    {
-        let deadline = TimeToLive.deadline(
-            ttlMilliseconds: max(0, value.ttlMillisecondsRemaining),
-            now: context.now.milliseconds
-        )
-        return value.key.withUnsafeBytes { key in
-            value.value.withUnsafeBytes { bytes in
-                var record = ReplicationEntry.Record(key: key)
-                if value.kind == .live {
-                    record = .init(key: key, value: bytes, deadline: min(deadline, TimeToLive.latest), kind: .live)
-                }
-                return put(record, value.version, in: store, ignoresLimit: ignoresLimit, logs: logs, context)
-            }
         }
     }
 }

@@ -136,3 +136,10 @@ package struct FoundRecords: Sendable {
         wasClosed = report.hasEverything
     }
 }
+
+extension FoundRecords {
+    /// The live records of a shard's copy. Their deadlines are still those of the log.
+    package func observedValues(of shard: Int) -> [ObservedRecord] {
+        copies[shard]?.store.observedValues(now: .zero) ?? []
+    }
+}

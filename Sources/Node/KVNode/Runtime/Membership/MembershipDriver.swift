@@ -209,7 +209,7 @@ final class MembershipDriver: Sendable {
         case .drop(let shard): replicas.drop(shard)
         case .publish(let shard, let replicaState): replicas.publish(shard, replicaState)
         case .lease(let shards, let until):
-            for shard in shards { replicas.table.gate(shard).pointee.readsUntil.store(until, ordering: .relaxed) }
+            for shard in shards { replicas.table.setLease(of: shard, until: until) }
         case .answerHeartbeat(var response):
             response.wallMilliseconds = node.environment.wall.milliseconds
             response.hasRoom = node.hasRoom

@@ -1,5 +1,5 @@
-import KVCluster
-import KVPlanner
+package import KVCluster
+package import KVPlanner
 import KVMembership
 import KVRegistry
 import KVSharding
@@ -8,7 +8,7 @@ import Synchronization
 
 /// Runs the rounds of the shard planner. A round computes a plan, measures the nodes' memory if the plan copies
 /// shards, and writes the next shard map to the registry.
-struct PlannerDriver: Sendable {
+package struct PlannerDriver: Sendable {
     private let node: NodeContext
     private let membership: MembershipDriver
     private let reporter: StatusReporter
@@ -18,6 +18,9 @@ struct PlannerDriver: Sendable {
         self.membership = membership
         self.reporter = reporter
     }
+
+    /// The condition of all nodes as this node sees it, which is the planner's input.
+    package var observation: Planner.Observation { membership.read { $0.plannerObservation } }
 
     func planIfDue() {
         guard var round = membership.beginPlanning() else { return }
@@ -63,7 +66,7 @@ struct PlannerDriver: Sendable {
     }
 
     /// Collects the status of this node, and of every other node that responds.
-    func survey(
+    package func survey(
         _ conditions: [String: Planner.Condition],
         _ completion: @escaping @Sendable ([GetStatusResponse]) -> Void
     ) {

@@ -80,7 +80,7 @@ final class LocalReplicas: Sendable {
         deadlines.update(in: self, isNeeded: true)
         let copy = kept[shard]
         let store = copy?.store ?? ShardStore(pool: node.pool, shardCount: node.shardCount, bucketCount: bucketCount)
-        let old = replace(shard, with: store, from: copy)
+        let old = withReplica(shard) { $0.replace(with: store, from: copy) }
         precondition(old == nil, "a shard has one replica")
         kept.set(nil, of: shard)
     }
@@ -98,46 +98,12 @@ final class LocalReplicas: Sendable {
 
     /// Drops the shard's replica, and keeps its records as a copy (R15).
     func drop(_ shard: Int) {
-        table.gate(shard).pointee.readsUntil.store(.zero, ordering: .relaxed)
-        guard let copy = replace(shard, with: nil) else { return }
+        table.setLease(of: shard, until: .zero)
+        guard let copy = withReplica(shard, { $0.replace(with: nil) }) else { return }
         // Wait for the reads that hold one of the store's locks. Later reads check under that lock whether the store is
         // still in the table.
         copy.store.fence()
         kept.set(copy, of: shard)
-    }
-
-    /// Gives the shard a new stream over `store`, and returns the data of the previous replica, if there was one.
-    private func replace(_ shard: Int, with store: ShardStore?, from copy: KeptCopy? = nil) -> KeptCopy? {
-        withReplica(shard) { replica in
-            let gate = replica.gate
-            let replicaID = replica.replicaID + 1
-            let loops = replica.loops
-            var old: KeptCopy?
-            if let store = replica.store, let state = replica.copyState {
-                old = KeptCopy(
-                    store: store,
-                    position: state.position,
-                    newest: state.newest,
-                    catchUpPoint: replica.catchUpPointAtEnd
-                )
-            }
-            replica.countBytes(isEnding: true)
-            replica = ShardReplica(
-                shard: shard,
-                settings: table.settings,
-                gate: gate,
-                replicaID: replicaID,
-                store: store,
-                position: copy?.position ?? CopyPosition()
-            )
-            replica.catchUpPoint = copy?.catchUpPoint
-            let address = store.map { UInt(bitPattern: Unmanaged.passUnretained($0).toOpaque()) } ?? 0
-            gate.pointee.store.store(address, ordering: .sequentiallyConsistent)
-            // Wake the waiting event loops, so that they fail the answers that they hold back for the old replica (S4).
-            replica.loops = loops
-            replica.loops.notifyWaiting()
-            return old
-        }
     }
 
     // MARK: Kept copies
@@ -153,7 +119,7 @@ final class LocalReplicas: Sendable {
         guard let copy = kept[shard] else { return }
         kept.set(nil, of: shard)
         reclamation.retire(copy.store)
-        if !node.ablations.contains(.erasedRecord) { withReplica(shard) { $0.log?.append(.isErased) } }
+        withReplica(shard) { $0.logErasure() }
     }
 
     // MARK: Timers
@@ -190,11 +156,4 @@ extension ShardStore {
         self.init(pool: pool, stripeCount: stripeCount, bucketCount: bucketCount, counting: databases)
     }
 
-    /// The version of the key's value or tombstone, or `.none` if it has neither.
-    func version(of key: UnsafeRawBufferPointer, hash: UInt64) -> Version {
-        let stripe = stripe(hash)
-        stripe.lock()
-        defer { stripe.unlock() }
-        return stripe.find(key, hash: hash)?.version ?? .none
-    }
 }

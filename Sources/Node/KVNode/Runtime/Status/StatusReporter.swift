@@ -125,7 +125,7 @@ final class StatusReporter: Sendable {
     /// A shard's status without its digest and sizes, or nil if this node has no role in the shard.
     func status(of shard: Int, now: MonotonicTime) -> ShardStatus? {
         guard var status = membership.read({ $0.status(of: shard) }) else { return nil }
-        let (cutoff, last) = replicas.withReplica(shard) { (WallTime(milliseconds: $0.calls.cutoff), $0.last) }
+        let (cutoff, last) = replicas.withReplica(shard) { (WallTime(milliseconds: $0.callCutoff), $0.last) }
         status.idsRefusedMilliseconds = cutoff.milliseconds(since: node.clock.wall)
         status.lastVersion = last
         if let copy = copies.progress(of: shard) {

@@ -13,7 +13,7 @@ final class ClusterClock: Sendable {
         var reported: Set<String> = []
     }
 
-    private let environment: any NodeEnvironment
+    private let host: any HostClocks
     private let state: Mutex<State>
     /// `ClockVote.estimate`, for requests, which take no lock.
     private let estimate: Atomic<ClockOffset>
@@ -22,16 +22,16 @@ final class ClusterClock: Sendable {
     /// The time that the disk shows to have passed, if there is one.
     private let passed: ClockOffset?
 
-    init(node: String, times: ReplicationTimes, passed: ClockOffset?, environment: any NodeEnvironment) {
-        let own = environment.wall.offset(at: environment.now)
-        self.environment = environment
+    init(node: String, times: ReplicationTimes, passed: ClockOffset?, host: any HostClocks) {
+        let own = host.wall.offset(at: host.now)
+        self.host = host
         self.passed = passed
         state = Mutex(State(vote: ClockVote(node: node, own: own, lifetime: times.isolation)))
         estimate = Atomic(own)
         earliestOffset = Atomic(own)
     }
 
-    var wall: WallTime { wall(at: environment.now) }
+    var wall: WallTime { wall(at: host.now) }
 
     @inline(__always)
     func wall(at now: MonotonicTime) -> WallTime { WallTime(now, estimate.load(ordering: .relaxed)) }
@@ -68,8 +68,8 @@ final class ClusterClock: Sendable {
 
     private func count(after change: (inout State, MonotonicTime) -> Void) {
         state.withLock { state in
-            let now = environment.now
-            let wall = environment.wall
+            let now = host.now
+            let wall = host.wall
             change(&state, now)
             state.vote.count(own: wall.offset(at: now), voters: state.voters, now: now)
             lead.store(state.vote.estimate - wall.offset(at: now), ordering: .relaxed)

@@ -17,11 +17,17 @@ package final class RedisSupport: Sendable {
     /// How long an exceeded limit stays among the node's problems.
     private static var reportMilliseconds: UInt64 { 600_000 }
 
-    private let node: NodeContext
+    private let node: String
+    private let budget: MemoryBudget
+    private let host: any HostClocks
     private let options = Mutex(Options())
     private let exceeded = Mutex<[ExceededLimit.Kind: (count: Int, reportsUntil: MonotonicTime)]>([:])
 
-    init(_ node: NodeContext) { self.node = node }
+    init(node: String, budget: MemoryBudget, clocks: any HostClocks) {
+        self.node = node
+        self.budget = budget
+        host = clocks
+    }
 
     /// Call this before the node makes its request handlers. Without it, scripts get an error.
     /// - Parameter makeScriptRunner: is called once for each event loop.
@@ -31,11 +37,11 @@ package final class RedisSupport: Sendable {
     }
 
     /// Counts a change in the memory of the script workers, in bytes, in the node's budget.
-    package func noteScriptMemory(change: Int) { node.budget.scripts.add(change, ordering: .relaxed) }
+    package func noteScriptMemory(change: Int) { budget.scripts.add(change, ordering: .relaxed) }
 
     /// Counts a command, transaction or script that a limit has failed.
     package func noteExceeded(_ kind: ExceededLimit.Kind) {
-        let end = node.environment.now + Self.reportMilliseconds
+        let end = host.now + Self.reportMilliseconds
         exceeded.withLock { $0[kind] = (($0[kind]?.count ?? 0) + 1, end) }
     }
 
@@ -46,9 +52,9 @@ package final class RedisSupport: Sendable {
     }
 
     var problem: Problem? {
-        let now = node.environment.now
+        let now = host.now
         let recent = exceeded.withLock { $0 }.filter { now < $0.value.reportsUntil }.map(\.key.rawValue)
-        return recent.isEmpty ? nil : .redisLimit(at: node.name, limits: recent.sorted())
+        return recent.isEmpty ? nil : .redisLimit(at: node, limits: recent.sorted())
     }
 
     var shape: TreeShape { options.withLock { $0.shape } }

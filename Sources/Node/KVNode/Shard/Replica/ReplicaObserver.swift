@@ -38,19 +38,6 @@ package struct ObservedRecord {
     package let ttlMilliseconds: Int64
 }
 
-/// How far one node's replica of a shard has come.
-package struct ObservedReplica {
-    /// The number of its view, or 0 if the node has no replica.
-    package let view: UInt64
-    package let replicated: Version
-    package let commit: Version
-    /// The newest entry on the node's disk, if it is a member of a durable view.
-    package let flushed: Version
-    /// Whether it is the primary of a durable view that has the members and the working disks for a commit.
-    package let mayCommit: Bool
-    package let callCutoff: UInt64
-}
-
 extension ShardReplica {
     /// Reports an entry to the observer. The primary calls it after applying each new entry.
     @inline(never)
@@ -83,40 +70,8 @@ extension ShardReplica {
     }
 }
 
-extension Node {
-    /// The live records of the node's replica or kept copy of a shard, or nil if it has neither. It is too slow for a
-    /// server.
-    package func observedValues(of shard: Int) -> [ObservedRecord]? {
-        guard let store = membership.copy(of: shard)?.store else { return nil }
-        return replicas.withStores { store.observedValues(now: environment.now) }
-    }
-
-    package func observedReplica(of shard: Int) -> ObservedReplica {
-        replicas.withReplica(shard) { replica in
-            ObservedReplica(
-                view: replica.view,
-                replicated: replica.replicated,
-                commit: replica.commit,
-                flushed: replica.flushed,
-                mayCommit: replica.role.isPrimary && replica.isDurable && !replica.isBlocked,
-                callCutoff: replica.calls.cutoff
-            )
-        }
-    }
-
-    /// Whether the node would now answer a read of the shard without asking another node.
-    package func hasLease(_ shard: Int) -> Bool { table.hasLease(shard, now: environment.now) }
-}
-
-extension FoundRecords {
-    /// The live records of a shard's copy. Their deadlines are still those of the log.
-    package func observedValues(of shard: Int) -> [ObservedRecord] {
-        copies[shard]?.store.observedValues(now: .zero) ?? []
-    }
-}
-
 extension ShardStore {
-    fileprivate func observedValues(now: MonotonicTime) -> [ObservedRecord] {
+    func observedValues(now: MonotonicTime) -> [ObservedRecord] {
         var values: [ObservedRecord] = []
         var cursor: ScanCursor? = .start
         while let position = cursor {

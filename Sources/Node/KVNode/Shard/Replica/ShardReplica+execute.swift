@@ -44,6 +44,8 @@ enum CallTimes {
     /// After a shard has lost its call table, it rejects calls that began up to this far in the future. That covers
     /// every call that an earlier primary with a similar clock can have accepted.
     static let afterLoss = 2 * ahead
+    /// The longest time that one Lock request may wait for its turn.
+    static let longestLockWait: UInt64 = 10_000
 }
 
 /// The primary executes each write, and appends its effects to the shard's stream (its replication log) as an entry
@@ -336,8 +338,6 @@ extension ShardReplica {
 
     /// Starts a view (a new replica list) as its primary, by appending the view's empty opening entry (S1).
     mutating func beginView(_ replicaState: ReplicaState, _ context: ReplicaContext) {
-        let members = replicaState.redirect.members.map(\.node)
-        followers = Followers(replicaState.others.map { Follower(node: $0, isMember: members.contains($0)) })
         housekeeping.calls = nil
         // A recovered shard has lost its call table, and cannot tell which calls have taken effect. In that case, raise
         // the floor to reject every call that may still be in flight.

@@ -14,6 +14,8 @@ struct Housekeeping {
 
     /// The interval between two rounds of housekeeping, in milliseconds.
     static let period: UInt64 = 5000
+    /// How long a tombstone is kept, in milliseconds: longer than any write can be in flight.
+    static let tombstoneRetentionMilliseconds: UInt64 = 60_000
 
     var calls: CallSample?
     /// The shard's committed version at the last round, and at the round before.
@@ -41,7 +43,7 @@ struct Housekeeping {
     }
 
     mutating func forgetPasses(now: MonotonicTime) {
-        passes = passes.filter { now < $1.upperBound + Sweeper.tombstoneRetentionMilliseconds }
+        passes = passes.filter { now < $1.upperBound + Housekeeping.tombstoneRetentionMilliseconds }
     }
 
     /// The version up to which no watcher's scan needs the tombstones. A scan that takes over an hour does not count.
@@ -60,6 +62,19 @@ extension ShardReplica {
         guard keeps(.committedTombstones) else { return last }
         return settings.budget.hasCrowdedTombstones ? readable : housekeeping.unneededTombstones
     }
+
+    /// Keeps the id of a queued Lock valid until its wait ends (L1).
+    mutating func noteLockWait(until end: MonotonicTime) {
+        housekeeping.lockWaitsUntil = max(housekeeping.lockWaitsUntil, end)
+    }
+
+    /// Keeps the tombstones after `version`, which a watcher needs after its pass over the table (W1).
+    mutating func notePass(after version: Version, now: MonotonicTime) {
+        if keeps(.passTombstones) { housekeeping.notePass(after: version, now: now) }
+    }
+
+    /// The version up to which other replicas may have removed tombstones, because it was committed long enough ago.
+    var agedCommit: Version { housekeeping.commits.older }
 
     /// Whether the background sweep may expire values now.
     var maySweep: Bool {
@@ -99,7 +114,7 @@ extension ShardReplica {
         // an unknown outcome, but never runs twice.
         if settings.budget.forgetsCallsEarly, earlier <= commit, mayAppend {
             let hasWaiters = context.now < housekeeping.lockWaitsUntil + Housekeeping.period
-            let age = Housekeeping.period + (hasWaiters ? LockWaiter.longestWait : 0)
+            let age = Housekeeping.period + (hasWaiters ? CallTimes.longestLockWait : 0)
             let cutoff = min(calls.newestBegan, settings.wall(at: context.now).earlier(by: age).milliseconds)
             if cutoff > calls.cutoff { append(cutoff: cutoff, context) }
         }

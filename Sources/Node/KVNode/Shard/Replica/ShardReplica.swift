@@ -132,12 +132,12 @@ struct ShardReplica: ~Copyable {
     private var counted = (calls: 0, replica: 0)
     var snapshots: [ShardSnapshot] = []
     /// How far the old data with which this replica started can be trusted, or nil if it started empty.
-    var catchUpPoint: CatchUpPoint?
+    private(set) var catchUpPoint: CatchUpPoint?
     /// If the shard was recovered from this node's copy, an upper bound on the start times of the calls applied to that
     /// copy. It is nil if no bound is known, as for a copy that was mixed (see `Phase`) or has changed since.
     private(set) var inheritedCallCeiling: UInt64?
     /// Whether a joining replica has copied all records and the call table.
-    var hasAllPages = false
+    private(set) var hasAllPages = false
     /// How up to date the store's existing records were when this replica was created.
     private let startPosition: CopyPosition
     private var phase = Phase.unchanged
@@ -148,9 +148,9 @@ struct ShardReplica: ~Copyable {
     private var watermarksWanted = Version.none
 
     /// The other replicas, while this one is the primary.
-    var followers = Followers()
+    private(set) var followers = Followers()
     var housekeeping = Housekeeping()
-    var loops = LoopSignals()
+    private var loops = LoopSignals()
 
     init(
         shard: Int,
@@ -169,6 +169,40 @@ struct ShardReplica: ~Copyable {
         log = settings.log.map { ShardLog($0, shard: shard) }
         calls = DeduplicationTable(seed: settings.seed)
         gate.pointee.readable.store(0, ordering: .releasing)
+    }
+
+    /// Ends this replica, and begins the node's next one of the shard.
+    /// - Parameters:
+    ///   - store: the next replica's records, or nil if the node no longer has a replica.
+    ///   - copy: the kept copy from which `store` comes, if any.
+    /// - Returns: the data of the replica that has ended, if there was one.
+    mutating func replace(with store: ShardStore?, from copy: KeptCopy? = nil) -> KeptCopy? {
+        var old: KeptCopy?
+        if let store = self.store, let state = copyState {
+            old = KeptCopy(
+                store: store,
+                position: state.position,
+                newest: state.newest,
+                catchUpPoint: catchUpPointAtEnd
+            )
+        }
+        countBytes(isEnding: true)
+        var next = ShardReplica(
+            shard: shard,
+            settings: settings,
+            gate: gate,
+            replicaID: replicaID + 1,
+            store: store,
+            position: copy?.position ?? CopyPosition()
+        )
+        next.catchUpPoint = copy?.catchUpPoint
+        // Wake the waiting event loops, so that they fail the answers that they hold for the old replica (S4).
+        next.loops = loops
+        next.loops.notifyWaiting()
+        self = next
+        let address = store.map { UInt(bitPattern: Unmanaged.passUnretained($0).toOpaque()) } ?? 0
+        gate.pointee.store.store(address, ordering: .sequentiallyConsistent)
+        return old
     }
 
     /// Updates the node's memory budget with the replica's usage.
@@ -190,6 +224,9 @@ struct ShardReplica: ~Copyable {
 
     // MARK: Positions
 
+    /// The version at which the shard's stream (replication log) began, when the shard was created or last recovered.
+    /// Writes from before a recovery may have been lost.
+    var start: Version { Version(view: replicaState?.logStart ?? 0, count: 0) }
     @inline(__always) var last: Version { tail.last }
     @inline(__always) var replicated: Version { tail.replicated }
     /// The newest entry that is known to be on this node's disk. Only the members of durable views keep track of it.
@@ -209,6 +246,15 @@ struct ShardReplica: ~Copyable {
     }
 
     @inline(__always) private var watermarks: Watermarks { Watermarks(replicated: replicated, commit: commit) }
+
+    /// The size of all entries that this replica has ever appended.
+    var appendedBytes: Int { tail.end }
+
+    /// Calls that began at or before this time, in milliseconds since 1970, are refused unless they are known (S5).
+    var callCutoff: UInt64 { calls.cutoff }
+
+    /// Whether a call has not run yet, and is recent enough to run.
+    func isNew(_ call: CallID) -> Bool { calls.find(call).isNew }
 
     /// The primary's node, unless it is this one.
     var remotePrimary: String? {
@@ -242,6 +288,8 @@ struct ShardReplica: ~Copyable {
         if keeps(.inconsistentRecord) { log?.append(.isInconsistent(startPosition.version)) }
         return true
     }
+
+    mutating func noteAllPagesCopied() { hasAllPages = true }
 
     /// Logs that a joining replica has finished copying the shard. `position` reflects that after
     /// `completionIsFlushed`.
@@ -284,7 +332,10 @@ struct ShardReplica: ~Copyable {
             followers = Followers()
             watermarksWanted = .none
         }
-        if beginsView { beginView(next, context) }
+        guard beginsView else { return }
+        let members = next.redirect.members.map(\.node)
+        followers = Followers(next.others.map { Follower(node: $0, isMember: members.contains($0)) })
+        beginView(next, context)
     }
 
     /// Starts a new stream on this member, when the shard is created or recovered.
@@ -492,6 +543,17 @@ struct ShardReplica: ~Copyable {
         return Hold(shard: shard, replicaID: replicaID, version: version, need: need)
     }
 
+    // MARK: Event loops
+
+    /// Has the event loop with this bit notified of the shard's next progress.
+    mutating func notifyOfProgress(_ loopBit: UInt64) { loops.waiting |= loopBit }
+
+    /// Records that a loop has followed its notification, and so needs another one for further changes.
+    mutating func noteVisit(by loopBit: UInt64) { loops.noteLook(by: loopBit) }
+
+    /// Returns the bits of the loops that the caller must notify after releasing the shard's lock.
+    mutating func takeDueLoops() -> UInt64 { loops.takeDue() }
+
     // MARK: The disk
 
     /// Whether the commit counts this replica's disk, and that may lack entries.
@@ -509,6 +571,12 @@ struct ShardReplica: ~Copyable {
     }
 
     // MARK: Followers
+
+    /// Records the number of the link on which the sender reaches a follower.
+    mutating func setLink(_ link: Int, for index: Int) { followers[index].link = link }
+
+    /// Records whether the sender has queued an empty batch for a follower.
+    mutating func setQueued(_ isQueued: Bool, for index: Int) { followers[index].isQueued = isQueued }
 
     /// Whether a follower lacks entries, or marks for which a replica waits.
     @inline(__always)

@@ -139,7 +139,7 @@ extension ShardReplica {
         guard let store else { return nil }
         let own = snapshots.filter { $0.owner == owner }
         if own.count >= ShardSnapshot.maxCount, let idle = own.min(by: { $0.readAt < $1.readAt }) {
-            snapshots.removeAll { $0 === idle }
+            end(idle)
         }
         // Set the top bit to distinguish the id from a replica's generation, which other page tokens store in the same
         // field.
@@ -147,6 +147,13 @@ extension ShardReplica {
         snapshots.append(ShardSnapshot(id: id, owner: owner, of: store, at: lastChange, settings: settings, now: now))
         return snapshots.last
     }
+
+    /// Returns the caller's open snapshot with this id, if it still exists.
+    func snapshot(_ id: UInt64, of owner: CallerID) -> ShardSnapshot? {
+        snapshots.first { $0.id == id && $0.owner == owner }
+    }
+
+    mutating func end(_ snapshot: ShardSnapshot) { snapshots.removeAll { $0 === snapshot } }
 
     /// Lets the open snapshots save a key's record. Call it under the stripe's lock, before the key is written.
     @inline(never)

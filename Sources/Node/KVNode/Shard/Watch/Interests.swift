@@ -3,6 +3,11 @@ import KVRedis
 import KVStorage
 import Synchronization
 
+/// Hears of the next write to a key or a prefix. It is called on any thread, under the shard's lock.
+protocol InterestListener: AnyObject, Sendable {
+    func wasWritten(_ interest: Interest)
+}
+
 /// A key or a prefix that watchers or lock waiters wait for. All its waiters at a node share it.
 final class Interest: @unchecked Sendable {
     let key: [UInt8]
@@ -16,7 +21,7 @@ final class Interest: @unchecked Sendable {
     fileprivate var usedAt = MonotonicTime.zero
     fileprivate var isForgotten = false
     /// The mailboxes of the event loops to notify of the next matching write.
-    fileprivate var listeners: [WaitingRoom.Mailbox] = []
+    fileprivate var listeners: [any InterestListener] = []
     /// For a prefix, each shard's journal of recently written keys. An element is nil until a watcher reads that shard
     /// here.
     fileprivate var journals: [Journal?]
@@ -181,7 +186,7 @@ final class Interests: @unchecked Sendable {
     }
 
     private func ring(_ interest: Interest) {
-        for listener in interest.listeners { listener.post(.written(interest)) }
+        for listener in interest.listeners { listener.wasWritten(interest) }
         interest.listeners.removeAll(keepingCapacity: true)
     }
 
@@ -213,7 +218,7 @@ final class Interests: @unchecked Sendable {
     }
 
     /// Subscribes an event loop's mailbox to the next matching write only.
-    func listen(to interest: Interest, _ mailbox: WaitingRoom.Mailbox, now: MonotonicTime) {
+    func listen(to interest: Interest, _ mailbox: any InterestListener, now: MonotonicTime) {
         state.withLock { _ in
             interest.usedAt = now
             if !interest.listeners.contains(where: { $0 === mailbox }) { interest.listeners.append(mailbox) }

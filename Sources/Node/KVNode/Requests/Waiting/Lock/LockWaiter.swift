@@ -8,8 +8,6 @@ import Synchronization
 /// A Lock request that waits for its turn at the primary (rule L1 of docs/replication.md). Nothing is written until its
 /// wait ends and it is executed.
 final class LockWaiter: Waiter {
-    /// The longest time that one request may wait, in milliseconds.
-    static let longestWait: UInt64 = 10_000
 
     private let lock: LockRequest
     /// The request's frame, without its payload.
@@ -38,7 +36,7 @@ final class LockWaiter: Waiter {
         let loop = room.loop
         let latestEnd = WaitingRoom.latestEnd(of: frame, now: now)
         let isForwarded = loop.access.isMember(frame.connection)
-        let waitEnd = now + min(UInt64(clamping: lock.waitMilliseconds), Self.longestWait)
+        let waitEnd = now + min(UInt64(clamping: lock.waitMilliseconds), CallTimes.longestLockWait)
         self.lock = lock
         self.frame = frame.with(payload: UnsafeRawBufferPointer(start: nil, count: 0))
         self.shard = shard
@@ -87,11 +85,9 @@ final class LockWaiter: Waiter {
     private func obstacle(isFirst: Bool, now: MonotonicTime) -> MonotonicTime? {
         loop.withReplica(shard) { replica in
             guard replica.role.isPrimary, let store = replica.store,
-                place.call.isNone || replica.calls.find(place.call).isNew
+                place.call.isNone || replica.isNew(place.call)
             else { return nil }
-            if !place.call.isNone {
-                replica.housekeeping.lockWaitsUntil = max(replica.housekeeping.lockWaitsUntil, place.waitEnd)
-            }
+            if !place.call.isNone { replica.noteLockWait(until: place.waitEnd) }
             let holder = store.withRecord(lock.key) { record in
                 record.hasValue(at: now) ? (isOwn: record.value.elementsEqual(lock.owner), end: record.expiresAt) : nil
             }

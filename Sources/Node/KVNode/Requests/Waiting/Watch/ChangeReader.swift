@@ -80,9 +80,7 @@ struct ChangeReader {
                 // Reject a pass that ends beyond this replica's newest version. A genuine cursor names only committed
                 // versions, which every in-sync replica has, so this one is forged and its version might never arrive.
                 if position.pass?.through ?? .none > replica.last { return .lost }
-                if position.pass != nil, replica.keeps(.passTombstones) {
-                    replica.housekeeping.notePass(after: known, now: now)
-                }
+                if position.pass != nil { replica.notePass(after: known, now: now) }
                 if interest.feed?.kind == .removals { return .read(removals(in: journal, found, replica)) }
                 if position.pass == nil, position.since >= journal.from, read(journal, &found, replica, store, now: now)
                 {
@@ -91,7 +89,7 @@ struct ChangeReader {
                 let through = position.pass?.through ?? replica.lastChange
                 found = ShardChanges(next: position)
                 found.replicaID = replica.replicaID
-                let isOld = through < replica.housekeeping.commits.older
+                let isOld = through < replica.agedCommit
                 let isBehind = interest.feed == nil && (journal.from > through || isOld || position.since.isNone)
                 plan = PassPlan(
                     store: store,
@@ -271,29 +269,6 @@ struct ChangeReader {
     }
 }
 
-extension ShardReplica {
-    /// The version at which the shard's stream (replication log) began, when the shard was created or last recovered.
-    /// Writes from before a recovery may have been lost.
-    var start: Version { Version(view: replicaState?.logStart ?? 0, count: 0) }
-}
-
-extension ShardStore {
-    /// Runs `body` under the stripe's lock. Returns nil if the key has no record.
-    func withRecord<Result>(_ key: [UInt8], _ body: (RecordView) -> Result) -> Result? {
-        key.withUnsafeBytes { key in
-            let hash = pool.hash(key)
-            let stripe = stripe(hash)
-            stripe.lock()
-            defer { stripe.unlock() }
-            return stripe.find(key, hash: hash).map(body)
-        }
-    }
-}
-
-extension RecordView {
-    func hasValue(at now: MonotonicTime) -> Bool { kind == .live && !isExpired(at: now) }
-}
-
 extension WatchResponse.Change {
     init(_ record: RecordView, now: MonotonicTime) {
         self.init(
@@ -315,13 +290,4 @@ extension WatchResponse.Change {
 extension String {
     /// A hash that is the same in all processes, unlike `hashValue`.
     var hash64: UInt64 { Array(utf8).withUnsafeBytes(RoutingHash.fingerprint) }
-}
-
-extension UnsafeRawBufferPointer {
-    func begins(with prefix: [UInt8]) -> Bool {
-        guard count >= prefix.count else { return false }
-        var index = 0
-        while index < prefix.count, self[index] == prefix[index] { index += 1 }
-        return index == prefix.count
-    }
 }

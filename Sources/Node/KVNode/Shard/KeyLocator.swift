@@ -1,0 +1,65 @@
+import KVCore
+import KVSharding
+import KVStorage
+import KVWire
+
+/// The location of a request's key. It is looked up without a lock, so the shard's store may have been replaced by the
+/// time it is used.
+struct Target {
+    let shard: Int
+    let place: KeyPlace
+    /// The address of the shard's store at the time of the lookup, used to detect that it has been replaced.
+    let store: UInt
+    let stripe: Stripe
+}
+
+/// Validates Gets and writes, and finds the shard and the stripe (a separately locked part of the shard's hash table)
+/// of their keys. It takes no lock.
+final class KeyLocator {
+    enum Location {
+        case here(Target)
+        /// This node has no replica of the key's shard.
+        case elsewhere(shard: Int)
+        case refused(Refusal)
+    }
+
+    // Copied from the table's settings, to save each request an indirection.
+    private let table: ShardTable
+    private let pool: MemoryPool
+    private let settings: NodeSettings
+    private let routing: KeyRouting
+
+    init(_ table: ShardTable) {
+        self.table = table
+        pool = table.settings.pool
+        settings = table.settings.cluster
+        routing = table.settings.routing
+    }
+
+    func locate(_ get: GetRequest.Borrowed) -> Location { locate(key: get.key) }
+
+    func locate(_ mutation: Mutation) -> Location {
+        let rules = RequestRules(
+            limits: settings.limits,
+            storedKeyBytes: settings.storedLimits.maxKeyBytes,
+            routing: routing
+        )
+        do throws(Refusal) {
+            try mutation.options.checkID()
+            try mutation.check(rules)
+        } catch { return .refused(error) }
+        return locate(key: mutation.key)
+    }
+
+    @inline(__always)
+    private func locate(key: UnsafeRawBufferPointer) -> Location {
+        if key.isEmpty { return .refused(.emptyKey) }
+        if key.count > settings.storedLimits.maxKeyBytes { return .refused(.longKey(bytes: key.count)) }
+        let place = KeyPlace(key, pool)
+        let shard = routing.shard(of: key, fingerprint: place.fingerprint)
+        guard let store = table.store(shard) else { return .elsewhere(shard: shard) }
+        let stripe = store._withUnsafeGuaranteedRef { $0.stripe(place.hash) }
+        stripe.prefetch()
+        return .here(Target(shard: shard, place: place, store: UInt(bitPattern: store.toOpaque()), stripe: stripe))
+    }
+}
