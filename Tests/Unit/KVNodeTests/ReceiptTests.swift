@@ -34,11 +34,11 @@ import Testing
 
     @Test func aCopyAloneIsNeverExecutedAndWaitsOnlyBriefly() {
         let replicas = Replicas()
-        let copies = (0...ReceiptService.maxWaitersOfShard).map { _ in
+        let copies = (0...ReceiptQueue.maxWaitersOfShard).map { _ in
             replicas.n2.submit(ReplicateRequest(replicas.set([1], [1]), shard: 1))
         }
         replicas.settle()
-        #expect(copies.filter { $0.isWaiting }.count == ReceiptService.maxWaitersOfShard)
+        #expect(copies.filter { $0.isWaiting }.count == ReceiptQueue.maxWaitersOfShard)
         replicas.pass(milliseconds: replicas.n2.node.times.silence)
         replicas.settle()
         #expect(copies.allSatisfy { $0.response == Receipt(view: replicas.view) })
@@ -68,7 +68,7 @@ import Testing
 
     @Test func aLargeResultIsLeftToThePrimary() {
         let replicas = Replicas()
-        _ = replicas.n1.submit(replicas.set([1], Array(repeating: 1, count: ReceiptService.maxResultBytes)))
+        _ = replicas.n1.submit(replicas.set([1], Array(repeating: 1, count: ShardReplica.maxReceiptBytes)))
         let write = DeleteRequest(key: [1], view: replicas.view, call: replicas.call(), withOldValue: true)
         _ = replicas.n1.submit(write)
         replicas.settle()

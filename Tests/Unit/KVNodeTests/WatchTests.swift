@@ -285,7 +285,7 @@ extension Server {
         let cursor = try #require(watch.pending.response).cursor
         watch.request.cursor = cursor.dropLast() + [2] + ReplicationBytes.words(.max, 0, 0, 0) + [0, 0, 0, 0]
         #expect(server.submit(watch.request).response?.beginAgain == true)
-        #expect(server.handler.waiting.existing?.isHolding(for: 1) == false)
+        #expect(server.handler.gate.isHolding(for: 1) == false)
     }
 
     @Test func wrongRequestsAreRefused() throws {

@@ -16,13 +16,29 @@ final class Forwarder: Sendable {
     struct Origin: Sendable {
         let caller: Caller
         let shard: Int
-        let address: ReplyAddress
+        fileprivate let address: ReplyAddress
         /// When the caller stops waiting, by the monotonic clock.
-        let deadline: MonotonicTime
+        var deadline: MonotonicTime
         let connection: ConnectionLiveness?
         /// The size of the request, plus the expected size of its response if known.
         let bytes: Int
         fileprivate(set) var attempts = 0
+
+        init(
+            caller: Caller,
+            shard: Int,
+            address: ReplyAddress,
+            deadline: MonotonicTime,
+            connection: ConnectionLiveness?,
+            bytes: Int
+        ) {
+            self.caller = caller
+            self.shard = shard
+            self.address = address
+            self.deadline = deadline
+            self.connection = connection
+            self.bytes = bytes
+        }
 
         fileprivate var mayBeResent: Bool { bytes <= RequestCost.maxResentBytes }
     }

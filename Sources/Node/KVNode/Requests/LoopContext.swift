@@ -21,7 +21,9 @@ final class LoopContext {
     let index: Int
     /// This loop's bit in the masks that record which loops to notify about a shard (`LoopSignals`).
     let loopBit: UInt64
-    let frames = ResponseFrames()
+    /// Makes the loop run a pass. Any thread may call it.
+    let wake: @Sendable () -> Void
+    let meter: RequestMeter
     let responder: Responder
     let access: AccessControl
     /// Whether the server has an ACL.
@@ -33,26 +35,30 @@ final class LoopContext {
     let settings: NodeSettings
     let routing: KeyRouting
 
+    private let answers: any LateAnswers
     private let readSection: EpochReclamation.ReadSection
     /// The shards that other threads want this loop to visit.
     private let inbox: LoopInboxes.Inbox
     @exclusivity(unchecked) private var dueShards: [Int] = []
 
-    init(_ node: Node, answers: any LateAnswers, rules: AccessRules?) {
+    init(_ node: Node, channel: ReplyChannel, rules: AccessRules?) {
         self.node = node
         table = node.table
         pool = node.pool
         settings = node.settings
         routing = node.cluster.routing
-        (index, inbox) = node.replicas.inboxes.add(answers)
+        (index, inbox) = node.replicas.inboxes.add(channel.answers)
         loopBit = LoopSignals.bit(ofLoop: index)
-        responder = Responder(node, answers: answers, client: node.context.secretNumber(for: "calls of loop \(index)"))
+        responder = Responder(node, channel: channel)
+        meter = channel.meter
+        answers = channel.answers
+        wake = { [answers = channel.answers] in answers.wake() }
         let trustsNonMembers = node.ablations.contains(.membership)
         access = AccessControl(
             rules: rules,
             callers: node.context.callers,
             node: node.name,
-            meter: responder.meter,
+            meter: meter,
             trustsNonMembers: trustsNonMembers
         )
         needsTokens = rules != nil
@@ -62,7 +68,7 @@ final class LoopContext {
     /// Traps in a debug build unless the caller runs on this loop. A completion calls it before it uses a loop's state.
     @inline(__always)
     func assertIsCurrent(file: StaticString = #fileID, line: UInt = #line) {
-        assert(responder.answers.isCurrent, "another thread uses the state of loop \(index)", file: file, line: line)
+        assert(answers.isCurrent, "another thread uses the state of loop \(index)", file: file, line: line)
     }
 
     // MARK: Shards
@@ -127,10 +133,9 @@ final class LoopContext {
 
     /// Calls `visit` for each scheduled shard, including those that a visit schedules.
     @inline(__always)
-    func visitDueShards(now: MonotonicTime, _ visit: (Int) -> Void) {
+    func visitDueShards(_ visit: (Int) -> Void) {
         assertIsCurrent()
         inbox.take(into: &dueShards)
-        responder.addShardsForDeadlineCheck(to: &dueShards, now: now)
         var next = 0
         while next < dueShards.count {
             visit(dueShards[next])
@@ -139,31 +144,4 @@ final class LoopContext {
         dueShards.removeAll(keepingCapacity: true)
     }
 
-    /// Removes the page or error that begins at `start` from `output` and holds it, unless `version` already meets
-    /// `need` (rule S4 of docs/replication.md).
-    func holdPage(
-        _ frame: NodeRequest,
-        from start: Int,
-        in output: OutputBuffer,
-        of shard: Int,
-        _ replicaID: UInt64,
-        until version: Version,
-        _ need: Hold.Need = .read,
-        now: MonotonicTime
-    ) {
-        let hold = withReplica(shard) { replica -> Hold? in
-            guard replica.replicaID == replicaID else {
-                return Hold(shard: shard, replicaID: replicaID, version: version, need: need)
-            }
-            return replica.keeps(.holdPage) ? replica.hold(until: version, need, for: loopBit) : nil
-        }
-        guard let hold else { return }
-        guard node.budget.admits(shardBytes: responder.heldBytes(of: shard, need) + output.count - start) else {
-            node.budget.noteRefusal()
-            output.truncate(to: start)
-            return frames.error(frame.requestID, Overload.error, to: output)
-        }
-        responder.hold(frame, from: start, in: output, until: hold, now: now)
-        look(at: shard)
-    }
 }

@@ -16,13 +16,13 @@ package final class NodeHandler: RequestHandler {
     let node: Node
     let loop: LoopContext
     let access: AccessControl
+    let gate: CommitGate
     let router: RequestRouter
     let waiting: LazyWaitingRoom
 
+    private let channel: ReplyChannel
     private let decoder: BatchDecoder
     private let reads: ReadService
-    private let writes: WriteService
-    private let receipts: ReceiptService
     private let locks: LockService
     private let runs: RunService
     /// Nil on a node without a disk.
@@ -38,7 +38,6 @@ package final class NodeHandler: RequestHandler {
     // Copied from the parts above, to save each request an indirection.
     private let commands: UnsafePointer<Command>
     private let decodedRequests: UnsafePointer<NodeRequest>
-    private let responder: Responder
     private let meter: RequestMeter
     private let needsTokens: Bool
     private let lease: UInt64
@@ -47,35 +46,34 @@ package final class NodeHandler: RequestHandler {
         self.node = node
         lease = node.times.lease
         lastPassAt = node.environment.now
-        loop = LoopContext(node, answers: answers, rules: rules)
+        meter = node.info.makeMeter { [environment = node.environment] in environment.stopwatch }
+        channel = ReplyChannel(answers: answers, meter: meter)
+        loop = LoopContext(node, channel: channel, rules: rules)
         access = loop.access
-        responder = loop.responder
-        meter = loop.responder.meter
         needsTokens = loop.needsTokens
         waiting = LazyWaitingRoom(loop)
         router = RequestRouter(loop, waiting: waiting)
+        gate = CommitGate(loop, router: router, channel: channel)
         decoder = BatchDecoder(loop)
         commands = decoder.decoded
         decodedRequests = decoder.decodedRequests
-        reads = ReadService(loop, router: router)
-        writes = WriteService(loop, router: router)
-        receipts = ReceiptService(loop)
-        locks = LockService(loop, writes: writes, router: router, waiting: waiting)
+        reads = ReadService(gate: gate)
+        locks = LockService(loop, gate: gate, router: router, waiting: waiting)
         let runExecutor = RunExecutor(node.redis, node.table)
-        runs = RunService(loop, executor: runExecutor, writes: writes, router: router)
+        runs = RunService(loop, executor: runExecutor, gate: gate)
         flushes = FlushWatch(loop)
         receiver = ReplicationReceiver(loop, flushes: flushes)
         sender = loop.index == 0 ? ReplicationSender(loop) : nil
         commitQuestions = CommitQuestions(loop)
-        maintenance = LoopMaintenance(loop)
+        maintenance = LoopMaintenance(loop, gate: gate)
         let seed = node.context.secretNumber(for: "samples of loop \(loop.index)")
         observer = LoadObserver(node, access: access, runs: runExecutor, seed: seed)
     }
 
     // MARK: Requests
 
-    package var lateCount: Int { responder.lateCount }
-    package var lateBytes: Int { responder.lateBytes }
+    package var lateCount: Int { channel.lateCount }
+    package var lateBytes: Int { channel.lateBytes }
 
     package func handle(
         _ requests: UnsafeBufferPointer<RequestFrame>,
@@ -85,8 +83,7 @@ package final class NodeHandler: RequestHandler {
     ) -> Int {
         loop.beginBatch()
         defer { loop.endBatch() }
-        responder.startTiming()
-        responder.resetLateBytes()
+        channel.beginBatch()
         let count = decoder.decode(requests)
         var answered = 0
         repeat {
@@ -104,12 +101,12 @@ package final class NodeHandler: RequestHandler {
     ) {
         loop.beginBatch()
         defer { loop.endBatch() }
-        responder.startTiming()
+        channel.beginBatch()
         var first = 0
         while first < requests.count {
             let count = decoder.decode(UnsafeBufferPointer(rebasing: requests[first...]))
             for index in 0..<count {
-                responder.resetLateBytes()
+                channel.lateBytes = 0
                 dispatch(index, Exchange(request: decodedRequests + index, now: now, output: output))
                 answered(first + index, lateBytes)
             }
@@ -119,13 +116,14 @@ package final class NodeHandler: RequestHandler {
 
     package func begin(_ frame: RequestFrame, now: MonotonicTime, output: OutputBuffer) -> (any LongAnswer)? {
         let request = access.identify(frame).request
-        responder.startTiming()
-        responder.resetLateBytes()
-        let start = responder.batchStart
+        channel.beginBatch()
+        let start = channel.batchStart
         meter.count(request.method)
         if needsTokens { access.count(on: request.connection) }
-        withUnsafePointer(to: request) { observer.note($0, .cold, now: now) }
-        let rest = loop.withStores { beginCold(request, now: now, output: output) }
+        let rest = withUnsafePointer(to: request) { request in
+            observer.note(request, .cold, now: now)
+            return loop.withStores { beginCold(Exchange(request: request, now: now, output: output)) }
+        }
         if start != .zero && rest == nil && output.count > 0 { meter.time(request.method, since: start) }
         return rest
     }
@@ -134,18 +132,18 @@ package final class NodeHandler: RequestHandler {
     /// that the error message is built while no lock is held.
     @inline(__always)
     private func dispatch(_ index: Int, _ exchange: Exchange) {
-        let start = responder.batchStart
-        let before = exchange.output.count
+        let start = channel.batchStart
+        let before = channel.output(of: exchange).count
         let refusal: Refusal?
         switch commands[index] {
         case .get(let get, let target): refusal = reads.read(get, at: target, exchange)
         case .write(.lock(let lock), let target): refusal = locks.lock(lock.request, at: target, exchange)
         case .write(.touch(let touch), let target) where touch.hasSlack:
-            refusal = writes.touch(touch, at: target.place, of: target.shard, exchange)
+            refusal = reads.touch(touch, at: target, exchange)
         case .write(let mutation, let target):
-            refusal = writes.write(mutation, at: target.place, of: target.shard, exchange)
+            refusal = gate.execute(mutation, at: target.place, of: target.shard, exchange)
         case .replicate(let mutation, let shard):
-            receipts.receive(mutation, of: shard, exchange)
+            gate.serveReceipt(for: mutation, of: shard, exchange)
             refusal = nil
         case .run: refusal = runs.run(exchange)
         case .appendEntries(let store): refusal = receiver.receive(store, exchange)
@@ -157,8 +155,8 @@ package final class NodeHandler: RequestHandler {
         case .cold:
             // A response that is built in steps cannot yield to other requests inside a batch, so run all its steps
             // now.
-            let rest = beginCold(exchange.request.pointee, now: exchange.now, output: exchange.output)
-            while rest?.step(now: exchange.now, output: exchange.output) == false {}
+            let rest = beginCold(exchange)
+            while rest?.step(now: exchange.now, output: channel.output(of: exchange)) == false {}
             refusal = nil
         }
         meter.count(exchange.request.pointee.method)
@@ -167,18 +165,20 @@ package final class NodeHandler: RequestHandler {
         observer.note(exchange.request, command.pointee, now: exchange.now)
         if let refusal { router.refuse(refusal, exchange) }
         // A request without output is answered later, and timed then.
-        if start != .zero, exchange.output.count > before { meter.time(exchange.request.pointee.method, since: start) }
+        if start != .zero, channel.output(of: exchange).count > before {
+            meter.time(exchange.request.pointee.method, since: start)
+        }
     }
 
     @inline(never)
     private func deny(_ exchange: Exchange) {
         let error = access.denial(of: exchange.request.pointee.method, on: exchange.request.pointee.connection)
-        meter.fail(exchange.request.pointee.method, error.code)
-        loop.frames.error(exchange.id, error, to: exchange.output)
+        loop.responder.fail(error, exchange)
     }
 
     @inline(never)
-    private func beginCold(_ request: NodeRequest, now: MonotonicTime, output: OutputBuffer) -> (any LongAnswer)? {
+    private func beginCold(_ exchange: Exchange) -> LongReply? {
+        let request = exchange.request.pointee
         do throws(RPCError) {
             guard let method = ColdMethod(request.method) else {
                 throw Refusal.unknownMethod.error(method: request.method, node: node)
@@ -186,10 +186,9 @@ package final class NodeHandler: RequestHandler {
             let decoded = try access.admit(request) { () throws(RPCError) in
                 try method.request(from: request.payload, loop.settings.storedLimits)
             }
-            return try ColdService(handler: self, frame: request, now: now, output: output).answer(decoded)
+            return try ColdService(handler: self, exchange: exchange).answer(decoded)
         } catch {
-            meter.fail(request.method, error.code)
-            loop.frames.error(request.requestID, error, to: output)
+            loop.responder.fail(error, exchange)
             return nil
         }
     }
@@ -197,7 +196,7 @@ package final class NodeHandler: RequestHandler {
     // MARK: Passes of the event loop
 
     package func beginPass(now: MonotonicTime) {
-        loop.frames.load = 0
+        channel.frames.load = 0
         // After a pause of the process, requests may come before the timers, and must not go by a time that has
         // drifted.
         if now > lastPassAt + lease { node.membership.updateClock() }
@@ -211,12 +210,12 @@ package final class NodeHandler: RequestHandler {
     package func endPass(now: MonotonicTime) -> Int {
         flushes?.advance(now: now)
         waiting.existing?.run(now: now)
-        loop.visitDueShards(now: now) { visit($0, now: now) }
+        gate.checkDeadlines(now: now)
+        loop.visitDueShards { visit($0, now: now) }
         observer.loopWaitMilliseconds = 0
         commitQuestions.send()
         if let log = node.context.log, log.records.isBusy, log.records.state == .healthy { log.flushSoon() }
-        var dueAt = min(flushes?.request(now: now) ?? .max, sender?.send(now: now) ?? .max, responder.dueAt)
-        dueAt = min(dueAt, receipts.checkDeadlines(now: now))
+        var dueAt = min(flushes?.request(now: now) ?? .max, sender?.send(now: now) ?? .max, gate.dueAt)
         if let room = waiting.existing { dueAt = min(dueAt, room.dueAt) }
         if loop.hasDueShards { return 0 }
         return dueAt == .max ? .max : Int(dueAt.milliseconds(since: now))
@@ -224,19 +223,20 @@ package final class NodeHandler: RequestHandler {
 
     /// Collects the shard's new entries for sending, and releases the answers and watchers that waited for its commit.
     private func visit(_ shard: Int, now: MonotonicTime) {
-        let isHolding = responder.isHolding(for: shard)
-        let isWatched = waiting.existing?.isHolding(for: shard) ?? false
+        let isHolding = gate.isHolding(for: shard)
         let progress = loop.withReplica(shard) { replica in
             replica.noteVisit(by: loop.loopBit)
-            if isHolding || isWatched { replica.notifyOfProgress(loop.loopBit) }
-            if isWatched || isHolding, !replica.role.isPrimary { commitQuestions.ask(for: &replica) }
+            if isHolding { replica.notifyOfProgress(loop.loopBit) }
+            if isHolding, !replica.role.isPrimary { commitQuestions.ask(for: &replica) }
             if replica.role.isPrimary, replica.needsFlush { flushes?.follow(&replica) }
             sender?.collect(from: &replica, now: now)
             return replica.progress
         }
-        receipts.visit(shard, now: now)
-        if isWatched { waiting.existing?.release(shard, by: progress) }
-        if isHolding { responder.release(shard, by: progress, now: now) { observer.note($0, of: shard, now: now) } }
+        gate.release(shard, by: progress, now: now) {
+            waiting.existing?.schedule(number: $0)
+        } observe: {
+            observer.note($0, of: shard, now: now)
+        }
     }
 
     package func maintain(now: MonotonicTime) -> Int {

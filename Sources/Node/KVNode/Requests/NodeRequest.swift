@@ -29,20 +29,23 @@ struct NodeRequest {
         self.caller = caller
     }
 
-    /// Binds the call id from this request's payload to its owner, so that it cannot name another caller's call or
-    /// lane.
-    @inline(__always)
-    func owned(_ call: CallID) -> CallID {
-        var call = call
-        call.owner = hasNodeCall ? .nodes : caller.id
-        if call.lane != 0 { call.lane ^= call.owner.rawValue }
-        return call
-    }
+    /// To whom the call id in this request's payload belongs.
+    var callOwner: CallerID { hasNodeCall ? .nodes : caller.id }
 
     /// Returns a copy with a different payload.
     func with(payload: UnsafeRawBufferPointer) -> NodeRequest {
         var request = self
         request.payload = payload
         return request
+    }
+
+    /// The timeout of a request that specifies none, in milliseconds.
+    private static var defaultTimeout: UInt64 { 5000 }
+
+    /// The time at which the caller stops waiting.
+    /// - Parameter longestCall: the limit of a timeout, in milliseconds.
+    @inline(__always)
+    func deadline(now: MonotonicTime, longestCall: UInt64) -> MonotonicTime {
+        now + (timeoutMilliseconds == 0 ? Self.defaultTimeout : min(UInt64(timeoutMilliseconds), longestCall))
     }
 }

@@ -39,8 +39,7 @@ final class RequestRouter {
         case .overloaded, .tooManyWaiters: node.budget.noteRefusal()
         default: break
         }
-        loop.responder.meter.fail(exchange.request.pointee.method, error.code)
-        loop.frames.error(exchange.id, error, to: exchange.output)
+        loop.responder.fail(error, exchange)
     }
 
     /// Forwards a Get, a write or a GetShardContents to the shard's primary, or returns why it cannot.
@@ -52,14 +51,13 @@ final class RequestRouter {
         let forwarder = node.forwarder
         guard forwarder.hasRoom(for: bytes, of: request.caller) else { return .overloaded }
         func origin() -> Forwarder.Origin {
-            loop.responder.expectLate(bytes: answerBytes)
-            return Forwarder.Origin(
-                caller: request.caller,
+            let connection = liveness(of: request.connection)
+            return loop.responder.origin(
+                of: request,
                 shard: shard,
-                address: loop.responder.address(of: request),
-                deadline: loop.responder.deadline(of: request, now: now),
-                connection: liveness(of: request.connection),
-                bytes: bytes
+                answerBytes: answerBytes,
+                connection: connection,
+                now: now
             )
         }
         do throws(RPCError) {
@@ -93,14 +91,8 @@ final class RequestRouter {
         let waiter = ForwardedLock(in: waiting.room)
         waiting.room.park(waiter, for: frame)
         let timeout = frame.timeoutMilliseconds == 0 ? MonotonicTime.max : now + UInt64(frame.timeoutMilliseconds)
-        let origin = Forwarder.Origin(
-            caller: frame.caller,
-            shard: shard,
-            address: loop.responder.address(of: frame),
-            deadline: min(loop.responder.deadline(of: frame, now: now) + wait, timeout),
-            connection: waiter.liveness,
-            bytes: frame.payload.count
-        )
+        var origin = loop.responder.origin(of: frame, shard: shard, connection: waiter.liveness, now: now)
+        origin.deadline = min(origin.deadline + wait, timeout)
         node.forwarder.write(lock, for: origin)
     }
 
@@ -113,16 +105,7 @@ final class RequestRouter {
         // Reserve memory for the largest relayed response: a status, which has an item for each shard.
         let bytes = 4096 + 128 * loop.table.shardCount
         guard node.forwarder.hasRoom(for: bytes, of: frame.caller) else { throw Overload.error }
-        loop.responder.expectLate(bytes: bytes)
-        let timeout = loop.responder.deadline(of: frame, now: now).milliseconds(since: now)
-        node.forwarder.relay(
-            request,
-            for: frame.caller,
-            to: name,
-            timeoutMilliseconds: timeout,
-            bytes: bytes,
-            loop.responder.address(of: frame)
-        )
+        loop.responder.relay(request, frame, to: name, answerBytes: bytes, now: now)
         return true
     }
 

@@ -72,6 +72,26 @@ struct ShardTable: @unchecked Sendable {
         now < gate(shard).pointee.readsUntil.load(ordering: .relaxed)
     }
 
+    /// The fast path of a Get, which locks only the key's stripe. It applies if the replica has a lease and the record
+    /// is committed and not expired, or if the caller allows a stale read.
+    /// - Returns: whether it has written the reply, which then need not wait.
+    func readCommitted(_ get: GetRequest.Borrowed, at target: Target, now: MonotonicTime, reply: borrowing Reply)
+        -> Bool
+    {
+        let gate = gate(target.shard)
+        target.stripe.lock()
+        defer { target.stripe.unlock() }
+        let isClear =
+            gate.pointee.store.load(ordering: .sequentiallyConsistent) == target.store
+            && hasLease(target.shard, now: now)
+        let record = target.stripe.find(get.key, hash: target.place.hash)
+        let readable = gate.pointee.readable.load(ordering: .acquiring)
+        let isSettled = record.map { $0.version.rawValue <= readable && !$0.isExpired(at: now) } ?? (readable > 0)
+        guard isClear && isSettled || get.staleAllowed else { return false }
+        reply.write(record, for: get, now: now)
+        return true
+    }
+
     /// Lets the shard's replica answer reads until `end` (rule R7 of docs/replication.md).
     func setLease(of shard: Int, until end: MonotonicTime) {
         gate(shard).pointee.readsUntil.store(end, ordering: .relaxed)

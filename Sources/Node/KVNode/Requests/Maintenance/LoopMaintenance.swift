@@ -16,12 +16,14 @@ final class LoopMaintenance {
 
     private let loop: LoopContext
     private let node: Node
+    private let gate: CommitGate
     private let trees: TreeSweeper
     private var sweeper = Sweeper()
     private var sweepDueAt = MonotonicTime.zero
     private var trimAt = MonotonicTime.zero
 
-    init(_ loop: LoopContext) {
+    init(_ loop: LoopContext, gate: CommitGate) {
+        self.gate = gate
         self.loop = loop
         node = loop.node
         trees = TreeSweeper(loop)
@@ -31,13 +33,13 @@ final class LoopMaintenance {
     func maintain(now: MonotonicTime) -> Int {
         let isReleased = node.replicas.reclamation.release(budget: Self.releaseBudget)
         if now >= trimAt {
-            loop.responder.trim()
+            gate.trim()
             trimAt = now + Housekeeping.period
         }
         let pause = min(sweepIfDue(now: now), trees.slice(now: now) ?? .max)
         // The sweep runs after the event loop has sent this iteration's writes. Wake the loop again to replicate the
         // tombstones of expired values.
-        if loop.hasDueShards { loop.responder.answers.wake() }
+        if loop.hasDueShards { loop.wake() }
         return isReleased ? pause : min(pause, 1)
     }
 

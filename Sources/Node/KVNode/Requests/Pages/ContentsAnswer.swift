@@ -7,18 +7,16 @@ import Synchronization
 /// Builds a GetShardContents response in small steps, for clients and for servers that copy the shard.
 ///
 /// Like any read, the page is sent only once its newest record is committed (rule S4 of docs/replication.md).
-final class ContentsAnswer: LongAnswer {
+final class ContentsAnswer: ShardPage {
     static let maxPageBytes = 4 << 20
     /// An upper bound on a record's encoding overhead, in addition to its key and value.
     private static let recordBytes = 48
 
     private let loop: LoopContext
     private let request: GetShardContentsRequest
-    /// The request's frame. Its payload must not be used.
-    private let frame: NodeRequest
     private let store: ShardStore
-    /// Identifies the local replica, to detect that it was dropped or replaced between two steps.
-    private let replicaID: UInt64
+    /// Includes the records that the page has examined.
+    private(set) var dependency: Dependency
     private let first: ScanCursor
     /// The position at which the scan continues, or nil at the end of the shard.
     private var cursor: ScanCursor?
@@ -26,30 +24,25 @@ final class ContentsAnswer: LongAnswer {
     /// The steps left before the page is sent, even if it is empty. The limit keeps other requests from waiting too
     /// long.
     private var stepsLeft: Int
-    private var newest = Version.none
     /// Whether the page was too large, and is being written again with one record.
     private var isRetry = false
-    /// Where the response begins in the output.
-    private var start: Int?
 
     init(
         _ loop: LoopContext,
         _ request: GetShardContentsRequest,
-        _ frame: NodeRequest,
         store: ShardStore,
-        replicaID: UInt64,
+        dependency: Dependency,
         from cursor: ScanCursor
     ) {
         self.loop = loop
         self.request = request
-        self.frame = frame
         self.store = store
-        self.replicaID = replicaID
+        self.dependency = dependency
         first = cursor
         self.cursor = cursor
         let pageSteps = request.copy == nil ? 4 : 8
-        (bytesLeft, stepsLeft) =
-            request.maxPageBytes == 0 ? (.max, .max) : (min(request.maxPageBytes, Self.maxPageBytes), pageSteps)
+        bytesLeft = request.maxPageBytes == 0 ? .max : min(request.maxPageBytes, Self.maxPageBytes)
+        stepsLeft = request.maxPageBytes == 0 ? .max : pageSteps
     }
 
     /// The size limit of the response to a request. A whole shard may be larger than any other response.
@@ -59,28 +52,20 @@ final class ContentsAnswer: LongAnswer {
 
     private var maxBytes: Int { Self.maxBytes(for: request, loop) }
 
-    func step(now: MonotonicTime, output: OutputBuffer) -> Bool {
-        if start == nil {
-            start = output.count
-            loop.frames.beginFrame(in: output)
-        }
-        do throws(RPCError) {
-            guard let position = cursor, bytesLeft > 0, stepsLeft > 0 else {
-                try finish(now: now, output)
-                return true
-            }
-            let part = try scan(from: position, now: now)
-            let bytes = part.values.reduce(output.count - start!) {
-                $0 + $1.key.count + $1.value.count + Self.recordBytes
-            }
-            // Protobuf merges the repeated fields of concatenated messages, so the part can simply be appended.
-            if bytes + 128 <= maxBytes { part.append(to: output) } else { try retry(output) }
-            return false
-        } catch {
-            if let start { output.truncate(to: start) }
-            loop.frames.error(frame.requestID, error, to: output)
+    func step(now: MonotonicTime, _ parts: borrowing ResponseParts<GetShardContentsResponse>) throws(RPCError) -> Bool {
+        guard let position = cursor, bytesLeft > 0, stepsLeft > 0 else {
+            parts.append(try lastPart())
             return true
         }
+        let part = try scan(from: position, now: now)
+        let bytes = part.values.reduce(parts.byteCount) { $0 + $1.key.count + $1.value.count + Self.recordBytes }
+        if bytes + 128 <= maxBytes {
+            parts.append(part)
+        } else {
+            try retry()
+            parts.removeAll()
+        }
+        return false
     }
 
     /// Scans as many records as one step's budget allows.
@@ -93,7 +78,7 @@ final class ContentsAnswer: LongAnswer {
             guard isStillThere else { return false }
             cursor = store.scan(from: position, since: since, maxBytes: bytesLeft, budget: budget) { record in
                 // Count omitted records too: a key's absence must not be revealed before its deletion is committed.
-                newest = max(newest, record.version)
+                dependency.include(record.version)
                 if let copy = request.copy {
                     guard record.version > copy.since, buckets.map({ store.isInBuckets(record.key, $0) }) ?? true
                     else { return false }
@@ -113,34 +98,28 @@ final class ContentsAnswer: LongAnswer {
 
     private var isStillThere: Bool {
         // Compare generations, because a later replica of the shard may reuse the same store.
-        loop.withReplica(request.shard) { $0.replicaID == replicaID }
+        loop.withReplica(request.shard) { $0.replicaID == dependency.replicaID }
     }
 
     /// Restarts a page that has outgrown the response limit, this time with a single record.
-    private func retry(_ output: OutputBuffer) throws(RPCError) {
+    private func retry() throws(RPCError) {
         if request.maxPageBytes == 0 { throw .shardTooLarge(request.shard, limit: maxBytes) }
         if isRetry { throw RPCError(.internal, "a record of shard \(request.shard) is larger than a response can be") }
-        output.truncate(to: start!)
         isRetry = true
-        start = nil
         cursor = first
         bytesLeft = 1
         stepsLeft = 4
     }
 
-    private func finish(now: MonotonicTime, _ output: OutputBuffer) throws(RPCError) {
+    private func lastPart() throws(RPCError) -> GetShardContentsResponse {
         guard isStillThere else { throw .stalePage(of: request.shard) }
-        let token = cursor.map { PageToken(incarnation: loop.node.process, store: replicaID, cursor: $0) }
+        let token = cursor.map { PageToken(incarnation: loop.node.process, store: dependency.replicaID, cursor: $0) }
         var end = GetShardContentsResponse(nextPageToken: token?.bytes ?? [])
         if request.copy != nil { end.purgeVersion = store.purgeVersion }
         // `backup` and `restore` learn the cluster's time from such a page.
         if request.staleAllowed, loop.node.clock.vote.agreed != nil {
             end.wallMilliseconds = loop.node.clock.wall.milliseconds
         }
-        end.append(to: output)
-        loop.frames.endFrame(frame.requestID, from: start!, in: output)
-        if request.staleAllowed { return }
-        let need: Hold.Need = request.copy == nil ? .read : .replication
-        loop.holdPage(frame, from: start!, in: output, of: request.shard, replicaID, until: newest, need, now: now)
+        return end
     }
 }

@@ -9,18 +9,20 @@ import Synchronization
 /// as S6 are those of docs/replication.md.
 struct ContentsService {
     private let loop: LoopContext
+    private let gate: CommitGate
     private let router: RequestRouter
     private var node: Node { loop.node }
 
-    init(_ loop: LoopContext, router: RequestRouter) {
+    init(_ loop: LoopContext, gate: CommitGate, router: RequestRouter) {
+        self.gate = gate
         self.loop = loop
         self.router = router
     }
 
-    /// Returns the object that writes the page in steps, or nil if the response is in `output` or will be sent later.
-    func contents(_ request: GetShardContentsRequest, _ frame: NodeRequest, now: MonotonicTime, _ output: OutputBuffer)
-        throws(RPCError) -> ContentsAnswer?
-    {
+    /// Returns the object that writes the page in steps, or nil if the request is answered or forwarded.
+    func contents(_ request: GetShardContentsRequest, _ exchange: Exchange) throws(RPCError) -> ContentsAnswer? {
+        let frame = exchange.request.pointee
+        let now = exchange.now
         let shard = request.shard
         let maxBytes = ContentsAnswer.maxBytes(for: request, loop)
         func refusal(_ refusal: Refusal) -> RPCError { refusal.error(method: .getShardContents, node: node) }
@@ -31,8 +33,8 @@ struct ContentsService {
         if request.copy != nil, loop.access.verdict(on: .appendEntries, of: frame.connection) != .allowed {
             throw loop.access.denial(ofNonMember: frame.connection, "\(frame.method.name) with the field copy")
         }
-        let (store, replicaID, view, isMember) = loop.withReplica(shard) {
-            ($0.store, $0.replicaID, $0.view, $0.role.isMember)
+        let (store, dependency, view, isMember) = loop.withReplica(shard) {
+            ($0.store, $0.dependency(on: .none, for: request), $0.view, $0.role.isMember)
         }
         if let copy = request.copy {
             // The source of a copy must be in sync, and must already know the view (replica list) that added the
@@ -53,19 +55,18 @@ struct ContentsService {
         }
         guard let store else { throw node.directory.notReady(shard) }
         if request.snapshot, request.copy == nil {
-            try answerFromSnapshot(request, frame, replicaID: replicaID, now: now, output)
+            try answerFromSnapshot(request, replicaID: dependency.replicaID, exchange)
             return nil
         }
-        let cursor = try cursor(request.pageToken, of: shard, replicaID: replicaID)
+        let cursor = try cursor(request.pageToken, of: shard, replicaID: dependency.replicaID)
         if request.copy?.part == .digests || request.copy?.part == .calls {
-            answerWithoutRecords(request, frame, cursor: cursor, replicaID: replicaID, now: now, output)
+            answerWithoutRecords(request, cursor: cursor, after: dependency, exchange)
             return nil
         }
         if request.maxPageBytes == 0 && store.statistics.liveBytes > maxBytes {
             throw .shardTooLarge(shard, limit: maxBytes)
         }
-        let bare = frame.with(payload: UnsafeRawBufferPointer(start: nil, count: 0))
-        return ContentsAnswer(loop, request, bare, store: store, replicaID: replicaID, from: cursor)
+        return ContentsAnswer(loop, request, store: store, dependency: dependency, from: cursor)
     }
 
     /// Whether this replica may serve a client's page request itself, instead of forwarding or refusing it (S6).
@@ -79,20 +80,17 @@ struct ContentsService {
 
     /// Answers with a page of a snapshot. The page token has the snapshot's id and the number of pages so far. Each
     /// token is valid only once, because the snapshot frees the records that it has returned.
-    private func answerFromSnapshot(
-        _ request: GetShardContentsRequest,
-        _ frame: NodeRequest,
-        replicaID: UInt64,
-        now: MonotonicTime,
-        _ output: OutputBuffer
-    ) throws(RPCError) {
+    private func answerFromSnapshot(_ request: GetShardContentsRequest, replicaID: UInt64, _ exchange: Exchange)
+        throws(RPCError)
+    {
+        let now = exchange.now
         let token = try token(request.pageToken)
         let maxBytes = min(request.maxPageBytes == 0 ? .max : request.maxPageBytes, loop.settings.maxResponseBytes / 2)
         var response = GetShardContentsResponse()
-        let version = try loop.withReplica(request.shard) { replica -> Result<Version, RPCError> in
+        let dependency = try loop.withReplica(request.shard) { replica -> Result<Dependency, RPCError> in
             guard replica.replicaID == replicaID else { return .failure(.stalePage(of: request.shard)) }
             if token == nil, !replica.settings.hasRoomForSnapshots { return .failure(Overload.error) }
-            let owner = frame.caller.id
+            let owner = exchange.request.pointee.caller.id
             let found =
                 if let token { replica.snapshot(token.store, of: owner) } else {
                     replica.beginSnapshot(for: owner, now: now)
@@ -111,12 +109,10 @@ struct ContentsService {
             } else {
                 response.nextPageToken = next.bytes
             }
-            return snapshot.hasOverflowed ? .failure(overflowed(request.shard)) : .success(snapshot.version)
+            if snapshot.hasOverflowed { return .failure(overflowed(request.shard)) }
+            return .success(replica.dependency(on: snapshot.version, for: request))
         }.get()
-        let start = output.count
-        loop.frames.response(frame.requestID, response, to: output)
-        if request.staleAllowed { return }
-        loop.holdPage(frame, from: start, in: output, of: request.shard, replicaID, until: version, now: now)
+        gate.send(response, after: dependency, exchange)
     }
 
     private func overflowed(_ shard: Int) -> RPCError {
@@ -132,12 +128,12 @@ struct ContentsService {
     /// `position` is the number of parts.
     private func answerWithoutRecords(
         _ request: GetShardContentsRequest,
-        _ frame: NodeRequest,
         cursor: ScanCursor,
-        replicaID: UInt64,
-        now: MonotonicTime,
-        _ output: OutputBuffer
+        after dependency: Dependency,
+        _ exchange: Exchange
     ) {
+        let replicaID = dependency.replicaID
+        var dependency = dependency
         var response = GetShardContentsResponse()
         let last = loop.withReplica(request.shard) { replica in
             if request.copy?.part == .digests {
@@ -152,9 +148,8 @@ struct ContentsService {
             }
             return replica.last
         }
-        let start = output.count
-        loop.frames.response(frame.requestID, response, to: output)
-        loop.holdPage(frame, from: start, in: output, of: request.shard, replicaID, until: last, .replication, now: now)
+        dependency.include(last)
+        gate.send(response, after: dependency, exchange)
     }
 
     /// The position at which the requested page starts.

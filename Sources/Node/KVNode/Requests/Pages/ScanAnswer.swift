@@ -39,11 +39,12 @@ extension ScanToken {
 /// serve that shard.
 ///
 /// Like any read, the page is sent only once its newest record is committed (rule S4 of docs/replication.md).
-final class ScanAnswer: LongAnswer {
+final class ScanAnswer: ShardPage {
     struct Place {
         let shard: Int
         let store: ShardStore
-        let replicaID: UInt64
+        /// Includes the records that the page has examined in this shard.
+        var dependency: Dependency
         /// The position at which the scan continues, or nil at the end of the shard.
         var cursor: ScanCursor?
     }
@@ -57,25 +58,20 @@ final class ScanAnswer: LongAnswer {
     private let loop: LoopContext
     private let service: ScanService
     private let request: ScanRequest
-    /// The request's frame, without its payload.
-    private let frame: NodeRequest
     private let lastShard: Int
     /// The encoder of Redis-style numeric page tokens, or nil if the caller uses ordinary tokens.
     private let numeric: NumericCursor?
     private let endAt: MonotonicTime
     private var place: Place
-    /// The newest version of the current shard that the page depends on.
-    private var newest = Version.none
     private var bytes = 0
     private var stepsLeft = ScanAnswer.maxSteps
-    /// Where the response begins in the output.
-    private var start: Int?
+
+    var dependency: Dependency { place.dependency }
 
     init(
         _ loop: LoopContext,
         service: ScanService,
         _ request: ScanRequest,
-        _ frame: NodeRequest,
         at place: Place,
         shards: ClosedRange<Int>,
         now: MonotonicTime
@@ -83,26 +79,21 @@ final class ScanAnswer: LongAnswer {
         self.loop = loop
         self.service = service
         self.request = request
-        self.frame = frame.with(payload: UnsafeRawBufferPointer(start: nil, count: 0))
         self.place = place
         lastShard = shards.upperBound
         numeric = NumericCursor(likeToken: request.pageToken, shards: shards)
         endAt = now + Self.maxMilliseconds
     }
 
-    func step(now: MonotonicTime, output: OutputBuffer) -> Bool {
-        let isFirst = start == nil
-        if isFirst {
-            start = output.count
-            loop.frames.beginFrame(in: output)
-        }
+    func step(now: MonotonicTime, _ parts: borrowing ResponseParts<ScanResponse>) -> Bool {
+        let isFirst = stepsLeft == Self.maxSteps
         if isFirst || bytes < request.maxPageBytes && stepsLeft > 0 && now < endAt {
             stepsLeft -= 1
-            if place.cursor != nil || beginNextShard(now: now), loop.withStores({ read(now: now, output) }) {
+            if place.cursor != nil || beginNextShard(now: now), loop.withStores({ read(now: now, parts) }) {
                 return false
             }
         }
-        finish(now: now, output)
+        finish(parts)
         return true
     }
 
@@ -110,18 +101,18 @@ final class ScanAnswer: LongAnswer {
     /// current shard must already be committed.
     private func beginNextShard(now: MonotonicTime) -> Bool {
         guard place.shard < lastShard,
-            loop.withReplica(place.shard, { $0.replicaID == place.replicaID && $0.isReadable(newest) }),
+            loop.withReplica(place.shard, { dependency.isMet(by: $0.progress) }),
             let next = service.scanPlace(ScanToken(shard: place.shard + 1), now: now)
         else { return false }
         place = next
-        newest = .none
         return true
     }
 
     /// Appends the records of one step. Returns false, and appends nothing, if they do not fit into the page or the
     /// replica is gone.
-    private func read(now: MonotonicTime, _ output: OutputBuffer) -> Bool {
-        guard let from = place.cursor, loop.table.store(place.shard)?.takeUnretainedValue() === place.store else {
+    private func read(now: MonotonicTime, _ parts: borrowing ResponseParts<ScanResponse>) -> Bool {
+        let store = place.store
+        guard let from = place.cursor, loop.table.store(place.shard)?.takeUnretainedValue() === store else {
             return false
         }
         // If the first records overflow the response, try again with a single record.
@@ -131,26 +122,25 @@ final class ScanAnswer: LongAnswer {
             func take(_ record: RecordView) -> Bool {
                 guard record.key.begins(with: request.prefix) else { return false }
                 // Count omitted records too: a key's absence must not be revealed before its deletion is committed.
-                newest = max(newest, record.version)
+                place.dependency.include(record.version)
                 guard record.hasValue(at: now) else { return false }
                 part.items.append(item(record, now: now))
                 added += record.key.count + (request.keysOnly ? 0 : record.value.count)
                 return true
             }
-            var next = place.store.scan(
+            var next = store.scan(
                 from: from,
                 maxBytes: maxBytes,
                 budget: 4 * LoopContext.stepBudget,
                 choosing: take
             )
-            if let numeric, let cursor = next { next = numeric.advance(cursor, in: place.store, take) }
+            if let numeric, let cursor = next { next = numeric.advance(cursor, in: store, take) }
             let isEmpty = bytes == 0
-            let size = output.count - start! + added + Self.itemBytes * part.items.count + 128
+            let size = parts.byteCount + added + Self.itemBytes * part.items.count + 128
             guard size <= loop.settings.maxResponseBytes || isEmpty && maxBytes == 1 else {
                 if isEmpty { continue } else { return false }
             }
-            // Protobuf merges the repeated fields of concatenated messages, so the part can simply be appended.
-            if !part.items.isEmpty { part.append(to: output) }
+            if !part.items.isEmpty { parts.append(part) }
             place.cursor = next
             bytes += added
             break
@@ -171,11 +161,11 @@ final class ScanAnswer: LongAnswer {
         )
     }
 
-    private func finish(now: MonotonicTime, _ output: OutputBuffer) {
+    private func finish(_ parts: borrowing ResponseParts<ScanResponse>) {
         var next = place.shard < lastShard ? ScanToken(shard: place.shard + 1) : nil
         if let cursor = place.cursor {
             var process = loop.node.process
-            var store = place.replicaID
+            var store = dependency.replicaID
             if numeric != nil {
                 process = NumericCursor.identity(process: process, replicaID: store)
                 store = 0
@@ -184,9 +174,7 @@ final class ScanAnswer: LongAnswer {
             next = ScanToken(shard: place.shard, page: page)
         }
         if let next {
-            ScanResponse(nextPageToken: numeric?.encode(next) ?? next.bytes, nextShard: next.shard).append(to: output)
+            parts.append(ScanResponse(nextPageToken: numeric?.encode(next) ?? next.bytes, nextShard: next.shard))
         }
-        loop.frames.endFrame(frame.requestID, from: start!, in: output)
-        loop.holdPage(frame, from: start!, in: output, of: place.shard, place.replicaID, until: newest, now: now)
     }
 }

@@ -29,20 +29,18 @@ struct ScanService {
         let asked = request.maxPageBytes == 0 ? 256 << 10 : request.maxPageBytes
         request.maxPageBytes = min(asked, ContentsAnswer.maxPageBytes)
         if let place = scanPlace(token, now: now) {
-            return ScanAnswer(loop, service: self, request, frame, at: place, shards: shards, now: now)
+            return ScanAnswer(loop, service: self, request, at: place, shards: shards, now: now)
         }
         if token.isForwarded { throw node.directory.notReady(token.shard) }
         guard node.forwarder.hasRoom(for: request.maxPageBytes, of: frame.caller) else { throw Overload.error }
         token.isForwarded = true
         request.pageToken = numeric?.encode(token) ?? token.bytes
-        loop.responder.expectLate(bytes: request.maxPageBytes)
-        let origin = Forwarder.Origin(
-            caller: frame.caller,
+        let origin = loop.responder.origin(
+            of: frame,
             shard: token.shard,
-            address: loop.responder.address(of: frame),
-            deadline: loop.responder.deadline(of: frame, now: now),
+            answerBytes: request.maxPageBytes,
             connection: router.liveness(of: frame.connection),
-            bytes: request.maxPageBytes
+            now: now
         )
         node.forwarder.read(request, for: origin)
         return nil
@@ -58,7 +56,8 @@ struct ScanService {
             let isOwn = token.isOfTable(process: node.process, replicaID: replica.replicaID)
             guard isOwn || replica.role.isPrimary else { return nil }
             let cursor = isOwn ? token.page?.cursor : nil
-            return .init(shard: token.shard, store: store, replicaID: replica.replicaID, cursor: cursor ?? .start)
+            let dependency = replica.dependency(on: .none, rule: .holdPage)
+            return .init(shard: token.shard, store: store, dependency: dependency, cursor: cursor ?? .start)
         }
     }
 }

@@ -15,7 +15,7 @@ final class FlushWatch {
 
     private struct Answer {
         let flush: UInt64
-        let address: ReplyAddress
+        let reply: DeferredReply
         var response: AppendEntriesResponse
     }
 
@@ -59,8 +59,8 @@ final class FlushWatch {
             unreported = max(unreported, flush)
             return false
         }
-        let address = loop.responder.address(of: exchange.request.pointee)
-        answers.append(Answer(flush: flush, address: address, response: response))
+        let reply = loop.responder.deferReply(to: exchange.request.pointee)
+        answers.append(Answer(flush: flush, reply: reply, response: response))
         return true
     }
 
@@ -72,14 +72,14 @@ final class FlushWatch {
             seen = succeeded
             lateAt = .max
             for answer in answers where answer.flush <= succeeded {
-                answer.address.sendFromLoop(answer.response.flushed)
+                answer.reply.sendFromLoop(answer.response.flushed)
             }
             answers.removeAll { $0.flush <= succeeded }
             updateReplicas(reporting: mustReport)
         } else if now >= lateAt {
             for answer in exchange(&answers, with: []) {
                 unreported = max(unreported, answer.flush)
-                answer.address.sendFromLoop(answer.response)
+                answer.reply.sendFromLoop(answer.response)
             }
         }
     }

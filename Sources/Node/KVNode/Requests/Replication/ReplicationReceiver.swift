@@ -17,14 +17,10 @@ final class ReplicationReceiver {
     /// The buffer of the last response, which the next one reuses to avoid an allocation.
     @exclusivity(unchecked) private var spareBytes: [UInt8] = []
 
-    // Copied from `loop`, because reaching them through it costs each request a retain and a release.
-    private let frames: ResponseFrames
-
     init(_ loop: LoopContext, flushes: FlushWatch?) {
         self.loop = loop
         node = loop.node
         self.flushes = flushes
-        frames = loop.frames
     }
 
     /// Applies a Store, and answers with each shard's newest applied and flushed versions.
@@ -45,7 +41,7 @@ final class ReplicationReceiver {
             response.positions.append(bytesOf: position)
         }
         if flush > 0, flushes?.delay(response, until: flush, exchange) == true { return nil }
-        frames.response(exchange.id, response, to: exchange.output)
+        loop.responder.send(response, exchange)
         response.positions.removeAll(keepingCapacity: true)
         spareBytes = response.positions
         return nil

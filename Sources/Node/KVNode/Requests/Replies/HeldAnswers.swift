@@ -50,7 +50,7 @@ struct HeldAnswers: ~Copyable {
         }
     }
 
-    enum Outcome {
+    enum Ending {
         case ready
         /// The deadline has passed, the replica was dropped, or a read has waited in vain for a shard that cannot
         /// commit.
@@ -93,11 +93,11 @@ struct HeldAnswers: ~Copyable {
     deinit { queues.deinitialize(count: shardCount * Self.needCount).deallocate() }
 
     @inline(__always)
-    private func queue(_ shard: Int, _ need: Hold.Need) -> UnsafeMutablePointer<Queue> {
+    private func queue(_ shard: Int, _ need: Dependency.Need) -> UnsafeMutablePointer<Queue> {
         queues + ((shard - 1) * Self.needCount + need.rawValue)
     }
 
-    func bytes(of shard: Int, _ need: Hold.Need) -> Int { queue(shard, need).pointee.bytes.count }
+    func bytes(of shard: Int, _ need: Dependency.Need) -> Int { queue(shard, need).pointee.bytes.count }
 
     func isHolding(for shard: Int) -> Bool {
         bytes(of: shard, .replication) + bytes(of: shard, .read) + bytes(of: shard, .write) > 0
@@ -105,16 +105,18 @@ struct HeldAnswers: ~Copyable {
 
     /// Returns an id for a write that came without one, so that the node can retry it safely (S5). An id names a client
     /// and that client's oldest unfinished write. Each queue acts as one client, because its writes finish in order.
-    func assignID(of shard: Int, _ need: Hold.Need, began: UInt64) -> CallID {
+    func assignID(of shard: Int, _ need: Dependency.Need, began: UInt64) -> CallID {
         let queue = queue(shard, need)
         queue.pointee.assignedCount += 1
         if queue.pointee.heldAssignedCount == 0 { queue.pointee.firstOpen = queue.pointee.assignedCount }
-        return CallID(
+        var call = CallID(
             client: client + 1 + UInt64(need.rawValue),
             number: queue.pointee.assignedCount,
             firstOpen: queue.pointee.firstOpen,
             began: began
         )
+        call.owner = .nodes
+        return call
     }
 
     @inline(__always)
@@ -124,7 +126,7 @@ struct HeldAnswers: ~Copyable {
         request: UnsafeRawBufferPointer,
         key: UnsafeRawBufferPointer,
         of shard: Int,
-        _ need: Hold.Need
+        _ need: Dependency.Need
     ) {
         var held = held
         held.frameBytes = frame.count
@@ -157,10 +159,10 @@ struct HeldAnswers: ~Copyable {
         _ shard: Int,
         by progress: ReplicaProgress,
         now: MonotonicTime,
-        _ body: (Released, Outcome) -> Void
+        _ body: (Released, Ending) -> Void
     ) {
         for index in 0..<Self.needCount {
-            let need = Hold.Need(rawValue: index).unsafelyUnwrapped
+            let need = Dependency.Need(rawValue: index).unsafelyUnwrapped
             let queue = queue(shard, need)
             let capacity = queue.pointee.bytes.capacity
             defer { book(queue, since: capacity) }
@@ -168,7 +170,7 @@ struct HeldAnswers: ~Copyable {
             while !queue.pointee.bytes.isEmpty {
                 let start = UnsafeRawPointer(queue.pointee.bytes.address(of: queue.pointee.bytes.start))
                 let held = start.loadUnaligned(as: Held.self)
-                guard let outcome = Self.outcome(of: held, need, progress, now: now) else {
+                guard let ending = Self.ending(of: held, need, progress, now: now) else {
                     if held.version <= progress.watermarks.replicated {
                         queue.pointee.replicatedAt = min(queue.pointee.replicatedAt, now)
                     }
@@ -176,7 +178,7 @@ struct HeldAnswers: ~Copyable {
                 }
                 queue.pointee.replicatedAt = .max
                 let diskWait = progress.isDurable ? now.milliseconds(since: replicatedAt) : nil
-                body(Released(start: start, diskWaitMilliseconds: diskWait), outcome)
+                body(Released(start: start, diskWaitMilliseconds: diskWait), ending)
                 if !held.assignedID.isNone {
                     queue.pointee.heldAssignedCount -= 1
                     queue.pointee.firstOpen = held.assignedID.number + 1
@@ -188,10 +190,10 @@ struct HeldAnswers: ~Copyable {
         }
     }
 
-    /// Returns the outcome of a held response, or nil if it must keep waiting.
+    /// Returns the ending of a held response, or nil if it must keep waiting.
     @inline(__always)
-    private static func outcome(of held: Held, _ need: Hold.Need, _ progress: ReplicaProgress, now: MonotonicTime)
-        -> Outcome?
+    private static func ending(of held: Held, _ need: Dependency.Need, _ progress: ReplicaProgress, now: MonotonicTime)
+        -> Ending?
     {
         guard held.replicaID == progress.replicaID else { return .abandoned }
         if held.version <= progress.reached(need) { return .ready }

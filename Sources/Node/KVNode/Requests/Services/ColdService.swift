@@ -9,23 +9,28 @@ import KVWire
 /// Answers one request that is off the hot path, after its permission has been checked.
 struct ColdService {
     let handler: NodeHandler
-    let frame: NodeRequest
-    let now: MonotonicTime
-    let output: OutputBuffer
+    let exchange: Exchange
 
+    private var frame: NodeRequest { exchange.request.pointee }
+    private var now: MonotonicTime { exchange.now }
+    private var gate: CommitGate { handler.gate }
     private var loop: LoopContext { handler.loop }
     private var node: Node { handler.node }
     private var cluster: ClusterService { ClusterService(loop) }
 
-    /// Answers in one of four ways: it appends a RESPONSE frame to the output, arranges to send one later, returns a
-    /// `LongAnswer` that writes it in steps, or throws the error to send.
-    func answer(_ request: ColdRequest) throws(RPCError) -> (any LongAnswer)? {
+    /// Answers now or later, or throws the error to send. A response with anything from a shard goes through `gate`.
+    /// - Returns: the reply if it is written in steps.
+    func answer(_ request: ColdRequest) throws(RPCError) -> LongReply? {
         switch request {
         // Applications
         case .getShardContents(let request):
-            return try ContentsService(loop, router: handler.router).contents(request, frame, now: now, output)
-        case .scan(let request): return try ScanService(loop, router: handler.router).scan(request, frame, now: now)
-        case .watch(let request): try WatchService(loop, waiting: handler.waiting).watch(request, frame, now: now)
+            let page = try ContentsService(loop, gate: gate, router: handler.router).contents(request, exchange)
+            return page.map { gate.begin($0, exchange) }
+        case .scan(let request):
+            let page = try ScanService(loop, router: handler.router).scan(request, frame, now: now)
+            return page.map { gate.begin($0, exchange) }
+        case .watch(let request):
+            try WatchService(loop, gate: gate, waiting: handler.waiting).watch(request, frame, now: now)
         case .getShardMap(let request): respond(try cluster.shardMap(request))
         case .getView(let request): respond(try cluster.view(request))
         case .authenticate(let request):
@@ -34,9 +39,13 @@ struct ColdService {
 
         // Operators
         case .getStatus(let request):
-            if try !relay(request, to: request.node) { return StatusAnswer(loop, frame.requestID, request) }
+            if try !relay(request, to: request.node) {
+                return loop.responder.begin(StatusAnswer(loop, request), exchange)
+            }
         case .getTop(let request):
-            if try !relay(request, to: request.node) { return TopAnswer(loop, frame.requestID, now: now) }
+            if try !relay(request, to: request.node) {
+                return loop.responder.begin(TopAnswer(loop, now: now), exchange)
+            }
         case .raiseVersions(let request): try raiseVersions(request)
         case .recover(let request): try recover(request)
         case .changeSettings(let request): administer(request)
@@ -77,7 +86,7 @@ struct ColdService {
         if try !relay(request, to: request.recipient) { respond(node.membership.recover(request)) }
     }
 
-    private func administer(_ request: some AdminRequest) {
+    private func administer<Request: AdminRequest>(_ request: Request) where Request.Response: UngatedResponse {
         node.environment.administer(request, planner: node.planner, respondLater())
     }
 
@@ -87,15 +96,15 @@ struct ColdService {
         try handler.router.relay(request, frame, to: name, now: now)
     }
 
-    private func respond(_ response: some Message) { loop.frames.response(frame.requestID, response, to: output) }
+    private func respond(_ response: some UngatedResponse) { loop.responder.send(response, exchange) }
 
     /// Defers the response, and returns a completion handler that sends it.
-    private func respondLater<Response: Message>() -> @Sendable (Result<Response, RPCError>) -> Void {
-        let address = loop.responder.address(of: frame)
+    private func respondLater<Response: UngatedResponse>() -> @Sendable (Result<Response, RPCError>) -> Void {
+        let reply = loop.responder.deferReply(to: frame)
         return { result in
             switch result {
-            case .success(let response): address.send(response)
-            case .failure(let error): address.send(error)
+            case .success(let response): reply.send(response)
+            case .failure(let error): reply.send(error)
             }
         }
     }

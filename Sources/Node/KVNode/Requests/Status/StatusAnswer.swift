@@ -7,41 +7,32 @@ import Synchronization
 
 /// Builds a GetStatus response in small steps. Each step covers a few shards, or a part of one shard's digest (a hash
 /// for comparing replicas).
-final class StatusAnswer: LongAnswer {
+final class StatusAnswer: SteppedResponse {
     /// The estimated costs, in nanoseconds, of checking whether this node has a shard, and of reporting a shard
     /// (excluding its digest).
     private static let lookCost = 100
     private static let reportCost = 2000
 
     private let loop: LoopContext
-    private let requestID: UInt32
     private let request: GetStatusRequest
-    /// Where the response begins in the output.
-    private var start: Int?
+    private var hasBegun = false
     private var shard = 1
     private var digest: RootDigest?
 
-    init(_ loop: LoopContext, _ requestID: UInt32, _ request: GetStatusRequest) {
+    init(_ loop: LoopContext, _ request: GetStatusRequest) {
         self.request = request
         self.loop = loop
-        self.requestID = requestID
     }
 
-    func step(now: MonotonicTime, output: OutputBuffer) -> Bool {
+    func step(now: MonotonicTime, _ parts: borrowing ResponseParts<GetStatusResponse>) -> Bool {
         let node = loop.node
-        guard let start else {
-            start = output.count
-            loop.frames.beginFrame(in: output)
+        guard exchange(&hasBegun, with: true) else {
             var status = node.reporter.statusWithoutShards(now: now)
             if request.withLoad { status.load = node.info.load.withLock { $0.samples(now: now) } }
-            status.append(to: output)
+            parts.append(status)
             return false
         }
-        if shard > node.shardCount {
-            loop.frames.endFrame(requestID, from: start, in: output)
-            return true
-        }
-        // Protobuf merges the repeated fields of concatenated messages, so the shards can be appended in parts.
+        if shard > node.shardCount { return true }
         var part = GetStatusResponse()
         var budget = LoopContext.stepBudget
         while budget > 0, shard <= node.shardCount, let digest = finishDigest(&budget) {
@@ -54,7 +45,7 @@ final class StatusAnswer: LongAnswer {
             budget -= Self.lookCost
             shard += 1
         }
-        if !part.shards.isEmpty { part.append(to: output) }
+        if !part.shards.isEmpty { parts.append(part) }
         return false
     }
 

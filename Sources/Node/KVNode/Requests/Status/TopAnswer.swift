@@ -13,7 +13,7 @@ import KVWire
 /// Records are scanned in hash order, so the beginning of a shard is a random sample of it. The limits on records and
 /// time are divided among the shards in proportion to their record counts, and each sample is extrapolated to its whole
 /// shard.
-final class TopAnswer: LongAnswer {
+final class TopAnswer: SteppedResponse {
     private static let maxRecords = 500_000
     private static let maxMilliseconds: UInt64 = 1000
 
@@ -24,7 +24,6 @@ final class TopAnswer: LongAnswer {
     }
 
     private let loop: LoopContext
-    private let requestID: UInt32
     private let beganAt: MonotonicTime
     /// The shards that remain to be sampled. The last one is being read.
     private var shards: [Shard]
@@ -34,9 +33,8 @@ final class TopAnswer: LongAnswer {
     private var cursor = ScanCursor.start
     private var sizes: PrefixSizes
 
-    init(_ loop: LoopContext, _ requestID: UInt32, now: MonotonicTime) {
+    init(_ loop: LoopContext, now: MonotonicTime) {
         self.loop = loop
-        self.requestID = requestID
         beganAt = now
         shards = (1...loop.table.shardCount).compactMap { number in
             guard let counts = loop.withReplica(number, { $0.role.isPrimary ? $0.store?.statistics : nil }),
@@ -49,11 +47,11 @@ final class TopAnswer: LongAnswer {
         sizes = PrefixSizes(totalBytes: total.bytes)
     }
 
-    func step(now: MonotonicTime, output: OutputBuffer) -> Bool {
+    func step(now: MonotonicTime, _ parts: borrowing ResponseParts<GetTopResponse>) -> Bool {
         guard let shard = shards.last else {
             var top = GetTopResponse(recordBytes: UInt64(total.bytes), prefixes: sizes.largest)
             loop.node.info.reportRequests(in: &top, now: now)
-            loop.frames.response(requestID, top, to: output)
+            parts.append(top)
             return true
         }
         let next = loop.withStores { read(shard) }

@@ -17,18 +17,18 @@ final class WaitingRoom {
             case relayed(waiter: Int, request: Int, Result<WatchResponse, RPCError>)
         }
 
-        private let loop: any LateAnswers
+        private let wake: @Sendable () -> Void
         private let events = Mutex<[Event]>([])
         private let hasEvents = Atomic(false)
 
-        init(_ loop: any LateAnswers) { self.loop = loop }
+        init(wake: @escaping @Sendable () -> Void) { self.wake = wake }
 
         func post(_ event: Event) {
             let hadEvents = events.withLock { events in
                 events.append(event)
                 return hasEvents.exchange(true, ordering: .releasing)
             }
-            if !hadEvents { loop.wake() }
+            if !hadEvents { wake() }
         }
 
         func wasWritten(_ interest: Interest) { post(.written(interest)) }
@@ -62,8 +62,6 @@ final class WaitingRoom {
     let loop: LoopContext
     let interests: Interests
     let mailbox: Mailbox
-    /// A scratch buffer for the responses to Lock requests.
-    let output = OutputBuffer()
     var random: SeededRandom
     /// The watchers that are kept for their caller's next request, by `WatchCursor.name`.
     var restingWatchers: [UInt64: Watcher] = [:]
@@ -81,9 +79,6 @@ final class WaitingRoom {
     private var listeners: [ObjectIdentifier: [Int: Waiter]] = [:]
     /// The listeners that take turns, by interest.
     private var queues: [ObjectIdentifier: TurnQueue] = [:]
-    /// For each shard, the waiters that need a version to be committed before they may answer (rule S4 of
-    /// docs/replication.md).
-    private var holders: [Int: [(waiter: Int, version: Version, replicaID: UInt64)]] = [:]
     private var routes: [Route]
     private var routesDueAt = MonotonicTime.zero
     /// The earliest `dueAt` of any waiter, and the time of the last search for due waiters.
@@ -94,7 +89,7 @@ final class WaitingRoom {
     init(_ loop: LoopContext) {
         self.loop = loop
         interests = loop.table.settings.interests
-        mailbox = Mailbox(loop.responder.answers)
+        mailbox = Mailbox(wake: loop.wake)
         random = SeededRandom(seed: loop.node.context.secretNumber(for: "watches of loop \(loop.index)"))
         routes = Array(repeating: Route(), count: loop.table.shardCount)
     }
@@ -171,6 +166,9 @@ final class WaitingRoom {
         if !exchange(&waiter.isScheduled, with: true) { scheduled.append(waiter) }
     }
 
+    /// Schedules the waiter with this number, unless it has left.
+    func schedule(number: Int) { waiters[number].map(schedule) }
+
     func schedule(_ waiter: Waiter, at time: MonotonicTime) {
         waiter.dueAt = time
         nextDueAt = min(nextDueAt, time)
@@ -183,7 +181,10 @@ final class WaitingRoom {
         stopListening(waiter)
         waiter.awaited = interest
         let id = ObjectIdentifier(interest)
-        guard waiter.takesTurns else { return listeners[id, default: [:]][waiter.number] = waiter }
+        guard waiter.takesTurns else {
+            listeners[id, default: [:]][waiter.number] = waiter
+            return
+        }
         queues[id, default: TurnQueue()].insert(waiter)
     }
 
@@ -228,28 +229,7 @@ final class WaitingRoom {
             if waiter.interruption != .callerLeft { waiter.interruption = interruption }
             schedule(waiter)
         }
-        loop.responder.answers.wake()
-    }
-
-    // MARK: Commits
-
-    /// Runs the waiter once the version is committed (on all replicas), or the local replica has been dropped.
-    func hold(_ waiter: Waiter, until version: Version, of shard: Int, replicaID: UInt64) {
-        loop.look(at: shard)
-        holders[shard, default: []].append((waiter.number, version, replicaID))
-    }
-
-    func isHolding(for shard: Int) -> Bool { !holders.isEmpty && holders[shard] != nil }
-
-    func release(_ shard: Int, by progress: ReplicaProgress) {
-        holders[shard]?.removeAll { holder in
-            guard holder.version <= progress.reached(.read) || holder.replicaID != progress.replicaID else {
-                return false
-            }
-            if let waiter = waiters[holder.waiter] { schedule(waiter) }
-            return true
-        }
-        if holders[shard]?.isEmpty == true { holders[shard] = nil }
+        loop.wake()
     }
 
     // MARK: Routes

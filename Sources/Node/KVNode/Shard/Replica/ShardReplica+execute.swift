@@ -1,37 +1,47 @@
+import KVDiskLog
+import KVCluster
 import KVServing
 import KVCore
 import KVMembership
 import KVStorage
 import KVWire
 
-/// The id and the execution options of a write, independent of its operation.
+/// One attempt of a write, independent of its operation.
 struct Write {
+    /// The call's id. If the caller sent none, it is `.none` until the node assigns one.
     var call: CallID
-    var digest = RequestDigest.unknown
+    let digest: RequestDigest
     /// Whether the id is a `request_id`. Such a caller cannot adjust the id's time to the shard's clock.
-    var hasRequestID = false
-    /// Whether this node assigned the id, because the caller sent none.
-    var hasAssignedID = false
-    /// The reason why the disks cannot accept a durable write, if any.
-    var diskRefusal: Refusal?
-    /// The bytes of this shard's responses that the event loop holds back until their commit, plus the size of this
+    let hasRequestID: Bool
+    /// Whether this node assigns the id, because the caller sent none.
+    let hasAssignedID: Bool
+    /// The view that the caller believes to be in force, or `View.Number.none`.
+    let view: UInt64
+    /// The bytes of this shard's responses that the event loop holds until their commit, plus the size of this
     /// request if the loop keeps it for a retry. They count towards the shard's memory limit.
     var heldBytes = 0
+    /// The bytes that the loop's uncommitted writes to all shards have added to the write-ahead log.
+    var uncommittedBytes = 0
+
+    /// - Parameter owner: the caller to which the request's id belongs.
+    init(_ mutation: Mutation, owner: CallerID) {
+        let options = mutation.options
+        call = options.call.owned(by: owner)
+        digest = options.hasID ? RequestDigest(mutation, call: call) : .unknown
+        hasRequestID = options.hasRequestID
+        hasAssignedID = !options.hasID
+        view = options.view
+    }
 }
 
-/// Where the response of a write goes.
-struct Reply {
-    unowned(unsafe) let frames: ResponseFrames
-    unowned(unsafe) let output: OutputBuffer
-    let requestID: UInt32
-
-    func send(encoded: UnsafeRawBufferPointer) { frames.response(requestID, encoded: encoded, to: output) }
-
-    func send(_ response: Draft.Response, maxBytes: Int) {
-        let start = output.count
-        frames.beginFrame(in: output)
-        output.commit(response.pack(to: output.reserve(maxBytes)))
-        frames.endFrame(requestID, from: start, in: output)
+extension CallID {
+    /// Binds an id from a request to its owner, so that it cannot name another caller's call or lane.
+    @inline(__always)
+    func owned(by owner: CallerID) -> CallID {
+        var call = self
+        call.owner = owner
+        if call.lane != 0 { call.lane ^= owner.rawValue }
+        return call
     }
 }
 
@@ -54,11 +64,6 @@ enum CallTimes {
 /// A call is a request together with its retries. The call table keeps results to answer those retries, and rejects
 /// unknown calls that began at or before a cutoff time, its floor. A `Draft` collects a call's reads and writes.
 extension ShardReplica {
-    enum Execution {
-        /// The write has taken effect with this version. `isRepeated` is true if it was a retry and did not run again.
-        case done(Version, isRepeated: Bool)
-        case refused(Refusal)
-    }
 
     /// Runs a write against the newest records, committed or not. All that it writes becomes one entry.
     /// - Parameters:
@@ -69,11 +74,9 @@ extension ShardReplica {
         at place: KeyPlace,
         as write: Write,
         _ context: ReplicaContext,
-        reply: Reply? = nil
-    )
-        -> Execution
-    {
-        guard role.isPrimary, let store else { return .refused(.wrongView(shard: shard)) }
+        reply: borrowing Reply
+    ) -> Outcome {
+        guard role.isPrimary, let store else { return .needsPrimary() }
         if let early = admit(write, context, reply) { return early }
         let header = nextHeader(call: write.call, flags: [])
         let steps = mutation.steps
@@ -90,8 +93,11 @@ extension ShardReplica {
             do throws(Refusal) {
                 try mutation.run(in: &draft, response)
                 try append(draft, header, response, as: write, context, reply)
-                return .done(last, isRepeated: false)
-            } catch { return .refused(error) }
+                return .reply(after: dependency(on: last, keeps(.holdWrite) ? .write : nil))
+            } catch {
+                if case .run(let run) = mutation { run.executor.takeUnretainedValue().note(error) }
+                return refuse(error)
+            }
         }
     }
 
@@ -103,7 +109,7 @@ extension ShardReplica {
         _ response: Draft.Response,
         as write: Write,
         _ context: ReplicaContext,
-        _ reply: Reply?
+        _ reply: borrowing Reply
     ) throws(Refusal) {
         let renews = !hasJoiningReplica || !keeps(.wholeRecords)
         let totals = draft.totals(response, renews: renews)
@@ -123,7 +129,7 @@ extension ShardReplica {
         guard settings.budget.admits(shardBytes: bytes) else { throw .overloaded }
         let hasEntry = !response.isConditionFailed || keeps(.entryForEveryWrite)
         // Encode the response now, because applying the entry may overwrite the stored values that it points to.
-        if draft.hasReferences || !hasEntry { reply?.send(response, maxBytes: draft.maxBytes(of: response)) }
+        if draft.hasReferences || !hasEntry { reply.write(response, maxBytes: draft.maxBytes(of: response)) }
         guard hasEntry else { return }
 
         var header = header
@@ -138,34 +144,58 @@ extension ShardReplica {
             precondition(isSingle, "the system has no memory for the rest of a transaction")
             throw .memoryFull
         }
-        if !draft.hasReferences { reply?.send(encoded: entry.result.response) }
+        if !draft.hasReferences { reply.write(encoded: entry.result.response) }
         replicate()
     }
 
     /// Returns the earlier result of a retried write, or a refusal. Returns nil if the write should be executed.
     @inline(__always)
-    private func admit(_ write: Write, _ context: ReplicaContext, _ reply: Reply?) -> Execution? {
+    private func admit(_ write: Write, _ context: ReplicaContext, _ reply: borrowing Reply) -> Outcome? {
         switch keeps(.deduplication) ? calls.find(write.call, digest: write.digest) : .new {
         case .known(let version, let kept):
-            guard let response = kept.whole(in: store) else { return .refused(tooOld(write)) }
+            guard let response = kept.whole(in: store) else { return .refuse(tooOld(write)) }
             if version > commit { RareBranch.retryOfUncommittedCall.reach() }
             // Check the budget, because each retry holds its own copy of a response that has to wait.
             if version > commit, response.count > 1024,
                 !settings.budget.admits(shardBytes: write.heldBytes + response.count)
             {
-                return .refused(.overloaded)
+                return .refuse(.overloaded)
             }
-            response.withUnsafeBytes { reply?.send(encoded: $0) }
-            return .done(version, isRepeated: true)
-        case .tooOld: return .refused(tooOld(write))
-        case .reused: return .refused(.idReused)
+            response.withUnsafeBytes { reply.write(encoded: $0) }
+            return .reply(after: dependency(on: version, keeps(.holdRetry) ? .write : nil))
+        case .tooOld: return .refuse(tooOld(write))
+        case .reused: return .refuse(.idReused)
         case .new: break
         }
-        guard let refusal = refusal(of: write, context) ?? write.diskRefusal else { return nil }
-        return .refused(refusal)
+        guard let refusal = refusal(of: write, context) ?? diskRefusal(of: write) else { return nil }
+        return .refuse(refusal)
     }
 
-    /// The time for the id of a call that this node names.
+    @inline(never)
+    func refuse(_ refusal: Refusal) -> Outcome {
+        .refuse(refusal, after: refusal.dependsOnRecords ? dependency(on: lastChange, .read) : nil)
+    }
+
+    /// Why the disks cannot take a write now, or nil if they can. One disk that lags refuses nothing.
+    @inline(__always)
+    private func diskRefusal(of write: Write) -> Refusal? {
+        if isBlocked { return .diskFails(shard: shard) }
+        guard isDurable else { return settings.cluster.durability == .durable ? notYetDurable() : nil }
+        // Apply backpressure when the commits fall behind. Otherwise the buffers of all logs would overflow.
+        guard write.uncommittedBytes > 1 << 20, write.uncommittedBytes > settings.budget.maxUnflushedBytes / 2 else {
+            return nil
+        }
+        return commit < last || settings.log?.records.isBusy == true ? .overloaded : nil
+    }
+
+    /// The refusal while the cluster's level is `durable`, but that of the shard's view is not.
+    @inline(never)
+    private func notYetDurable() -> Refusal {
+        let haveDisks = log != nil && replicaState?.withoutDisk.isEmpty ?? true
+        return haveDisks ? .notReady(shard: shard) : .noDisk(shard: shard)
+    }
+
+    /// The time for an id that this node assigns.
     @inline(__always)
     func newCallTime(now: MonotonicTime) -> UInt64 { max(settings.wall(at: now).milliseconds, calls.cutoff &+ 1) }
 
@@ -231,107 +261,6 @@ extension ShardReplica {
         guard let record = stripe.find(key, hash: place.hash), record.kind == .live else { return (.none, false) }
         return TimeToLive.isExpired(deadline: record.expiresAt, now: now.milliseconds)
             ? (.none, true) : (record.version, false)
-    }
-
-    /// Answers a Touch with slack without an entry, if the key lives long enough (S6). The caller must have a lease.
-    /// - Returns: the version whose commit the reply must wait for, or nil if the Touch must be executed as a write.
-    func read(
-        _ touch: TouchWrite,
-        at place: KeyPlace,
-        as write: Write,
-        _ context: ReplicaContext,
-        reply: Reply
-    ) -> Version? {
-        guard role.isPrimary, let store else { return nil }
-        // An earlier attempt may have written, and then its result counts (S5).
-        if !write.hasAssignedID {
-            guard case .new = calls.find(write.call, digest: write.digest) else { return nil }
-        }
-        return withUnsafeTemporaryAllocation(byteCount: Draft.scratchBytes(steps: 2), alignment: 8) { scratch in
-            var draft = Draft(
-                version: .none,
-                store: store,
-                firstPlace: place,
-                steps: 1,
-                scratch: scratch.baseAddress.unsafelyUnwrapped,
-                now: context.now
-            )
-            let response = draft.makeResponse()
-            let view = keeps(.ownDeadline) ? view : nil
-            guard let version = touch.read(in: &draft, at: place, view: view, response) else { return nil }
-            let bytes = draft.maxBytes(of: response)
-            guard isReadable(version) || settings.budget.admits(shardBytes: write.heldBytes + bytes) else { return nil }
-            reply.send(response, maxBytes: bytes)
-            return version
-        }
-    }
-
-    // MARK: Reads of several keys
-
-    /// The outcome of a read-only call.
-    enum Reading {
-        /// The reply may be sent once this version is committed.
-        case answered(dependsOn: Version)
-        /// Only the primary can answer.
-        case needsPrimary
-    }
-
-    /// Runs a read-only call on any in-sync replica (S6). Usually the replica's read lease and committed version prove
-    /// that all the records were current at one moment. Otherwise the primary must run the call and append an empty
-    /// entry, whose commit gives that proof.
-    /// - Parameters:
-    ///   - heldBytes: the size of the shard's replies that this loop already holds.
-    ///   - body: reads the keys, fills in the response, and returns the version of the newest record that it has seen.
-    mutating func read(
-        hasLease: Bool,
-        heldBytes: Int,
-        _ context: ReplicaContext,
-        reply: Reply,
-        _ body: (inout Draft, Draft.Response) throws(Refusal) -> Version
-    ) throws(Refusal) -> Reading {
-        guard let store, role.isPrimary || hasLease else { return .needsPrimary }
-        let scratchBytes = Draft.scratchBytes(steps: 1)
-        return try withUnsafeTemporaryAllocation(byteCount: scratchBytes, alignment: 8) { scratch in
-            var draft = Draft(
-                version: readable,
-                store: store,
-                firstPlace: KeyPlace(hash: 0, fingerprint: 0),
-                steps: 0,
-                scratch: scratch.baseAddress.unsafelyUnwrapped,
-                now: context.now
-            )
-            let response = draft.makeResponse()
-            return Result { () throws(Refusal) -> Reading in
-                let newest = try body(&draft, response)
-                guard let version = try settle(draft, newest: newest, hasLease: hasLease, context) else {
-                    return .needsPrimary
-                }
-                let bytes = draft.maxBytes(of: response)
-                guard isReadable(version) || settings.budget.admits(shardBytes: heldBytes + bytes) else {
-                    throw .overloaded
-                }
-                reply.send(response, maxBytes: bytes)
-                return .answered(dependsOn: version)
-            }
-        }.get()
-    }
-
-    /// Returns the version whose commit confirms what a draft has read, or nil if only the primary can confirm it.
-    private mutating func settle(_ draft: borrowing Draft, newest: Version, hasLease: Bool, _ context: ReplicaContext)
-        throws(Refusal) -> Version?
-    {
-        var expired: [[UInt8]] = []
-        for item in UnsafeBufferPointer(start: draft.items, count: draft.count) {
-            // A draft that only reads writes nothing but the tombstones of expired values.
-            if item.isWritten, keeps(.primaryExpires) { expired.append(Array(item.key)) }
-        }
-        if hasLease || !keeps(.emptyEntry), expired.isEmpty { return newest }
-        guard role.isPrimary else { return nil }
-        // `expire` stops early only once it may append no more. If it still may afterwards, it has handled every key.
-        expire(expired, context)
-        guard mayAppend else { throw refusalToAppend }
-        append(context)
-        return last
     }
 
     // MARK: Entries without a call

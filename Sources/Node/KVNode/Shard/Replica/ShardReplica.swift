@@ -81,7 +81,8 @@ final class ReplicaSettings: Sendable {
 /// members have also flushed it. Members are in sync, while a joining replica still copies older records in pages. A
 /// call is a client's write together with its retries; `calls` keeps its result, so that it takes effect only once.
 ///
-/// `ShardTable` holds the stream under the shard's lock. The file `+execute` turns calls into entries.
+/// `ShardTable` holds the stream under the shard's lock. The file `+execute` turns calls into entries, and
+/// `+read` answers those that need none.
 struct ShardReplica: ~Copyable {
     /// Whether the store's records match a version of the stream. Changes are recorded in the write-ahead log.
     private enum Phase {
@@ -530,17 +531,35 @@ struct ShardReplica: ~Copyable {
 
     // MARK: Answers
 
-    /// Whether a client may see a record of this version, or the absence of a key if it is `.none` (S4).
-    func isReadable(_ version: Version) -> Bool { version <= readable && !readable.isNone }
+    /// Whether the replica may answer reads without asking the other replicas (R7).
+    func hasLease(at now: MonotonicTime) -> Bool { now < gate.pointee.readsUntil.load(ordering: .relaxed) }
 
-    /// Returns what an answer that depends on `version` must wait for, or nil if it may be sent now (S4). The event
-    /// loop with this bit is notified of the shard's progress.
+    /// The dependency of a client's read (S4).
+    /// - Parameters:
+    ///   - version: that of the newest record or tombstone that the read has examined, or `.none` if it found neither.
+    ///     `lastChange` covers all records.
+    ///   - rule: the switch by which a mutation test disables this wait.
+    func dependency(on version: Version, rule: Ablation = .holdRead) -> Dependency {
+        dependency(on: version, keeps(rule) ? .read : nil)
+    }
+
+    /// The dependency of a page of the shard. That of a joining replica need not be flushed, and a stale one need not
+    /// wait at all.
+    func dependency(on version: Version, for request: GetShardContentsRequest) -> Dependency {
+        let need: Dependency.Need? = request.copy != nil ? .replication : request.staleAllowed ? nil : .read
+        return dependency(on: version, keeps(.holdPage) ? need : nil)
+    }
+
     @inline(__always)
-    mutating func hold(until version: Version, _ need: Hold.Need, for loopBit: UInt64) -> Hold? {
-        let version = version.isNone ? start : version
-        guard version > progress.reached(need) else { return nil }
-        loops.waiting |= loopBit
-        return Hold(shard: shard, replicaID: replicaID, version: version, need: need)
+    func dependency(on version: Version, _ need: Dependency.Need?) -> Dependency {
+        Dependency(shard: shard, replicaID: replicaID, version: version.isNone ? start : version, need: need)
+    }
+
+    /// Whether a reply must still wait. If so, the event loop with this bit is notified of the shard's progress.
+    mutating func mustWait(for dependency: Dependency, notifying loopBit: UInt64) -> Bool {
+        if dependency.isMet(by: progress) { return false }
+        notifyOfProgress(loopBit)
+        return true
     }
 
     // MARK: Event loops
@@ -722,6 +741,9 @@ struct KeyPlace {
 }
 
 extension KeyPlace {
+    /// The placeholder for a Run, which finds and hashes its keys as it executes.
+    static var unknown: KeyPlace { KeyPlace(hash: 0, fingerprint: 0) }
+
     @inline(__always)
     init(_ key: UnsafeRawBufferPointer, _ pool: MemoryPool) {
         self.init(hash: pool.hash(key), fingerprint: RoutingHash.fingerprint(key))

@@ -7,13 +7,13 @@ import KVWire
 /// Answers Lock, which is a conditional write that may first wait in its key's queue (rule L1 of docs/replication.md).
 final class LockService {
     private let loop: LoopContext
-    private let writes: WriteService
+    private let gate: CommitGate
     private let router: RequestRouter
     private let waiting: LazyWaitingRoom
 
-    init(_ loop: LoopContext, writes: WriteService, router: RequestRouter, waiting: LazyWaitingRoom) {
+    init(_ loop: LoopContext, gate: CommitGate, router: RequestRouter, waiting: LazyWaitingRoom) {
         self.loop = loop
-        self.writes = writes
+        self.gate = gate
         self.router = router
         self.waiting = waiting
     }
@@ -24,7 +24,7 @@ final class LockService {
             || !loop.withReplica(target.shard, { $0.role.isPrimary })
         {
             let mutation = Mutation.lock(LockWrite(request: request))
-            let refusal = writes.write(mutation, at: target.place, of: target.shard, exchange)
+            let refusal = gate.execute(mutation, at: target.place, of: target.shard, exchange)
             guard case .lockIsHeld? = refusal else { return refusal }
         }
         let lock = request.copied()
@@ -39,24 +39,18 @@ final class LockService {
     /// Executes a Lock whose wait is over, at the end of an iteration of the event loop.
     /// - Parameter hasTurn: whether the waiter is the first in its queue, and so may take the lock if that is free.
     func execute(_ lock: LockRequest, _ frame: NodeRequest, of shard: Int, hasTurn: Bool, now: MonotonicTime) {
-        let output = waiting.room.output
-        defer { output.clear() }
-        // The time spent waiting for a lock does not count as latency.
-        loop.responder.stopTiming()
         lock.encoded().withUnsafeBytes { payload in
-            withUnsafePointer(to: frame.with(payload: payload)) { frame in
-                let exchange = Exchange(request: frame, now: now, output: output)
+            loop.responder.resume(frame.with(payload: payload), now: now) { exchange in
                 let refusal = lock.withUnpacked { lock in
                     loop.withStores { () -> Refusal? in
                         guard loop.table.store(shard) != nil else { return .notHosted(shard: shard) }
                         let write = LockWrite(request: .init(lock), turn: hasTurn ? .first : .behind)
                         let place = KeyPlace(write.request.key, loop.pool)
-                        return writes.write(.lock(write), at: place, of: shard, exchange)
+                        return gate.execute(.lock(write), at: place, of: shard, exchange)
                     }
                 }
                 if let refusal { router.refuse(refusal, exchange) }
             }
         }
-        if output.count > 0 { loop.responder.answers.sendFromLoop(output.bytes, to: frame.connection) }
     }
 }

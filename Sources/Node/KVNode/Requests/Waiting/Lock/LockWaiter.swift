@@ -13,7 +13,7 @@ final class LockWaiter: Waiter {
     /// The request's frame, without its payload.
     private let frame: NodeRequest
     private let shard: Int
-    private let address: ReplyAddress
+    private let reply: DeferredReply
     private unowned let service: LockService
     private var place: LockQueues.Place
     /// When the caller's timeout expires, or nil if it has none.
@@ -41,12 +41,12 @@ final class LockWaiter: Waiter {
         self.frame = frame.with(payload: UnsafeRawBufferPointer(start: nil, count: 0))
         self.shard = shard
         self.service = service
-        address = loop.responder.address(of: frame)
+        reply = loop.responder.deferReply(to: frame)
         deadline = frame.timeoutMilliseconds == 0 ? nil : now + UInt64(frame.timeoutMilliseconds)
         repeatAt = isForwarded ? latestEnd : .max
         place = LockQueues.Place(
             ticket: loop.node.lockTicket(lock.ticket, for: lock.key, of: frame.caller).time,
-            call: loop.node.ablations.contains(.lockRetry) ? .none : frame.owned(lock.callerID),
+            call: loop.node.ablations.contains(.lockRetry) ? .none : lock.callerID.owned(by: frame.callOwner),
             waitEnd: isForwarded ? waitEnd : min(waitEnd, latestEnd),
             mailbox: room.mailbox,
             waiter: 0
@@ -111,7 +111,7 @@ final class LockWaiter: Waiter {
     }
 
     private func refuse(_ error: RPCError) {
-        address.send(error)
+        reply.send(error)
         room.remove(self)
         queues.leave(place, for: lock.key)
     }

@@ -4,14 +4,12 @@ import KVRedis
 import KVStorage
 import KVWire
 
-/// The changes of one shard that were read for a watcher. They may be reported once `needed` is committed.
+/// The changes of one shard that were read for a watcher. They may be reported once `dependency` is met.
 struct ShardChanges {
     var changes: [WatchResponse.Change] = []
     var next: WatchPosition
-    /// The newest version that was examined, including those of records that were left out.
-    var needed = Version.none
-    /// Identifies the local replica that was read, to detect that it has since been replaced.
-    var replicaID: UInt64 = 0
+    /// Includes every record that was examined, also those that were left out.
+    var dependency: Dependency
     /// Whether another read may find more changes without waiting.
     var hasMore = false
     /// Whether a write was left out, because a later one has replaced it.
@@ -22,7 +20,10 @@ struct ShardChanges {
     var cost = 300
     private(set) var bytes = 0
 
-    init(next: WatchPosition) { self.next = next }
+    init(next: WatchPosition, of replica: borrowing ShardReplica) {
+        self.next = next
+        dependency = replica.dependency(on: .none, rule: .holdWatch)
+    }
 
     mutating func add(_ change: WatchResponse.Change) {
         changes.append(change)
@@ -67,11 +68,10 @@ struct ChangeReader {
                     return .unavailable
                 }
                 let journal = interest.isPrefix ? loop.table.settings.interests.journal(of: interest, in: replica) : nil
-                var found = ShardChanges(next: position)
-                found.replicaID = replica.replicaID
+                var found = ShardChanges(next: position, of: replica)
                 if position.isFromNow {
                     found.next = WatchPosition(since: replica.lastChange)
-                    found.needed = replica.lastChange
+                    found.dependency.include(replica.lastChange)
                     return .read(found)
                 }
                 guard let journal else { return read(interest.key, &found, in: &replica, store, now: now) }
@@ -87,8 +87,7 @@ struct ChangeReader {
                     return hasGap(found, for: interest) ? .lost : .read(found)
                 }
                 let through = position.pass?.through ?? replica.lastChange
-                found = ShardChanges(next: position)
-                found.replicaID = replica.replicaID
+                found = ShardChanges(next: position, of: replica)
                 let isOld = through < replica.agedCommit
                 let isBehind = interest.feed == nil && (journal.from > through || isOld || position.since.isNone)
                 plan = PassPlan(
@@ -130,8 +129,8 @@ struct ChangeReader {
         {
             return .lost
         }
-        found.needed = max(replica.start, record?.version ?? .none)
-        found.next = WatchPosition(since: max(since, replica.readable, found.needed))
+        found.dependency.include(record?.version ?? .none)
+        found.next = WatchPosition(since: max(since, replica.readable, found.dependency.version))
         guard let deadline = record?.deadline, deadline != 0 else { return .read(found) }
         // Handle the expiry here, so that the watcher is notified promptly. The background sweep may take seconds.
         if deadline > now.milliseconds {
@@ -176,7 +175,7 @@ struct ChangeReader {
                 found.add(WatchResponse.Change(key: entry.key, version: entry.version, deleted: true))
             }
             if version != entry.version { found.hasOmitted = true }
-            found.needed = max(found.needed, entry.version, version ?? .none)
+            found.dependency.include(max(entry.version, version ?? .none))
             if found.bytes > loop.settings.maxResponseBytes { return false }
         }
         found.cost += 200 * lookups
@@ -193,7 +192,7 @@ struct ChangeReader {
             found.hasMore = entry.version > through && found.bytes >= Self.changeBytes
             if found.hasMore { break }
             through = entry.version
-            found.needed = entry.version
+            found.dependency.include(entry.version)
             guard let removal = entry.removal, found.bytes < loop.settings.maxResponseBytes / 2 else { continue }
             found.add(WatchResponse.Change(key: entry.key, value: Array(removal.rawValue.utf8), version: through))
         }
@@ -218,7 +217,7 @@ struct ChangeReader {
 
     private func continuePass(_ plan: PassPlan, _ interest: Interest, now: MonotonicTime) -> ChangeReading {
         let since = plan.found.next.since
-        let storeID = loop.node.process &+ plan.found.replicaID &* 0x9E37_79B9_7F4A_7C15
+        let storeID = loop.node.process &+ plan.found.dependency.replicaID &* 0x9E37_79B9_7F4A_7C15
         let start = plan.found.next.pass.flatMap { $0.store == storeID ? $0.cursor : nil } ?? .start
         var found = plan.found
         var cursor = ScanCursor?.none
@@ -231,7 +230,7 @@ struct ChangeReader {
                     if Feed.version(ofMessage: record.key) > since.rawValue { found.hasOmitted = true }
                     return false
                 }
-                found.needed = max(found.needed, record.version)
+                found.dependency.include(record.version)
                 guard record.version <= plan.through || plan.isBehind else { return false }
                 guard !since.isNone || interest.feed != nil || record.hasValue(at: now) else { return false }
                 found.add(WatchResponse.Change(record, now: now))
@@ -244,7 +243,7 @@ struct ChangeReader {
         // Check the horizon (the newest removed tombstone's version) after the scan, so that it also covers tombstones
         // removed during the scan. A watcher below it may have missed a deletion.
         if !since.isNone, since < plan.store.purgeVersion, !loop.node.ablations.contains(.watchPurge) { return .lost }
-        found.needed = max(found.needed, plan.through)
+        found.dependency.include(plan.through)
         found.hasMore = true
         found.cost += cursor == nil ? Self.passBudget / 10 : Self.passBudget
         found.next = WatchPosition(since: max(since, plan.through))
@@ -263,7 +262,7 @@ struct ChangeReader {
                 store: storeID,
                 cursor: .start
             )
-            found.needed = max(found.needed, next)
+            found.dependency.include(next)
         }
         return .read(found)
     }

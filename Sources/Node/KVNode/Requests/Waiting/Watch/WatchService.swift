@@ -6,10 +6,12 @@ import KVWire
 /// Validates Watch requests, and gives each to a `Watcher`, which answers it later.
 struct WatchService {
     private let loop: LoopContext
+    private let gate: CommitGate
     private let waiting: LazyWaitingRoom
     private var node: Node { loop.node }
 
-    init(_ loop: LoopContext, waiting: LazyWaitingRoom) {
+    init(_ loop: LoopContext, gate: CommitGate, waiting: LazyWaitingRoom) {
+        self.gate = gate
         self.loop = loop
         self.waiting = waiting
     }
@@ -42,8 +44,19 @@ struct WatchService {
             throw Refusal.tooManyWaiters.error(method: .watch, node: node)
         }
         let interest = room.interests.interest(in: key, isPrefix: request.isPrefix, shards: shards, now: now)
-        (watcher ?? Watcher(cursor, of: interest, feed: feed, check: check, for: frame.caller, in: room, now: now))
-            .begin(request, frame, of: interest, now: now)
+        let next =
+            watcher
+            ?? Watcher(
+                cursor,
+                of: interest,
+                feed: feed,
+                check: check,
+                for: frame.caller,
+                in: room,
+                gate: gate,
+                now: now
+            )
+        next.begin(request, frame, of: interest, now: now)
     }
 
     /// Parses the request's cursor, or makes the first one.

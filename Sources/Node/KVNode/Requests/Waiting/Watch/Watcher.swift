@@ -32,17 +32,14 @@ final class Watcher: Waiter {
 
     /// Changes that have been read but not delivered, and the positions to which their shards advance on delivery.
     private struct Batch {
-        let changes: [WatchResponse.Change]
+        var changes: GatedChanges
         let positions: [(part: Int, position: WatchPosition)]
         let bytes: Int
-        /// The version that the local replica must know to be committed (on all replicas) before the batch is delivered
-        /// (S4).
-        var hold: (version: Version, replicaID: UInt64)?
         var hasMore = false
     }
 
     private struct Poll {
-        let address: ReplyAddress
+        let reply: DeferredReply
         /// The time at which the request is answered even if nothing has changed.
         let waitEnd: MonotonicTime
         /// Until when a new watcher waits for the first response from each shard, so that busy shards cannot starve the
@@ -66,6 +63,7 @@ final class Watcher: Waiter {
     /// scans.
     private static let maxCopies = 4
 
+    private unowned let gate: CommitGate
     private let id: UInt64
     private let caller: Caller
     private let isRelayed: Bool
@@ -97,11 +95,13 @@ final class Watcher: Waiter {
         check: UInt32,
         for caller: Caller,
         in room: WaitingRoom,
+        gate: CommitGate,
         now: MonotonicTime
     ) {
         id = cursor.id
         isRelayed = cursor.isRelayed
         beganAt = now
+        self.gate = gate
         self.check = check
         self.caller = caller
         self.feed = feed
@@ -139,7 +139,7 @@ final class Watcher: Waiter {
             request.cursor.isEmpty || !hasBegun ? 0 : asked == 0 ? Self.longestWait : min(asked, Self.longestWait)
         let latestEnd = min(WaitingRoom.latestEnd(of: frame, now: now), now + Self.longestWait)
         poll = Poll(
-            address: room.loop.responder.address(of: frame),
+            reply: room.loop.responder.deferReply(to: frame),
             waitEnd: min(now + wait, latestEnd),
             graceEnd: min(beganAt + node.times.heartbeat, latestEnd),
             latestEnd: latestEnd,
@@ -161,10 +161,13 @@ final class Watcher: Waiter {
         guard let poll else { return now >= dueAt ? end() : () }
         if let interruption {
             // Send no changes, because the caller's token may have been revoked.
-            if interruption == .callerLeft { poll.address.send(RPCError(.cancelled, "the watch is cancelled")) }
+            if interruption == .callerLeft { poll.reply.send(RPCError(.cancelled, "the watch is cancelled")) }
             if interruption == .askAgain {
-                let unchanged = WatchResponse(cursor: cursor, isExistingComplete: !poll.wasCopying)
-                hasBegun ? poll.address.send(unchanged) : poll.address.send(notReady(parts[0]))
+                if hasBegun {
+                    poll.reply.send(changes: [], cursor: cursor, isExistingComplete: !poll.wasCopying)
+                } else {
+                    poll.reply.send(notReady(parts[0]))
+                }
             }
             return end()
         }
@@ -195,7 +198,7 @@ final class Watcher: Waiter {
             if batches.count != count { isFull = self.isFull }
         }
         if isLost {
-            poll.address.send(WatchResponse(beginAgain: true))
+            poll.reply.sendBeginAgain()
             return end()
         }
         askOtherNodes(onlyUnbegun: !wasBegun, now: now)
@@ -212,7 +215,8 @@ final class Watcher: Waiter {
 
     /// Whether the watcher has enough changes for a response, or no room for more.
     private var isFull: Bool {
-        !hasRoom || hasBegun && batches.reduce(0) { $0 + ($1.hold == nil ? $1.bytes : 0) } >= ChangeReader.changeBytes
+        !hasRoom
+            || hasBegun && batches.reduce(0) { $0 + ($1.changes.isHeld ? 0 : $1.bytes) } >= ChangeReader.changeBytes
     }
 
     private func nextTime(_ poll: Poll, isFull: Bool, now: MonotonicTime) -> MonotonicTime {
@@ -225,34 +229,32 @@ final class Watcher: Waiter {
     /// Answers the waiting request if a response is due, and returns whether it did.
     private func answer(_ poll: Poll, now: MonotonicTime, budget: inout Int) -> Bool {
         let hasBegun = hasBegun
-        let hasChanges = batches.contains { $0.hold == nil }
+        let hasChanges = batches.contains { !$0.changes.isHeld }
         // Fail if a shard has long been unreachable: this node may be partitioned, so the caller should try another
         // (W4).
         let failing = parts.first { $0.failingSince.map { now >= $0 + node.times.isolation } ?? false }
         let unbegun = now >= poll.latestEnd ? parts.first { $0.position.isFromNow } : nil
         if !(hasBegun && hasChanges), let part = failing ?? unbegun, !node.ablations.contains(.isolatedWatch) {
             for index in parts.indices where parts[index].failingSince != nil { parts[index].failingSince = now }
-            poll.address.send(notReady(part))
+            poll.reply.send(notReady(part))
             return true
         }
         let isHeard = now >= poll.graceEnd || !parts.contains { !$0.isHeard && $0.state != .idle }
         guard hasBegun, isHeard, hasChanges || now >= poll.waitEnd || poll.wasCopying && !isCopying else {
             return false
         }
-        var response = WatchResponse()
+        var changes: [GatedChanges] = []
         var bytes = 0
         let limit = min(Self.maxBytes, node.settings.maxResponseBytes - 64 * parts.count)
         batches.removeAll { batch in
-            guard batch.hold == nil, bytes == 0 || bytes + batch.bytes <= limit else { return false }
-            response.changes += batch.changes
+            guard !batch.changes.isHeld, bytes == 0 || bytes + batch.bytes <= limit else { return false }
+            changes.append(batch.changes)
             bytes += batch.bytes
             advance(by: batch)
             return true
         }
         issued = cursor
-        response.cursor = issued
-        response.isExistingComplete = !isCopying
-        poll.address.send(response)
+        poll.reply.send(changes: changes, cursor: issued, isExistingComplete: !isCopying)
         budget -= 5000 + bytes / 2
         return true
     }
@@ -328,14 +330,8 @@ final class Watcher: Waiter {
 
     private func take(_ found: ShardChanges, for index: Int, now: MonotonicTime) {
         let shard = parts[index].shard
-        var batch = Batch(changes: wanted(found.changes), positions: [(index, found.next)], bytes: found.bytes)
-        batch.hasMore = found.hasMore
-        let commit = room.loop.withReplica(shard) { $0.replicaID == found.replicaID ? $0.readable : .none }
-        if found.needed > commit, !node.ablations.contains(.holdWatch) {
-            batch.hold = (found.needed, found.replicaID)
-            room.hold(self, until: found.needed, of: shard, replicaID: found.replicaID)
-        }
-        add(batch)
+        let changes = gate.admit(wanted(found.changes), after: found.dependency, for: number)
+        add(Batch(changes: changes, positions: [(index, found.next)], bytes: found.bytes, hasMore: found.hasMore))
         guard found.expiresAt <= now else {
             expiresAt = found.expiresAt
             return
@@ -361,9 +357,9 @@ final class Watcher: Waiter {
         for (index, _) in batch.positions {
             parts[index].state = .read
             parts[index].failingSince = nil
-            if batch.hold == nil { parts[index].isHeard = true }
+            if !batch.changes.isHeld { parts[index].isHeard = true }
         }
-        if batch.hold == nil, batch.changes.isEmpty { advance(by: batch) } else { batches.append(batch) }
+        if !batch.changes.isHeld, batch.changes.isEmpty { advance(by: batch) } else { batches.append(batch) }
     }
 
     private func advance(by batch: Batch) {
@@ -378,22 +374,21 @@ final class Watcher: Waiter {
     /// Releases the held batches that are now committed (S4). It discards those of a replica that was dropped or lost
     /// its lease, because that replica may never learn of the commit.
     private func releaseCommitted() {
-        guard batches.contains(where: { $0.hold != nil }) else { return }
+        guard batches.contains(where: { $0.changes.isHeld }) else { return }
         for var batch in exchange(&batches, with: []) {
-            guard let hold = batch.hold else {
+            guard batch.changes.isHeld else {
                 batches.append(batch)
                 continue
             }
             let index = batch.positions[0].part
             let shard = parts[index].shard
-            let commit = room.loop.withReplica(shard) { $0.replicaID == hold.replicaID ? $0.readable : nil }
+            let hasReplica = gate.recheck(&batch.changes)
             room.book(-batch.bytes, for: self)
-            if let commit, commit >= hold.version {
+            if !batch.changes.isHeld {
                 // The shard was skipped while its batch was held, so it may have more changes.
-                batch.hold = nil
                 batch.hasMore = true
                 add(batch)
-            } else if commit != nil, room.route(of: shard).leased != nil {
+            } else if hasReplica, room.route(of: shard).leased != nil {
                 add(batch)
             } else {
                 parts[index].state = .idle
@@ -471,6 +466,7 @@ final class Watcher: Waiter {
             return
         }
         let positions = zip(indices, cursor.shards).map { (part: $0, position: $1.position) }
-        add(Batch(changes: response.changes, positions: positions, bytes: response.changes.reduce(0) { $0 + $1.bytes }))
+        let bytes = response.changes.reduce(0) { $0 + $1.bytes }
+        add(Batch(changes: GatedChanges(relayed: response), positions: positions, bytes: bytes))
     }
 }

@@ -1,7 +1,7 @@
 import KVCore
 
-/// What an answer must wait for (rule S4 of docs/replication.md).
-struct Hold {
+/// What a reply must wait for before it may leave the node (rule S4 of docs/replication.md). Only a replica makes one.
+struct Dependency {
     enum Need: Int {
         /// A page for a joining replica waits until all replicas have its records in memory.
         case replication
@@ -12,10 +12,21 @@ struct Hold {
     }
 
     let shard: Int
-    /// Identifies the local replica that has produced the answer.
+    /// Identifies the local replica that has produced the reply.
     let replicaID: UInt64
-    let version: Version
-    let need: Need
+    /// The newest version that the reply reveals, also by what it omits.
+    private(set) var version: Version
+    /// Nil if the caller accepts uncommitted records, or a mutation test has disabled the wait.
+    let need: Need?
+
+    /// Makes the reply also wait for a record that it has examined.
+    mutating func include(_ other: Version) { version = max(version, other) }
+
+    /// Whether the reply may be sent. That never becomes true once its replica has been replaced.
+    func isMet(by progress: ReplicaProgress) -> Bool {
+        guard let need else { return true }
+        return replicaID == progress.replicaID && version <= progress.reached(need)
+    }
 }
 
 /// A replica's state at one moment, by which an event loop releases its held answers.
@@ -28,7 +39,7 @@ struct ReplicaProgress {
 
     /// The version up to which answers with this need may be sent.
     @inline(__always)
-    func reached(_ need: Hold.Need) -> Version {
+    func reached(_ need: Dependency.Need) -> Version {
         switch need {
         case .replication: watermarks.replicated
         case .read: isDurable ? watermarks.commit : watermarks.replicated

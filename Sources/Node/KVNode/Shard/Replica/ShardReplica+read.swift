@@ -1,0 +1,147 @@
+import KVCore
+import KVMembership
+import KVStorage
+import KVWire
+
+/// A member with a lease answers reads from its own records (S6), and a follower answers the copies of a replicating
+/// client's writes from its deduplication table (S10).
+extension ShardReplica {
+    /// Answers a Get that `ShardTable.readCommitted` could not answer.
+    mutating func read(
+        _ get: GetRequest.Borrowed,
+        at place: KeyPlace,
+        _ context: ReplicaContext,
+        reply: borrowing Reply
+    ) -> Outcome {
+        guard let stripe = store?.stripe(place.hash) else { return .refuse(.notHosted(shard: shard)) }
+        let hasLease = hasLease(at: context.now)
+        let isExpired = value(of: get.key, place, now: context.now).isExpired && keeps(.primaryExpires)
+        var needed = Version.none
+        if role.isPrimary, isExpired || !hasLease && keeps(.emptyEntry) {
+            guard mayAppend else { return .refuse(refusalToAppend) }
+            // Append an entry: a tombstone if the value has expired, and otherwise an empty one. Its commit proves that
+            // this replica is still the primary.
+            if isExpired { expire([Array(get.key)], context) } else { append(context) }
+            needed = last
+        }
+        stripe.lock()
+        defer { stripe.unlock() }
+        let record = stripe.find(get.key, hash: place.hash)
+        guard role.isPrimary || hasLease && !isExpired else {
+            return .needsPrimary(answerBytes: get.metadataOnly ? 0 : record?.value.count ?? 0)
+        }
+        reply.write(record, for: get, now: context.now)
+        return .reply(after: dependency(on: max(needed, record?.version ?? .none)))
+    }
+
+    /// Answers a Touch with slack without an entry, if the key lives long enough. Otherwise the outcome is
+    /// `needsPrimary`, and the Touch must be executed as a write.
+    func read(
+        _ touch: TouchWrite,
+        at place: KeyPlace,
+        as write: Write,
+        _ context: ReplicaContext,
+        reply: borrowing Reply
+    ) -> Outcome {
+        // An earlier attempt may have written, and then its result counts (S5).
+        guard role.isPrimary, hasLease(at: context.now), let store,
+            write.hasAssignedID || calls.find(write.call, digest: write.digest).isNew
+        else { return .needsPrimary() }
+        return withUnsafeTemporaryAllocation(byteCount: Draft.scratchBytes(steps: 2), alignment: 8) { scratch in
+            var draft = Draft(
+                version: .none,
+                store: store,
+                firstPlace: place,
+                steps: 1,
+                scratch: scratch.baseAddress.unsafelyUnwrapped,
+                now: context.now
+            )
+            let response = draft.makeResponse()
+            let view = keeps(.ownDeadline) ? view : nil
+            guard let version = touch.read(in: &draft, at: place, view: view, response) else { return .needsPrimary() }
+            reply.write(response, maxBytes: draft.maxBytes(of: response))
+            return .reply(after: dependency(on: version))
+        }
+    }
+
+    /// Executes the current Run of `runs`, which only reads. Usually the replica's lease and commit prove that all the
+    /// records were current at one moment. Otherwise the primary must execute it and append an empty entry, whose
+    /// commit gives that proof.
+    mutating func read(_ runs: RunExecutor, _ context: ReplicaContext, reply: borrowing Reply) -> Outcome {
+        let hasLease = hasLease(at: context.now)
+        guard let store, role.isPrimary || hasLease else { return .needsPrimary() }
+        return withUnsafeTemporaryAllocation(byteCount: Draft.scratchBytes(steps: 1), alignment: 8) { scratch in
+            var draft = Draft(
+                version: readable,
+                store: store,
+                firstPlace: .unknown,
+                steps: 0,
+                scratch: scratch.baseAddress.unsafelyUnwrapped,
+                now: context.now
+            )
+            let response = draft.makeResponse()
+            do throws(Refusal) {
+                let newest = try runs.run(in: &draft, response)
+                guard let version = try settle(draft, newest: newest, hasLease: hasLease, context) else {
+                    return .needsPrimary()
+                }
+                reply.write(response, maxBytes: draft.maxBytes(of: response))
+                return .reply(after: dependency(on: version))
+            } catch {
+                runs.note(error)
+                return refuse(error)
+            }
+        }
+    }
+
+    /// Returns the version whose commit confirms what a draft has read, or nil if only the primary can confirm it.
+    private mutating func settle(_ draft: borrowing Draft, newest: Version, hasLease: Bool, _ context: ReplicaContext)
+        throws(Refusal) -> Version?
+    {
+        var expired: [[UInt8]] = []
+        for item in UnsafeBufferPointer(start: draft.items, count: draft.count) {
+            // A draft that only reads writes nothing but the tombstones of expired values.
+            if item.isWritten, keeps(.primaryExpires) { expired.append(Array(item.key)) }
+        }
+        if hasLease || !keeps(.emptyEntry), expired.isEmpty { return newest }
+        guard role.isPrimary else { return nil }
+        // `expire` stops early only once it may append no more. If it still may afterwards, it has handled every key.
+        expire(expired, context)
+        guard mayAppend else { throw refusalToAppend }
+        append(context)
+        return last
+    }
+
+    // MARK: Receipts
+
+    /// A larger result is left to the primary, because sending it from every member would take longer than one hop.
+    static let maxReceiptBytes = 16 << 10
+
+    /// Returns the receipt for a write that the primary executes, which has no version if this replica declines.
+    /// Returns nil while the write's entry has not arrived, or is not flushed.
+    func receipt(for write: Write) -> Receipt? {
+        let declined = Receipt(view: view)
+        guard write.view == view, followersProveCommits else { return declined }
+        switch calls.find(write.call, digest: write.digest) {
+        case .tooOld, .reused: return declined
+        case .new: return nil
+        case .known(let version, let result):
+            // The view's primary may still lack an entry of an earlier view (S7).
+            guard version.view == view || !keeps(.receiptView) else { return declined }
+            if isDurable, version > flushed, keeps(.receiptFlush) { return nil }
+            guard let response = result.whole(in: store), response.count <= Self.maxReceiptBytes else {
+                return declined
+            }
+            return Receipt(view: view, version: version, response: response)
+        }
+    }
+
+    /// Whether this replica is a follower, and an entry that all followers have flushed meets the commit rule (S3).
+    private var followersProveCommits: Bool {
+        guard let state = replicaState, state.role.isMember, !state.isFirstMember, hasEnoughMembers
+        else { return false }
+        if hasJoiningReplica, keeps(.receiptJoining) { return false }
+        if state.redirect.members.count - 1 < state.flushQuorum, keeps(.receiptQuorum) { return false }
+        return true
+    }
+}
