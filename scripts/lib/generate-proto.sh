@@ -17,7 +17,7 @@ python3 -B scripts/lib/generate-swift "$output" proto/{kv,admin,peer}.proto
 for file in Sources/C/CKeyValueProto/{include/kv.pb-c.h,kv.pb-c.c} \
     Sources/C/CClusterProto/{include/{admin,peer}.pb-c.h,{admin,peer}.pb-c.c} \
     Sources/Cluster/KVCluster/Generated/{ClusterEnums,ClusterMessages,Method+cost}.swift \
-    Sources/Node/KVNode/Shard/Generated/{BorrowedMessages,Mutation}.swift \
+    Sources/Node/KVShard/Generated/{BorrowedMessages,Mutation}.swift \
     Sources/Node/KVNode/{Requests/Generated/ColdRequest,Runtime/Generated/Method+rules}.swift \
     Sources/Server/KVGRPC/Resources/services.protoset \
     Sources/Shared/KVWire/Generated/{Enums,Messages,Methods}.swift \

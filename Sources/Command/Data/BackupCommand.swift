@@ -1,3 +1,4 @@
+import KVShard
 import ArgumentParser
 import KVBackup
 import KVOperations

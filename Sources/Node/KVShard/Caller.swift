@@ -1,14 +1,14 @@
-import KVCluster
-import KVCore
-import KVRedis
+package import KVCluster
+package import KVCore
+package import KVRedis
 import KVWire
-import Synchronization
+package import Synchronization
 
 /// On whose behalf a request runs: a name of the access list, and the keys that its token may use.
 ///
 /// The node that authenticates a request sets its caller, and other nodes learn it from an `Envelope`. Call ids, lanes,
 /// lock tickets, snapshots and watches belong to the caller's `id`. The value is one pointer into the node's `Callers`.
-struct Caller: BitwiseCopyable, @unchecked Sendable {
+package struct Caller: BitwiseCopyable, @unchecked Sendable {
     fileprivate struct Details {
         let id: CallerID
         let grant: CallerGrant
@@ -18,24 +18,24 @@ struct Caller: BitwiseCopyable, @unchecked Sendable {
     }
 
     /// The bytes that a caller holds of the pools that all callers of a node share.
-    final class Usage: Sendable {
-        let waiters = Atomic(0)
-        let forwarded = Atomic(0)
+    package final class Usage: Sendable {
+        package let waiters = Atomic(0)
+        package let forwarded = Atomic(0)
 
         /// Returns what a caller that holds `ownBytes` may still take of a pool. It must leave a quarter of that free,
         /// so it never takes more than four fifths of what the others have left.
-        static func room(ownBytes: Int, freeBytes: Int) -> Int { freeBytes - ownBytes / 4 }
+        package static func room(ownBytes: Int, freeBytes: Int) -> Int { freeBytes - ownBytes / 4 }
     }
 
     fileprivate let details: UnsafeMutablePointer<Details>
 
     /// Depends only on the name, so it is the same at every node, and before and after the rotation of a token.
-    var id: CallerID { details.pointee.id }
-    var name: String { details.pointee.grant.name }
-    var usage: Usage { details.pointee.usage }
-    var encodedGrant: [UInt8] { details.pointee.encodedGrant }
+    package var id: CallerID { details.pointee.id }
+    package var name: String { details.pointee.grant.name }
+    package var usage: Usage { details.pointee.usage }
+    package var encodedGrant: [UInt8] { details.pointee.encodedGrant }
     /// Whether the caller may read and write every key.
-    var isUnlimited: Bool { details.pointee.isUnlimited }
+    package var isUnlimited: Bool { details.pointee.isUnlimited }
 
     /// Whether the caller may read a Redis key, or write it if `writing` is set.
     /// - Parameter database: the prefix of the database's keys, such as `{db0}:`.
@@ -48,13 +48,13 @@ struct Caller: BitwiseCopyable, @unchecked Sendable {
     }
 
     /// Whether the caller may read some key or channel of a feed.
-    func mayFollow(_ feed: Feed) -> Bool {
+    package func mayFollow(_ feed: Feed) -> Bool {
         feed.kind == .pushes
             ? mayRead(feed.name, of: feed) : mayUseSomeKey(in: feed.aclPrefix + feed.name, writing: false)
     }
 
     /// Whether the caller may read a key or a channel of the feed's database.
-    func mayRead(_ name: [UInt8], of feed: Feed) -> Bool {
+    package func mayRead(_ name: [UInt8], of feed: Feed) -> Bool {
         name.withUnsafeBytes { mayUse($0, in: feed.aclPrefix, writing: false) }
     }
 
@@ -68,14 +68,14 @@ struct Caller: BitwiseCopyable, @unchecked Sendable {
 }
 
 /// Owns the callers that a node has seen, for as long as the node exists. Only an edit of an access list can add one.
-final class Callers: Sendable {
+package final class Callers: Sendable {
     /// The caller of requests that need no token: those at a server without an ACL, and the cluster's own.
-    let unrestricted: Caller
+    package let unrestricted: Caller
     /// Hashes names to ids. Its key is the cluster's name, because the ids must outlast a rotation of the secret.
     private let hasher: ClusterSecret
     private let known = Mutex<[[UInt8]: Caller]>([:])
 
-    init(cluster: String) {
+    package init(cluster: String) {
         hasher = ClusterSecret(cluster)
         unrestricted = Self.allocate(.unrestricted, CallerGrant(readPrefixes: [[]], writePrefixes: [[]]))
     }
@@ -86,14 +86,14 @@ final class Callers: Sendable {
         }
     }
 
-    func caller(with grant: Grant) -> Caller {
+    package func caller(with grant: Grant) -> Caller {
         let read = grant.permissions.contains(.read) ? grant.readPrefixes?.map(\.bytes) ?? [[]] : []
         let write = grant.permissions.contains(.write) ? grant.writePrefixes?.map(\.bytes) ?? [[]] : []
         return caller(with: CallerGrant(name: grant.name, readPrefixes: read, writePrefixes: write))
     }
 
     /// Returns nil if the bytes are not a `CallerGrant`.
-    func caller(encodedGrant bytes: [UInt8]) -> Caller? {
+    package func caller(encodedGrant bytes: [UInt8]) -> Caller? {
         known.withLock { $0[bytes] } ?? (try? CallerGrant(decoding: bytes)).map { caller(with: $0) }
     }
 

@@ -1,22 +1,22 @@
 import KVCore
 import KVSharding
-import KVStorage
-import KVWire
+package import KVStorage
+package import KVWire
 
 /// The location of a request's key. It is looked up without a lock, so the shard's store may have been replaced by the
 /// time it is used.
-struct Target {
-    let shard: Int
-    let place: KeyPlace
+package struct Target {
+    package let shard: Int
+    package let place: KeyPlace
     /// The address of the shard's store at the time of the lookup, used to detect that it has been replaced.
     let store: UInt
-    let stripe: Stripe
+    package let stripe: Stripe
 }
 
 /// Validates Gets and writes, and finds the shard and the stripe (a separately locked part of the shard's hash table)
 /// of their keys. It takes no lock.
-final class KeyLocator {
-    enum Location {
+package final class KeyLocator {
+    package enum Location {
         case here(Target)
         /// This node has no replica of the key's shard.
         case elsewhere(shard: Int)
@@ -29,16 +29,16 @@ final class KeyLocator {
     private let settings: NodeSettings
     private let routing: KeyRouting
 
-    init(_ table: ShardTable) {
+    package init(_ table: ShardTable) {
         self.table = table
         pool = table.settings.pool
         settings = table.settings.cluster
         routing = table.settings.routing
     }
 
-    func locate(_ get: GetRequest.Borrowed) -> Location { locate(key: get.key) }
+    package func locate(_ get: GetRequest.Borrowed) -> Location { locate(key: get.key) }
 
-    func locate(_ mutation: Mutation) -> Location {
+    package func locate(_ mutation: Mutation) -> Location {
         let rules = RequestRules(
             limits: settings.limits,
             storedKeyBytes: settings.storedLimits.maxKeyBytes,

@@ -1,8 +1,8 @@
-import KVCluster
-import KVCore
-import KVStorage
+package import KVCluster
+package import KVCore
+package import KVStorage
 import KVWire
-import Synchronization
+package import Synchronization
 
 /// Accounts for all memory that `--max-memory` limits, and decides which allocations to admit (docs/install.md,
 /// "Memory").
@@ -23,20 +23,20 @@ package final class MemoryBudget: Sendable {
     private let reserveBytes: Atomic<Int>
 
     /// The bytes of undelivered writes, of responses that wait for a commit, and of replication requests in flight.
-    let replication = Atomic(0)
+    package let replication = Atomic(0)
     let snapshots = Atomic(0)
     let calls = Atomic(0)
-    let waiters = Atomic(0)
+    package let waiters = Atomic(0)
     let journals = Atomic(0)
-    let forwarded = Atomic(0)
+    package let forwarded = Atomic(0)
     /// The memory of the child processes that run Lua scripts.
     let scripts = Atomic(0)
     /// The bytes in connection buffers and in the write-ahead log's buffer, sampled at the last timer tick.
-    let connections = Atomic(0)
-    let log = Atomic(0)
+    package let connections = Atomic(0)
+    package let log = Atomic(0)
 
     /// Whether another node was short of memory for its call tables at the last timer tick.
-    let peerHasCrowdedCalls = Atomic(false)
+    package let peerHasCrowdedCalls = Atomic(false)
 
     /// The number of requests refused for lack of working memory.
     private let refusals = Atomic(0)
@@ -44,7 +44,7 @@ package final class MemoryBudget: Sendable {
     /// refusal count and the time at the start of the current second.
     private let history = Mutex<(seconds: UInt16, refusals: Int, at: MonotonicTime)>((0, 0, .zero))
 
-    init(pool: MemoryPool) {
+    package init(pool: MemoryPool) {
         self.pool = pool
         reserveBytes = Atomic(max(4 << 20, pool.limitBytes / 3))
     }
@@ -80,15 +80,15 @@ package final class MemoryBudget: Sendable {
 
     /// Whether a shard's undelivered entries, or one of its queues, may reach this size.
     @inline(__always)
-    func admits(shardBytes: Int) -> Bool { shardBytes <= Self.leastShardBytes || shardBytes <= freeBytes / 2 }
+    package func admits(shardBytes: Int) -> Bool { shardBytes <= Self.leastShardBytes || shardBytes <= freeBytes / 2 }
 
     /// The backlog of the write-ahead log at which durable writes are refused. At twice this size the log drops
     /// records.
-    var maxUnflushedBytes: Int { min(128 << 20, workingBytes / 4) }
+    package var maxUnflushedBytes: Int { min(128 << 20, workingBytes / 4) }
 
     private var maxCallBytes: Int { min(256 << 20, workingBytes / 3) }
 
-    var hasCrowdedCalls: Bool { calls.load(ordering: .relaxed) > maxCallBytes / 2 }
+    package var hasCrowdedCalls: Bool { calls.load(ordering: .relaxed) > maxCallBytes / 2 }
 
     /// Whether primaries should evict the results kept for retries early. Replicas evict them only when their primary
     /// does, so a shortage at another node counts too.
@@ -108,26 +108,26 @@ package final class MemoryBudget: Sendable {
 
     /// The memory for watchers and lock waiters, and the part of it that is still free.
     var maxWaiterBytes: Int { min(256 << 20, workingBytes / 8) }
-    var roomForWaiters: Int { maxWaiterBytes - waiters.load(ordering: .relaxed) }
+    package var roomForWaiters: Int { maxWaiterBytes - waiters.load(ordering: .relaxed) }
 
     /// Whether watchers may buffer more changes ahead of their next request.
-    var admitsChanges: Bool { waiters.load(ordering: .relaxed) < min(512 << 20, workingBytes / 4) }
+    package var admitsChanges: Bool { waiters.load(ordering: .relaxed) < min(512 << 20, workingBytes / 4) }
 
     /// The size of a shard that GetShardContents returns without pages.
-    var maxWholeShardBytes: Int { totalBytes == 0 ? 64 << 20 : min(64 << 20, totalBytes / 24) }
+    package var maxWholeShardBytes: Int { totalBytes == 0 ? 64 << 20 : min(64 << 20, totalBytes / 24) }
     var maxJournalBytes: Int { min(16 << 20, workingBytes / 16) }
     var maxSnapshotBytes: Int { min(256 << 20, workingBytes / 4) }
-    var maxForwardedBytes: Int { min(256 << 20, workingBytes / 8) }
+    package var maxForwardedBytes: Int { min(256 << 20, workingBytes / 8) }
 
     /// Whether tombstones take more memory than is left for records. They are then removed as soon as that is safe
     /// (rule R11 of docs/replication.md).
-    var hasCrowdedTombstones: Bool {
+    package var hasCrowdedTombstones: Bool {
         pool.limitBytes > 0 && pool.tombstoneBytes > max(0, pool.limitBytes - pool.allocatedBytes)
     }
 
     // MARK: For the status
 
-    var parts: [MemoryPart] {
+    package var parts: [MemoryPart] {
         let tombstones = pool.tombstoneBytes
         return [
             ("records", max(0, pool.allocatedBytes - tombstones)), ("tombstones", tombstones),
@@ -141,9 +141,9 @@ package final class MemoryBudget: Sendable {
     /// The bytes used by all parts other than records and tombstones.
     package var usedWorkingBytes: Int { parts.dropFirst(2).reduce(0) { $0 + $1.bytes } }
 
-    func noteRefusal() { refusals.add(1, ordering: .relaxed) }
+    package func noteRefusal() { refusals.add(1, ordering: .relaxed) }
 
-    func tick(now: MonotonicTime) {
+    package func tick(now: MonotonicTime) {
         history.withLock { history in
             guard now >= history.at + 1000 else { return }
             let count = refusals.load(ordering: .relaxed)
@@ -152,5 +152,5 @@ package final class MemoryBudget: Sendable {
     }
 
     /// Whether the node has refused requests in five of the last ten seconds.
-    var hasLastingRefusals: Bool { history.withLock { $0.seconds.nonzeroBitCount >= 5 } }
+    package var hasLastingRefusals: Bool { history.withLock { $0.seconds.nonzeroBitCount >= 5 } }
 }

@@ -1,7 +1,7 @@
 package import KVCluster
 package import KVServing
-import KVCore
-import KVRegistry
+package import KVCore
+package import KVRegistry
 import KVSharding
 import KVStatus
 import KVWire
@@ -26,7 +26,7 @@ package final class NodeSettings: Sendable {
     private let storedKeyBytes = Atomic(0)
     private let storedValueBytes = Atomic(0)
 
-    init(_ value: ClusterSettings) {
+    package init(_ value: ClusterSettings) {
         known = Mutex(Known(value: value))
         publish(value)
     }
@@ -43,13 +43,13 @@ package final class NodeSettings: Sendable {
 
     /// The limits of new writes.
     @inline(__always)
-    var limits: Limits {
+    package var limits: Limits {
         Limits(maxKeyBytes: maxKeyBytes.load(ordering: .relaxed), maxValueBytes: maxValueBytes.load(ordering: .relaxed))
     }
 
     /// Upper bounds on the sizes of stored keys and values. They exceed `limits` after a limit has been lowered.
     @inline(__always)
-    var storedLimits: Limits {
+    package var storedLimits: Limits {
         Limits(
             maxKeyBytes: storedKeyBytes.load(ordering: .relaxed),
             maxValueBytes: storedValueBytes.load(ordering: .relaxed)
@@ -57,17 +57,17 @@ package final class NodeSettings: Sendable {
     }
 
     /// The size limit of a response or of a message between nodes. Any stored record fits within it.
-    var maxResponseBytes: Int { min(storedLimits.maxPayloadBytes, Limits.largestPayloadBytes) }
+    package var maxResponseBytes: Int { min(storedLimits.maxPayloadBytes, Limits.largestPayloadBytes) }
 
     package var value: ClusterSettings { known.withLock { $0.value } }
 
     /// Why the registry's newest value is not in force, or nil if it is.
     package var fault: String? { known.withLock { $0.fault } }
 
-    var report: SettingsReport { known.withLock { SettingsReport($0.value, revision: $0.revision) } }
+    package var report: SettingsReport { known.withLock { SettingsReport($0.value, revision: $0.revision) } }
 
     /// Applies the cluster's settings if `entries` contains a newer revision of them.
-    func take(_ entries: [RegistryEntry]) {
+    package func take(_ entries: [RegistryEntry]) {
         for entry in entries where entry.key == ClusterSettings.key {
             known.withLock { known in
                 guard entry.revision > known.revision else { return }

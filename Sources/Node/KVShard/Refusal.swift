@@ -1,21 +1,21 @@
-import KVRedis
+package import KVRedis
 
 /// Why a request is refused. The value is small, because it is created on the hot path. The error message is built only
 /// when the response is written.
-enum Refusal: Error {
+package enum Refusal: Error {
     /// An error in the request itself, regardless of the cluster's state. It is written as a string literal, and
     /// takes one word.
-    struct Mistake: ExpressibleByStringLiteral, @unchecked Sendable {
+    package struct Mistake: ExpressibleByStringLiteral, @unchecked Sendable {
         private let start: UnsafePointer<UInt8>
 
-        init(stringLiteral text: StaticString) { start = text.utf8Start }
+        package init(stringLiteral text: StaticString) { start = text.utf8Start }
 
-        var message: String { String(cString: start) }
+        package var message: String { String(cString: start) }
 
         static var emptyCondition: Mistake {
             "the condition is empty: set absent, present, a version above 0, or a value"
         }
-        static var longTransaction: Mistake {
+        package static var longTransaction: Mistake {
             "too many checks or operations (limit 128 for each list): split the transaction"
         }
     }

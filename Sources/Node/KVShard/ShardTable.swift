@@ -1,6 +1,6 @@
-import KVWire
-import KVCore
-import KVStorage
+package import KVWire
+package import KVCore
+package import KVStorage
 import Synchronization
 
 /// The state of a shard that reads can check without taking the shard's lock.
@@ -19,7 +19,8 @@ struct ReadGate: ~Copyable {
 ///
 /// Lock order: first the replication coordinator's lock, then a shard's, then that of a stripe (a part of the shard's
 /// hash table).
-struct ShardTable: @unchecked Sendable {
+@usableFromInline
+package struct ShardTable: @unchecked Sendable {
     private struct Slot: ~Copyable {
         let lock = Mutex(())
         var replica: ShardReplica
@@ -28,12 +29,12 @@ struct ShardTable: @unchecked Sendable {
     /// The lease end of a shard's only replica, whose lease never expires.
     static let alone = MonotonicTime.max
 
-    let shardCount: Int
-    let settings: ReplicaSettings
+    package let shardCount: Int
+    package let settings: ReplicaSettings
     private let gates: UnsafeMutablePointer<ReadGate>
     private let slots: UnsafeMutablePointer<Slot>
 
-    init(shardCount: Int, settings: ReplicaSettings) {
+    package init(shardCount: Int, settings: ReplicaSettings) {
         self.shardCount = shardCount
         self.settings = settings
         gates = .allocate(capacity: shardCount)
@@ -51,7 +52,7 @@ struct ShardTable: @unchecked Sendable {
         }
     }
 
-    func deallocate() {
+    package func deallocate() {
         slots.deinitialize(count: shardCount).deallocate()
         gates.deinitialize(count: shardCount).deallocate()
     }
@@ -62,20 +63,25 @@ struct ShardTable: @unchecked Sendable {
     /// Returns the shard's store without retaining it. Call it only where the store cannot be freed (see
     /// `EpochReclamation`).
     @inline(__always)
-    func store(_ shard: Int) -> Unmanaged<ShardStore>? {
+    package func store(_ shard: Int) -> Unmanaged<ShardStore>? {
         let address = gate(shard).pointee.store.load(ordering: .sequentiallyConsistent)
         return UnsafeRawPointer(bitPattern: address).map { Unmanaged.fromOpaque($0) }
     }
 
     @inline(__always)
-    func hasLease(_ shard: Int, now: MonotonicTime) -> Bool {
+    package func hasLease(_ shard: Int, now: MonotonicTime) -> Bool {
         now < gate(shard).pointee.readsUntil.load(ordering: .relaxed)
     }
 
     /// The fast path of a Get, which locks only the key's stripe. It applies if the replica has a lease and the record
     /// is committed and not expired, or if the caller allows a stale read.
     /// - Returns: whether it has written the reply, which then need not wait.
-    func readCommitted(_ get: GetRequest.Borrowed, at target: Target, now: MonotonicTime, reply: borrowing Reply)
+    package func readCommitted(
+        _ get: GetRequest.Borrowed,
+        at target: Target,
+        now: MonotonicTime,
+        reply: borrowing Reply
+    )
         -> Bool
     {
         let gate = gate(target.shard)
@@ -93,12 +99,12 @@ struct ShardTable: @unchecked Sendable {
     }
 
     /// Lets the shard's replica answer reads until `end` (rule R7 of docs/replication.md).
-    func setLease(of shard: Int, until end: MonotonicTime) {
+    package func setLease(of shard: Int, until end: MonotonicTime) {
         gate(shard).pointee.readsUntil.store(end, ordering: .relaxed)
     }
 
     /// Prefetches the part of the shard's deduplication table that a write will use.
-    func prefetchCall(_ part: DeduplicationTable.Prefetch, of mutation: Mutation, in shard: Int) {
+    package func prefetchCall(_ part: DeduplicationTable.Prefetch, of mutation: Mutation, in shard: Int) {
         prefetchCall(part, of: mutation.options.call.client, in: shard)
     }
 
@@ -116,7 +122,7 @@ struct ShardTable: @unchecked Sendable {
 
     /// Returns whether the Store's runs of entries are well formed. Also prefetches the records and the slots of the
     /// call table (the results kept for retries) that they will change.
-    func checkAndPrefetch(_ batches: UnsafeRawBufferPointer) -> Bool {
+    package func checkAndPrefetch(_ batches: UnsafeRawBufferPointer) -> Bool {
         let pool = settings.pool
         var isValid = true
         var count = 0
@@ -167,13 +173,27 @@ struct ShardTable: @unchecked Sendable {
 
     /// Runs `body` under the shard's lock.
     /// - Returns: the result of `body`, and a bit mask of the event loops that the caller must notify about the shard.
-    @inline(__always)
-    func withReplica<Result>(_ shard: Int, _ body: (inout ShardReplica) -> Result) -> (result: Result, loops: UInt64) {
+    @inlinable @inline(__always)
+    package func withReplica<Result>(_ shard: Int, _ body: (inout ShardReplica) -> Result) -> (
+        result: Result, loops: UInt64
+    ) {
+        let result = body(&lock(shard).pointee)
+        return (result, unlock(shard))
+    }
+
+    @usableFromInline
+    func lock(_ shard: Int) -> UnsafeMutablePointer<ShardReplica> {
         let slot = slots + (shard - 1)
         slot.pointee.lock._unsafeLock()
+        // A slot never moves, so the address stays valid.
+        return withUnsafeMutablePointer(to: &slot.pointee.replica) { $0 }
+    }
+
+    @usableFromInline
+    func unlock(_ shard: Int) -> UInt64 {
+        let slot = slots + (shard - 1)
         defer { slot.pointee.lock._unsafeUnlock() }
-        let result = body(&slot.pointee.replica)
         slot.pointee.replica.countBytes()
-        return (result, slot.pointee.replica.takeDueLoops())
+        return slot.pointee.replica.takeDueLoops()
     }
 }

@@ -1,5 +1,5 @@
-import KVCore
-import KVStorage
+package import KVCore
+package import KVStorage
 import KVWire
 
 extension ShardStore {
@@ -12,7 +12,7 @@ extension ShardStore {
     }
 
     /// Runs `body` under the stripe's lock. Returns nil if the key has no record.
-    func withRecord<Result>(_ key: [UInt8], _ body: (RecordView) -> Result) -> Result? {
+    package func withRecord<Result>(_ key: [UInt8], _ body: (RecordView) -> Result) -> Result? {
         key.withUnsafeBytes { key in
             let hash = pool.hash(key)
             let stripe = stripe(hash)
@@ -26,14 +26,16 @@ extension ShardStore {
 extension RecordView {
     /// Whether the record has a deadline that has passed.
     @inline(__always)
-    func isExpired(at now: MonotonicTime) -> Bool { TimeToLive.isExpired(deadline: expiresAt, now: now.milliseconds) }
+    package func isExpired(at now: MonotonicTime) -> Bool {
+        TimeToLive.isExpired(deadline: expiresAt, now: now.milliseconds)
+    }
 
-    func hasValue(at now: MonotonicTime) -> Bool { kind == .live && !isExpired(at: now) }
+    package func hasValue(at now: MonotonicTime) -> Bool { kind == .live && !isExpired(at: now) }
 }
 
 extension ShardValue {
     /// A copy of a record in memory.
-    init(_ record: RecordView, now: MonotonicTime) {
+    package init(_ record: RecordView, now: MonotonicTime) {
         self.init(
             key: Array(record.key),
             value: Array(record.value),
@@ -48,7 +50,7 @@ extension ShardValue {
 }
 
 extension UnsafeRawBufferPointer {
-    func begins(with prefix: [UInt8]) -> Bool {
+    package func begins(with prefix: [UInt8]) -> Bool {
         guard count >= prefix.count else { return false }
         var index = 0
         while index < prefix.count, self[index] == prefix[index] { index += 1 }

@@ -1,3 +1,4 @@
+import KVShard
 import Glibc
 import KVAdmin
 package import KVCluster

@@ -1,3 +1,4 @@
+import KVShard
 import KVCluster
 import KVEventLoop
 import KVNode

@@ -1,3 +1,4 @@
+import KVShard
 import KVAdmin
 import KVCluster
 import KVConnections

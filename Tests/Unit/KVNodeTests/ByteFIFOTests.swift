@@ -3,6 +3,7 @@ import KVSharding
 import Testing
 
 @testable import KVNode
+@testable import KVShard
 
 @Suite struct ByteFIFOTests {
     /// Each byte is made from its position.

@@ -7,6 +7,7 @@ import KVWire
 import Testing
 
 @testable import KVNode
+@testable import KVShard
 
 /// Three nodes with tokens. n1 is the primary, so a request at n2 reaches it in an envelope.
 @Suite struct CallerTests {

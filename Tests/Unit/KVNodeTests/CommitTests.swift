@@ -4,6 +4,7 @@ import KVWire
 import Testing
 
 @testable import KVNode
+@testable import KVShard
 
 /// A durable entry commits once it is in the memory of all replicas, and on all disks but one. Every answer waits for
 /// that.

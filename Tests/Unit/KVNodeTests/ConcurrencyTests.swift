@@ -7,6 +7,7 @@ import KVWire
 import Testing
 
 @testable import KVNode
+@testable import KVShard
 
 @Suite struct ConcurrencyTests {
     /// A shard comes and goes under two threads that use it: nobody reads a store that was freed, and each request is

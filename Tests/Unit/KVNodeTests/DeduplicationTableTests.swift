@@ -4,6 +4,7 @@ import KVSharding
 import Testing
 
 @testable import KVNode
+@testable import KVShard
 
 /// What a table knows of a call, as a value.
 private enum ClusterState: Equatable {

@@ -7,6 +7,7 @@ import SimulatedDisk
 import Testing
 
 @testable import KVNode
+@testable import KVShard
 
 /// The answers of durable writes wait for the disks.
 @Suite struct DurableTests {

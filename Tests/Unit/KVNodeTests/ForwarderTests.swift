@@ -6,6 +6,7 @@ import KVWire
 import Testing
 
 @testable import KVNode
+@testable import KVShard
 
 /// A replica takes requests without a view to the primary. The tests play that primary where they need no real one.
 @Suite struct ForwarderTests {

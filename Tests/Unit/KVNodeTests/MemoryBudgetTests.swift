@@ -7,6 +7,7 @@ import Synchronization
 import Testing
 
 @testable import KVNode
+@testable import KVShard
 
 /// One budget bounds all that a node holds.
 @Suite struct MemoryBudgetTests {

@@ -9,6 +9,7 @@ import SimulatedDisk
 import Testing
 
 @testable import KVNode
+@testable import KVShard
 
 /// What a start finds on the disk is what the node had in memory, with the same position.
 @Suite struct PositionTests {

@@ -4,6 +4,7 @@ import KVWire
 import Testing
 
 @testable import KVNode
+@testable import KVShard
 
 /// How a follower answers a replicating client's copy of a write (S10).
 @Suite struct ReceiptTests {

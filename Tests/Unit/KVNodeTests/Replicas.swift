@@ -9,6 +9,7 @@ import SimulatedDisk
 import Synchronization
 
 @testable import KVNode
+@testable import KVShard
 
 extension Ablations {
     /// Disables one rule, or none.

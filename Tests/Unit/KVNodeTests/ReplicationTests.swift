@@ -8,6 +8,7 @@ import Testing
 
 @testable import KVMembership
 @testable import KVNode
+@testable import KVShard
 
 /// The primary orders, the replicas apply, and answers wait for the commit (S1 to S9).
 @Suite struct ReplicationTests {

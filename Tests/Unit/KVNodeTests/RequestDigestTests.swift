@@ -5,6 +5,7 @@ import KVWire
 import Testing
 
 @testable import KVNode
+@testable import KVShard
 
 /// Takes the fields of all writes from protobuf-c's descriptors, so a new field or write is tested too.
 struct RequestDigestTests {

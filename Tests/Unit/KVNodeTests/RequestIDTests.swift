@@ -5,6 +5,7 @@ import KVWire
 import Testing
 
 @testable import KVNode
+@testable import KVShard
 
 /// S5 for callers that name their writes by `request_id`.
 struct RequestIDTests {

@@ -6,6 +6,7 @@ import KVWire
 import Testing
 
 @testable import KVNode
+@testable import KVShard
 
 @Suite struct RequestTests {
     private func code(_ body: () throws -> Any) -> (StatusCode, Reason)? {

@@ -10,6 +10,7 @@ import KVWire
 import Synchronization
 
 @testable import KVNode
+@testable import KVShard
 
 /// One node behind one connection, in memory: frames in, frames out. By default it is n1 of a map in which n2, which is
 /// not there, owns what `owned` leaves.

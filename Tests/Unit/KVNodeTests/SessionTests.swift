@@ -9,6 +9,7 @@ import SimulatedDisk
 import Testing
 
 @testable import KVNode
+@testable import KVShard
 
 /// A value travels once: Touches replicate deadlines, and results refer to the table (S1, S5, S8).
 @Suite struct SessionTests {

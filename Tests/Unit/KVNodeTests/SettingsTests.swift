@@ -6,6 +6,7 @@ import KVWire
 import Testing
 
 @testable import KVNode
+@testable import KVShard
 
 /// Nodes hear of changed settings at different moments.
 @Suite struct SettingsTests {

@@ -7,6 +7,7 @@ import Synchronization
 import Testing
 
 @testable import KVNode
+@testable import KVShard
 
 /// GetShardContents with `snapshot`, as a backup uses it.
 @Suite struct SnapshotTests {

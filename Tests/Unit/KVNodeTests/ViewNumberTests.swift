@@ -5,6 +5,7 @@ import KVWire
 import Testing
 
 @testable import KVNode
+@testable import KVShard
 
 /// The numbers of views keep versions growing (docs/replication.md, "Versions").
 @Suite struct ViewNumberTests {

@@ -8,6 +8,7 @@ import Synchronization
 import Testing
 
 @testable import KVNode
+@testable import KVShard
 
 /// A caller that sends its cursor back.
 private final class Watch {

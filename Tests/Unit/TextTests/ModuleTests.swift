@@ -61,6 +61,29 @@ struct ModuleTests {
         #expect(Set(parsers.map { URL(filePath: $0.path).lastPathComponent }) == expected, "call a function instead")
     }
 
+    /// The compiler keeps KVShard below KVNode. This test does the same for the two layers within KVNode.
+    @Test func theNodesRuntimeNamesNoTypeOfItsRequests() throws {
+        let declaration = #"^(?:package |final )*(?:struct|class|enum|protocol|typealias) (\w+)"#
+        let requests = try Self.sources(in: "Sources/Node/KVNode/Requests")
+        let types = Set(try requests.flatMap { try Repository.matches(of: declaration, in: $0.text) })
+        try #require(types.isSuperset(of: ["Node", "LoopContext"]))
+        for (path, text) in try Self.sources(in: "Sources/Node/KVNode") where !path.contains("/Requests/") {
+            #expect(types.intersection(try Self.typeNames(in: text)) == [], "\(path)")
+        }
+    }
+
+    /// A service cannot answer without one of these types, which private properties keep from it.
+    @Test func onlyTheCommitGateAndItsPartsCanReachAConnection() throws {
+        let means: Set = ["ReplyChannel", "ResponseFrames", "ReplyAddress", "LateAnswers", "LongAnswer", "HeldAnswers"]
+        let wiring = ["Node", "NodeHandler", "LoopContext", "LoopInboxes", "Forwarder", "LoadObserver"]
+        for (path, text) in try Self.sources(in: "Sources/Node/KVNode") where !path.contains("/Replies/") {
+            let exempted = try Repository.matches(of: #"^extension (\S+):.*UngatedResponse"#, in: text)
+            #expect(exempted == [], "\(path): only UngatedResponse.swift lists the responses that wait for no commit")
+            if wiring.contains(where: { path.hasSuffix("/\($0).swift") }) { continue }
+            #expect(means.intersection(try Self.typeNames(in: text)) == [], "\(path): answer through CommitGate")
+        }
+    }
+
     /// Counts every line of the modules that `ShardKV` needs, generated ones included.
     @Test func aUserOfTheClientCompilesAtMost15000Lines() throws {
         let modules = try Repository.swiftModules()
@@ -87,6 +110,12 @@ struct ModuleTests {
         return try FileManager.default.subpathsOfDirectory(atPath: url.path).filter { $0.hasSuffix(".swift") }.map {
             ("\(folder)/\($0)", try String(contentsOf: url.appending(path: $0), encoding: .utf8))
         }
+    }
+
+    /// The capitalized, unqualified names outside comments.
+    private static func typeNames(in text: String) throws -> [String] {
+        let code = text.replacingOccurrences(of: "//.*", with: "", options: .regularExpression)
+        return try Repository.matches(of: #"(?<![.\w])([A-Z]\w*)"#, in: code)
     }
 
     private static func imports(of text: String) throws -> [String] {

@@ -37,8 +37,8 @@ HEADER = "// Generated from proto/ by scripts/generate.sh. Do not edit.\n// swif
 def server_files(calls, types):
     """The files that only servers compile, by their names. Each is a list of parts, and a part a list of lines."""
 
-    def imports(*names):
-        return [f"import {name}" for name in names]
+    def imports(*names, access=""):
+        return [f"{access} import {name}".strip() for name in names]
 
     hot = [call for call in calls if call.is_hot]
     parts = [statement for statement in types.values() if any(statement in call.parts for call in hot)]
@@ -46,9 +46,10 @@ def server_files(calls, types):
         "Method+cost": [["public import KVWire"], method_costs(calls)],
         "Method+rules": [imports("KVCluster", "KVWire"), method_permissions(calls), method_dispatch(calls)],
         "ColdRequest": [imports("KVCluster", "KVWire"), *cold_requests(calls, types)],
-        "Mutation": [imports("KVServing", "KVWire"), mutation(calls, types)],
+        "Mutation": [imports("KVServing", "KVWire", access="package"), mutation(calls, types)],
         "BorrowedMessages": [
-            imports("CClusterProto", "CKeyValueProto", "CProtobufC", "KVCluster", "KVCore", "KVServing", "KVWire"),
+            imports("CClusterProto", "CKeyValueProto", "KVCluster", "KVCore", "KVServing", "KVWire", access="package"),
+            imports("CProtobufC"),
             *(borrowed(statement, hot, types) for statement in parts),
             response_builder(types),
         ],

@@ -23,15 +23,15 @@ def borrowed_property(m):
         swift = m.swift if m.is_enum else borrowed_type(m.fields[0]) + "?"
         cases = [f"case {f.number}: {m.case(f)}({borrowed_value(f)})" for f in m.fields]
         body = switch(m.c_case.replace("message", "pointer.pointee", 1) + ".rawValue", cases, "nil")
-        choices = block(f"enum {m.swift[:-1]}", [f"case {f.name}({borrowed_type(f)})" for f in m.fields])
-        return choices * m.is_enum + block(f"@inline(__always) var {m.name}: {swift}", body)
+        choices = block(f"package enum {m.swift[:-1]}", [f"case {f.name}({borrowed_type(f)})" for f in m.fields])
+        return choices * m.is_enum + block(f"@inline(__always) package var {m.name}: {swift}", body)
     swift, source, value = borrowed_type(m), f"pointer.pointee.{m.c_name}", borrowed_value(m)
     if m.is_repeated:
         elements = f"UnsafeBufferPointer(start: {source}, count: pointer.pointee.n_{m.c_name})"
         swift, value = f"some RandomAccessCollection<{swift}>", f"{elements}.lazy.map {{ {borrowed_value(m, '$0')} }}"
     elif m.is_optional:
         swift, value = swift + "?", f"{source} == nil ? nil : {value}"
-    return [f"@inline(__always) var {m.name}: {swift} {{ {value} }}"]
+    return [f"@inline(__always) package var {m.name}: {swift} {{ {value} }}"]
 
 
 def visit(members, statement_for):
@@ -87,7 +87,7 @@ def keys_function(members, types):
             return f"if !{value}.allKeys(satisfy: test) {{ return false }}"
         return f"if !test({value}) {{ return false }}" if f.role == "key" else None
 
-    head = "@inline(__always) func allKeys(satisfy test: (UnsafeRawBufferPointer) -> Bool) -> Bool"
+    head = "@inline(__always) package func allKeys(satisfy test: (UnsafeRawBufferPointer) -> Bool) -> Bool"
     return ["", *block(head, [*visit(members, test), "return true"])]
 
 
@@ -96,17 +96,17 @@ def borrowed(statement, calls, types):
     lines = [
         f"private let pointer: UnsafePointer<{c}>",
         "",
-        f"@inline(__always) init(_ pointer: UnsafePointer<{c}>) {{ self.pointer = pointer }}",
+        f"@inline(__always) package init(_ pointer: UnsafePointer<{c}>) {{ self.pointer = pointer }}",
     ]
     if any(call.request is statement for call in calls):
         unpack = f"{c_function(statement.path, 'unpack')}(decoder.allocator, payload.count, payload.start)"
         lines += member(
             "Returns nil if the payload is malformed, or the decoder is full.",
-            "@inline(__always) init?(_ payload: UnsafeRawBufferPointer, _ decoder: RequestDecoder)",
+            "@inline(__always) package init?(_ payload: UnsafeRawBufferPointer, _ decoder: RequestDecoder)",
             [f"guard let message = {unpack} else {{ return nil }}", "self.init(message)"],
         )
     lines += ["", *(line for m in members for line in borrowed_property(m))]
-    lines += ["", f"func copied() -> {swift} {{ {swift}(pointer.pointee) }}"]
+    lines += ["", f"package func copied() -> {swift} {{ {swift}(pointer.pointee) }}"]
     if any(call.writes and call.request is statement for call in calls):
         fields = "view: pointer.pointee.view, call: pointer.pointee.call, requestID: pointer.pointee.request_id"
         lines += ["", *block("@inline(__always) var options: WriteOptions", [f"WriteOptions({fields})"])]
@@ -115,7 +115,7 @@ def borrowed(statement, calls, types):
     if any(call.writes and statement in call.parts for call in calls):
         lines += digest_function(members)
     comment = "/// Reads the message in place. It is valid only as long as the memory into which it was unpacked."
-    return block(f"extension {swift}", [comment, *block("struct Borrowed", lines)])
+    return block(f"extension {swift}", [comment, *block("package struct Borrowed", lines)])
 
 
 def response_builder(types):

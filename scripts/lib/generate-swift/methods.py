@@ -192,20 +192,20 @@ def mutation(calls, types):
     names = ", ".join(call.name for call in batched[:-1]) + f" or {batched[-1].name}"
     lines = [
         *(f"case {call.case}({call.name}Write)" for call in writes),
-        *member("The writes that `decode` knows, for messages.", "static var decodedNames: String", [f'"{names}"']),
+        *member("The writes that `decode` knows, for messages.", "package static var decodedNames: String", [f'"{names}"']),
         *member(
             "Returns nil if the method's path is not `write`, the payload is malformed, or the decoder is full.",
-            "@inline(__always) static func decode(_ method: Method, _ payload: UnsafeRawBufferPointer, "
+            "@inline(__always) package static func decode(_ method: Method, _ payload: UnsafeRawBufferPointer, "
             "_ decoder: RequestDecoder) -> Mutation?",
             method_switch(batched, decode, "nil", "method.rawValue"),
         ),
         *member(
             "The request's first key, by which it is routed.",
-            "@inline(__always) var key: UnsafeRawBufferPointer",
+            "@inline(__always) package var key: UnsafeRawBufferPointer",
             each(key),
         ),
         "",
-        *block("@inline(__always) var options: WriteOptions", each(lambda _: "write.request.options")),
+        *block("@inline(__always) package var options: WriteOptions", each(lambda _: "write.request.options")),
         *member(
             "The most keys that one execution looks up.",
             "var steps: Int",
@@ -213,7 +213,7 @@ def mutation(calls, types):
         ),
         *member(
             "Whether every key in the request passes `test`. It is false for a write that does not list its keys.",
-            "func allKeys(satisfy test: (UnsafeRawBufferPointer) -> Bool) -> Bool",
+            "package func allKeys(satisfy test: (UnsafeRawBufferPointer) -> Bool) -> Bool",
             each(lambda call: "write.request.allKeys(satisfy: test)" if call.is_batched_write else "false"),
         ),
         "",
@@ -229,4 +229,4 @@ def mutation(calls, types):
             each(lambda _: "try write.run(in: &draft, response)"),
         ),
     ]
-    return ["/// A decoded write request, with its meaning.", *block("enum Mutation: WriteOperation", lines)]
+    return ["/// A decoded write request, with its meaning.", *block("package enum Mutation: WriteOperation", lines)]

@@ -1,3 +1,4 @@
+package import KVShard
 package import KVCore
 import KVMembership
 import KVStorage

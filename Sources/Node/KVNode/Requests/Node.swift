@@ -1,3 +1,4 @@
+package import KVShard
 package import KVCluster
 package import KVServing
 package import KVCore

@@ -1,3 +1,4 @@
+import KVShard
 import KVCluster
 package import KVServing
 package import KVCore

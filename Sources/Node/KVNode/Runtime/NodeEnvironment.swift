@@ -1,3 +1,4 @@
+package import KVShard
 package import KVAdmin
 package import KVCore
 package import KVRegistry

@@ -2,7 +2,7 @@ import KVCore
 
 /// How far a wall clock is ahead of this process's monotonic clock, in milliseconds. Unlike a reading of that wall
 /// clock, it stays true while time passes.
-typealias ClockOffset = Int64
+package typealias ClockOffset = Int64
 
 extension WallTime {
     /// The wall clock's offset, if it showed this time at `now`.

@@ -4,9 +4,9 @@ import KVCore
 ///
 /// The agreed time is the median, which lies between correct clocks as long as the wrong ones are a minority. Without a
 /// majority, the last agreed time runs on by the monotonic clock.
-struct ClockVote: Sendable {
+package struct ClockVote: Sendable {
     /// A clock's offset is known only as a range, because the answer took time.
-    typealias Bounds = ClosedRange<ClockOffset>
+    package typealias Bounds = ClosedRange<ClockOffset>
 
     /// Clocks that differ by more than this disagree, in milliseconds.
     static let tolerance: Int64 = 2000
@@ -25,7 +25,7 @@ struct ClockVote: Sendable {
     /// The clocks at the last count, including this node's.
     private var clocks: [(node: String, bounds: Bounds)] = []
     /// The agreed time, or nil if this process has never seen a majority.
-    private(set) var agreed: Bounds?
+    package private(set) var agreed: Bounds?
     /// Whether the last count found a majority.
     private(set) var hasMajority = false
 
@@ -36,7 +36,7 @@ struct ClockVote: Sendable {
     }
 
     /// The best guess: this node's clock, unless the agreed time rules that out.
-    var estimate: ClockOffset { agreed.map { min(max(own, $0.lowerBound), $0.upperBound) } ?? own }
+    package var estimate: ClockOffset { agreed.map { min(max(own, $0.lowerBound), $0.upperBound) } ?? own }
 
     /// The earliest time that may be the right one.
     var earliest: ClockOffset { agreed?.lowerBound ?? clocks.reduce(own) { min($0, $1.bounds.lowerBound) } }
@@ -81,7 +81,7 @@ struct ClockVote: Sendable {
     }
 
     /// How far the peer's clock is ahead of this node's, or nil if it has not answered lately.
-    func lead(of peer: String) -> Int64? {
+    package func lead(of peer: String) -> Int64? {
         answers[peer].map { ($0.bounds.lowerBound + $0.bounds.upperBound) / 2 - own }
     }
 

@@ -1,11 +1,11 @@
-import KVCore
-import KVMembership
-import KVStatus
+package import KVCore
+package import KVMembership
+package import KVStatus
 import Synchronization
 
 /// The wall clock of the cluster, which a `ClockVote` derives from the clocks of all nodes. The node uses it instead of
 /// its host's clock, so that one wrong clock does no harm. Any thread may read it.
-final class ClusterClock: Sendable {
+package final class ClusterClock: Sendable {
     private struct State {
         var vote: ClockVote
         var voters: [String]?
@@ -22,7 +22,7 @@ final class ClusterClock: Sendable {
     /// The time that the disk shows to have passed, if there is one.
     private let passed: ClockOffset?
 
-    init(node: String, times: ReplicationTimes, passed: ClockOffset?, host: any HostClocks) {
+    package init(node: String, times: ReplicationTimes, passed: ClockOffset?, host: any HostClocks) {
         let own = host.wall.offset(at: host.now)
         self.host = host
         self.passed = passed
@@ -31,13 +31,13 @@ final class ClusterClock: Sendable {
         earliestOffset = Atomic(own)
     }
 
-    var wall: WallTime { wall(at: host.now) }
+    package var wall: WallTime { wall(at: host.now) }
 
     @inline(__always)
     func wall(at now: MonotonicTime) -> WallTime { WallTime(now, estimate.load(ordering: .relaxed)) }
 
     /// The earliest time that may be the right one. An absolute deadline that is converted by it is never early.
-    func earliest(at now: MonotonicTime) -> WallTime { WallTime(now, earliestOffset.load(ordering: .relaxed)) }
+    package func earliest(at now: MonotonicTime) -> WallTime { WallTime(now, earliestOffset.load(ordering: .relaxed)) }
 
     /// The latest time that may be the right one.
     func latest(at now: MonotonicTime) -> WallTime {
@@ -46,16 +46,16 @@ final class ClusterClock: Sendable {
     }
 
     /// How far the cluster's clock is ahead of the host's, in milliseconds.
-    var correction: Int64 { lead.load(ordering: .relaxed) }
+    package var correction: Int64 { lead.load(ordering: .relaxed) }
 
-    var vote: ClockVote { state.withLock { $0.vote } }
+    package var vote: ClockVote { state.withLock { $0.vote } }
 
     /// Reads the host's clock again. Call it on every tick.
     /// - Parameter voters: see `ClockVote.count`.
-    func update(voters: [String]?) { count { state, _ in state.voters = voters } }
+    package func update(voters: [String]?) { count { state, _ in state.voters = voters } }
 
     /// Takes the time from a peer's answer to a heartbeat. Returns an event if the two clocks have begun to differ.
-    func hear(_ wall: WallTime, from peer: String, sentAt: MonotonicTime) -> ReplicationEvent? {
+    package func hear(_ wall: WallTime, from peer: String, sentAt: MonotonicTime) -> ReplicationEvent? {
         count { state, now in state.vote.hear(wall, from: peer, sentAt: sentAt, now: now) }
         return state.withLock { state in
             guard let lead = state.vote.lead(of: peer), abs(lead) > ClockVote.tolerance else {
@@ -78,7 +78,7 @@ final class ClusterClock: Sendable {
         }
     }
 
-    var problems: [Problem] {
+    package var problems: [Problem] {
         let vote = vote
         if vote.hasMajority { return vote.suspects.map { .clockDiffers($0, limitSeconds: ClockVote.tolerance / 1000) } }
         return vote.suspects.isEmpty ? [] : [.noAgreedTime(vote.suspects)]

@@ -1,4 +1,4 @@
-import KVCore
+package import KVCore
 import KVDiskLog
 import Synchronization
 
@@ -8,17 +8,17 @@ import Synchronization
 /// time, it writes *relative* deadlines, by a clock that stands still while the node is stopped. Absolute deadlines are
 /// even numbers of milliseconds, and relative ones are odd, so each keeps its meaning through any number of restarts. A
 /// note in the log has the readings of both clocks.
-final class DiskClock: Sendable {
+package final class DiskClock: Sendable {
     /// The clocks of the last process, continued from its last note as if the node had never been stopped.
-    struct Inherited {
+    package struct Inherited {
         /// The earliest clock by which absolute deadlines were written, or nil if there are none.
-        var absolute: ClockOffset?
+        package var absolute: ClockOffset?
         /// How far the agreed time has jumped ahead of that clock, in milliseconds.
-        var jump: Int64 = 0
+        package var jump: Int64 = 0
         /// Whether all absolute deadlines go by one clock.
-        var isUniform = true
+        package var isUniform = true
         /// The clock of the relative deadlines. If it is nil, odd deadlines are absolute too.
-        var relative: ClockOffset?
+        package var relative: ClockOffset?
 
         fileprivate init(note: [UInt64], now: MonotonicTime) {
             guard note.count == 4 else { return }
@@ -55,7 +55,7 @@ final class DiskClock: Sendable {
     private static let noteMilliseconds: UInt64 = 5000
     private static let notStarted = Int64.min
 
-    let inherited: Inherited
+    package let inherited: Inherited
     private let records: RecordLog
     private let state = Mutex(State())
     /// Twice the offset of new deadlines, plus 1 if they are relative. One number lets both change together.
@@ -71,20 +71,20 @@ final class DiskClock: Sendable {
     /// Converts a deadline in memory to one for the disk. Zero means "never" in both. Until the clock is started, the
     /// deadlines in memory are still those of the disk.
     @inline(__always)
-    func convert(_ deadline: UInt64) -> UInt64 {
+    package func convert(_ deadline: UInt64) -> UInt64 {
         let scale = scale.load(ordering: .relaxed)
         if deadline == 0 || scale == Self.notStarted { return deadline }
         return Self.convert(deadline, by: scale >> 1, isRelative: scale & 1 == 1)
     }
 
     @inline(__always)
-    static func convert(_ deadline: UInt64, by offset: ClockOffset, isRelative: Bool) -> UInt64 {
+    package static func convert(_ deadline: UInt64, by offset: ClockOffset, isRelative: Bool) -> UInt64 {
         let time = WallTime(MonotonicTime(milliseconds: deadline), offset).milliseconds
         return Self.isRelative(time) == isRelative ? time : time &+ 1
     }
 
     @inline(__always)
-    static func isRelative(_ diskDeadline: UInt64) -> Bool { diskDeadline & 1 == 1 }
+    package static func isRelative(_ diskDeadline: UInt64) -> Bool { diskDeadline & 1 == 1 }
 
     // MARK: Following the agreed time
 
@@ -92,7 +92,7 @@ final class DiskClock: Sendable {
     /// - Parameters:
     ///   - absolute: the offset by which the absolute deadlines from the disk were converted, or nil if it had none.
     ///   - relative: the offset of the relative deadlines. It is nil only if there are none, and the time is agreed.
-    func start(absolute: ClockOffset?, relative: ClockOffset?) {
+    package func start(absolute: ClockOffset?, relative: ClockOffset?) {
         state.withLock {
             $0.used = absolute.map { $0...$0 }
             $0.relative = relative
@@ -100,7 +100,7 @@ final class DiskClock: Sendable {
     }
 
     /// Sets a started clock to the agreed time if that is known, and renews the note when it is due.
-    func follow(_ agreed: ClockVote.Bounds?, now: MonotonicTime) {
+    package func follow(_ agreed: ClockVote.Bounds?, now: MonotonicTime) {
         state.withLock { state in
             if let agreed { take(agreed, &state, now: now) }
             guard let offset = state.agreed ?? state.relative else { return }
@@ -153,11 +153,13 @@ final class DiskClock: Sendable {
     // MARK: Checkpoints
 
     /// Whether a checkpoint must rewrite the deadlines on disk, because they do not all go by the agreed time.
-    var needsCheckpoint: Bool { state.withLock { $0.agreed != nil && ($0.relative != nil || !$0.isUniform) } }
+    package var needsCheckpoint: Bool { state.withLock { $0.agreed != nil && ($0.relative != nil || !$0.isUniform) } }
 
-    func checkpointBegins() { state.withLock { state in state.usedByCheckpoint = state.agreed.map { $0...$0 } } }
+    package func checkpointBegins() {
+        state.withLock { state in state.usedByCheckpoint = state.agreed.map { $0...$0 } }
+    }
 
-    func checkpointIsInstalled() {
+    package func checkpointIsInstalled() {
         state.withLock { state in
             guard let used = state.usedByCheckpoint else { return }
             state.drift = max(0, state.drift - (used.lowerBound - (state.used ?? used).lowerBound))

@@ -13,7 +13,7 @@ import KVStorage
 /// A client is identified by its number together with the caller that owns it, so callers never share a call.
 ///
 /// The table may drop a large response earlier. A retry of that call is then rejected as too old as well.
-struct DeduplicationTable: ~Copyable {
+package struct DeduplicationTable: ~Copyable {
     enum Finding {
         case new
         /// The call has already run, with this version and response. The response is valid until the table changes.
@@ -122,7 +122,7 @@ struct DeduplicationTable: ~Copyable {
     }
 
     /// The memory that `prefetch` loads. Prefetch the slot first, because it holds the address of the outcomes.
-    enum Prefetch { case slot, outcomes }
+    package enum Prefetch { case slot, outcomes }
 
     /// Prefetches into the CPU cache the memory that the client's next call will need.
     @inline(__always)

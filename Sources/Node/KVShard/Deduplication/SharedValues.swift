@@ -1,6 +1,6 @@
 import Glibc
 import KVCore
-import KVStorage
+package import KVStorage
 
 /// Tracks the stored values that appear in write results which a shard keeps to answer retries (rule S5 of
 /// docs/replication.md).
@@ -113,8 +113,8 @@ extension SharedValues.Pointer {
     func release(counting bytes: inout Int) {
         pointee.users -= 1
         guard pointee.users == 0 else { return }
-        if case .copy(let copy) = pointee.place { KVNode.deallocate(copy.baseAddress!, copy.count, counting: &bytes) }
-        KVNode.deallocate(self, MemoryLayout<SharedValues.Value>.stride + pointee.keyBytes, counting: &bytes)
+        if case .copy(let copy) = pointee.place { KVShard.deallocate(copy.baseAddress!, copy.count, counting: &bytes) }
+        KVShard.deallocate(self, MemoryLayout<SharedValues.Value>.stride + pointee.keyBytes, counting: &bytes)
     }
 
     /// Returns the key's record, unless the value has been overwritten. It is valid while the shard is locked.
@@ -133,7 +133,7 @@ extension ShardStore {
     /// Returns the key's record unless it is a tombstone, even if it has expired. The caller must hold the shard's
     /// lock, which keeps records from changing.
     @inline(__always)
-    func liveRecord(_ key: UnsafeRawBufferPointer, hash: UInt64) -> RecordView? {
+    package func liveRecord(_ key: UnsafeRawBufferPointer, hash: UInt64) -> RecordView? {
         stripe(hash).find(key, hash: hash).flatMap { $0.kind == .live ? $0 : nil }
     }
 }

@@ -1,10 +1,10 @@
-import KVCore
-import KVDiskLog
-import KVSharding
+package import KVCore
+package import KVDiskLog
+package import KVSharding
 import Synchronization
 
 /// The node's write-ahead log, with the callbacks that wait for its flushes.
-final class NodeLog: Sendable {
+package final class NodeLog: Sendable {
     /// A callback that waits until all earlier records of the log are on the disk.
     private struct Barrier: Sendable {
         /// The number of flushes that had begun when the callback was added. Only a later flush covers its records.
@@ -29,10 +29,10 @@ final class NodeLog: Sendable {
         var wakeUp: (@Sendable () -> Void)?
     }
 
-    let records: RecordLog
+    package let records: RecordLog
     /// Whether the log was damaged when it was read, so that even its notes may be stale.
-    let wasDamagedAtStart: Bool
-    let clock: DiskClock
+    package let wasDamagedAtStart: Bool
+    package let clock: DiskClock
     private let appenders: [LogAppender]
     private let state = Mutex(State())
     private let currentLabel: Mutex<DiskLabel>
@@ -46,7 +46,7 @@ final class NodeLog: Sendable {
     /// The number of consecutive failed flushes after which the waiting callbacks are told of the failure.
     private static let maxFailures = 4
 
-    init(
+    package init(
         _ records: RecordLog,
         process: UInt64,
         routing: KeyRouting,
@@ -63,7 +63,7 @@ final class NodeLog: Sendable {
     }
 
     /// A new label is durable after the next flush.
-    var label: DiskLabel {
+    package var label: DiskLabel {
         get { currentLabel.withLock { $0 } }
         set {
             currentLabel.withLock { $0 = newValue }
@@ -71,27 +71,27 @@ final class NodeLog: Sendable {
         }
     }
 
-    var diskID: UInt64 { label.id }
+    package var diskID: UInt64 { label.id }
 
     /// A shard always has the same appender, so its entries stay in order.
     func appender(of shard: Int) -> LogAppender { appenders[shard % appenders.count] }
 
     /// Sets the function that wakes the flushing thread when a flush is requested.
-    func onWaiting(_ wakeUp: (@Sendable () -> Void)?) { state.withLock { $0.wakeUp = wakeUp } }
+    package func onWaiting(_ wakeUp: (@Sendable () -> Void)?) { state.withLock { $0.wakeUp = wakeUp } }
 
     /// The number of the first flush that has not begun. It will cover all records that are in the log now.
-    var nextFlush: UInt64 { begun.load(ordering: .sequentiallyConsistent) + 1 }
+    package var nextFlush: UInt64 { begun.load(ordering: .sequentiallyConsistent) + 1 }
 
     /// The number of the newest flush after which all earlier records were on the disk.
-    var succeededFlush: UInt64 { succeeded.load(ordering: .sequentiallyConsistent) }
+    package var succeededFlush: UInt64 { succeeded.load(ordering: .sequentiallyConsistent) }
 
     /// The number of the oldest flush that is requested or running, if any.
-    var unfinishedFlush: UInt64? {
+    package var unfinishedFlush: UInt64? {
         state.withLock { $0.isFlushWanted || $0.endedFlush + 1 < nextFlush ? $0.endedFlush + 1 : nil }
     }
 
     /// Starts a flush unless it has begun, and has an event loop woken after the next successful one.
-    func request(flush number: UInt64, waking loopBit: UInt64) {
+    package func request(flush number: UInt64, waking loopBit: UInt64) {
         let wakeUp = state.withLock { state in
             state.waitingLoops |= loopBit
             state.requestedFlush = max(state.requestedFlush, number)
@@ -102,7 +102,7 @@ final class NodeLog: Sendable {
 
     /// Calls `completion` after the next flush that covers all records now in the log.
     /// - Parameter completion: receives false if the disk fails, or lacks records until a checkpoint is complete.
-    func whenFlushed(_ completion: @escaping @Sendable (_ isDurable: Bool) -> Void) {
+    package func whenFlushed(_ completion: @escaping @Sendable (_ isDurable: Bool) -> Void) {
         state.withLock { state in
             state.barriers.append(Barrier(flushCount: nextFlush - 1, completion: completion))
         }
@@ -110,17 +110,17 @@ final class NodeLog: Sendable {
     }
 
     /// Drops the callbacks that wait for a flush, without calling them.
-    func forgetWaiting() { _ = state.withLock { exchange(&$0.barriers, with: []) } }
+    package func forgetWaiting() { _ = state.withLock { exchange(&$0.barriers, with: []) } }
 
     /// Wakes the thread that flushes.
-    func flushSoon() {
+    package func flushSoon() {
         let wakeUp = state.withLock { exchange(&$0.isFlushWanted, with: true) ? nil : $0.wakeUp }
         wakeUp?()
     }
 
     /// Flushes, and runs the callbacks that waited for it.
     /// - Returns: the event loops that the caller must wake, as a bit set.
-    func flush(clock: () -> MonotonicTime) -> UInt64 {
+    package func flush(clock: () -> MonotonicTime) -> UInt64 {
         let now = clock()
         let number = state.withLock { state in
             state.isFlushWanted = false
@@ -147,10 +147,10 @@ final class NodeLog: Sendable {
     }
 
     /// The average duration of the latest flushes for durable writes, however long ago.
-    var averageFlushMilliseconds: UInt64 { state.withLock { UInt64($0.flushTime.milliseconds) } }
+    package var averageFlushMilliseconds: UInt64 { state.withLock { UInt64($0.flushTime.milliseconds) } }
 
     /// The average duration of flushes for durable writes, or 0 if there was none in the last two seconds.
-    func flushMilliseconds(now: MonotonicTime) -> UInt64 {
+    package func flushMilliseconds(now: MonotonicTime) -> UInt64 {
         state.withLock { now > $0.flushTime.at + 2000 ? 0 : UInt64($0.flushTime.milliseconds) }
     }
 }

@@ -2,28 +2,28 @@ package import KVDiskLog
 package import KVSharding
 
 /// The names and the encoding of the metadata that a node keeps in its write-ahead log, beside the records.
-enum NodeNote {
+package enum NodeNote {
     /// A value that keeps changing, to test a disk that has failed.
-    static let probe = "probe"
+    package static let probe = "probe"
     /// See `DiskLabel`.
-    static let label = "label"
+    package static let label = "label"
     /// See `CleanStop`.
-    static let cleanStop = "clean-stop"
+    package static let cleanStop = "clean-stop"
     /// See `DiskClock`.
     static let clock = "clock"
     /// The number of shards, and whether keys have hash tags.
     static let routing = "routing"
     /// See `RegistryCopy`. The prefix is followed by a key of the registry.
-    static let generation = "generation"
-    static let registryPrefix = "registry/"
+    package static let generation = "generation"
+    package static let registryPrefix = "registry/"
     /// About how many records each shard has.
-    static let recordCounts = "record-counts"
+    package static let recordCounts = "record-counts"
 
-    static func bytes(_ numbers: [UInt64]) -> [UInt8] {
+    package static func bytes(_ numbers: [UInt64]) -> [UInt8] {
         numbers.flatMap { number in withUnsafeBytes(of: number.littleEndian) { Array($0) } }
     }
 
-    static func numbers(_ bytes: [UInt8]) -> [UInt64] {
+    package static func numbers(_ bytes: [UInt8]) -> [UInt64] {
         bytes.withUnsafeBytes { bytes in
             stride(from: 0, to: bytes.count / 8 * 8, by: 8).map {
                 UInt64(littleEndian: bytes.loadUnaligned(fromByteOffset: $0, as: UInt64.self))

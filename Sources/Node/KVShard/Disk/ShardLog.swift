@@ -1,4 +1,4 @@
-import KVCluster
+package import KVCluster
 import KVCore
 import KVDiskLog
 import KVSharding
@@ -60,7 +60,7 @@ struct ShardLog {
 }
 
 extension ShardEvent {
-    init(_ position: CopyPosition) {
+    package init(_ position: CopyPosition) {
         self = position.isInconsistent ? .isInconsistent(position.version) : .isAt(position.version)
     }
 }

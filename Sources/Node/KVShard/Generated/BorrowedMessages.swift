@@ -1,36 +1,37 @@
 // Generated from proto/ by scripts/generate.sh. Do not edit.
 // swift-format-ignore-file
 
-import CClusterProto
-import CKeyValueProto
+package import CClusterProto
+package import CKeyValueProto
+package import KVCluster
+package import KVCore
+package import KVServing
+package import KVWire
+
 import CProtobufC
-import KVCluster
-import KVCore
-import KVServing
-import KVWire
 
 extension GetRequest {
     /// Reads the message in place. It is valid only as long as the memory into which it was unpacked.
-    struct Borrowed {
+    package struct Borrowed {
         private let pointer: UnsafePointer<Kv__GetRequest>
 
-        @inline(__always) init(_ pointer: UnsafePointer<Kv__GetRequest>) { self.pointer = pointer }
+        @inline(__always) package init(_ pointer: UnsafePointer<Kv__GetRequest>) { self.pointer = pointer }
 
         /// Returns nil if the payload is malformed, or the decoder is full.
-        @inline(__always) init?(_ payload: UnsafeRawBufferPointer, _ decoder: RequestDecoder) {
+        @inline(__always) package init?(_ payload: UnsafeRawBufferPointer, _ decoder: RequestDecoder) {
             guard let message = kv__get_request__unpack(decoder.allocator, payload.count, payload.start) else { return nil }
             self.init(message)
         }
 
-        @inline(__always) var key: UnsafeRawBufferPointer { pointer.pointee.key.view }
-        @inline(__always) var withMetadata: Bool { pointer.pointee.with_metadata != 0 }
-        @inline(__always) var metadataOnly: Bool { pointer.pointee.metadata_only != 0 }
-        @inline(__always) var staleAllowed: Bool { pointer.pointee.stale_allowed != 0 }
-        @inline(__always) var view: UInt64 { pointer.pointee.view }
+        @inline(__always) package var key: UnsafeRawBufferPointer { pointer.pointee.key.view }
+        @inline(__always) package var withMetadata: Bool { pointer.pointee.with_metadata != 0 }
+        @inline(__always) package var metadataOnly: Bool { pointer.pointee.metadata_only != 0 }
+        @inline(__always) package var staleAllowed: Bool { pointer.pointee.stale_allowed != 0 }
+        @inline(__always) package var view: UInt64 { pointer.pointee.view }
 
-        func copied() -> GetRequest { GetRequest(pointer.pointee) }
+        package func copied() -> GetRequest { GetRequest(pointer.pointee) }
 
-        @inline(__always) func allKeys(satisfy test: (UnsafeRawBufferPointer) -> Bool) -> Bool {
+        @inline(__always) package func allKeys(satisfy test: (UnsafeRawBufferPointer) -> Bool) -> Bool {
             if !test(self.key) { return false }
             return true
         }
@@ -49,18 +50,18 @@ extension GetRequest {
 
 extension WriteCondition {
     /// Reads the message in place. It is valid only as long as the memory into which it was unpacked.
-    struct Borrowed {
+    package struct Borrowed {
         private let pointer: UnsafePointer<Kv__Condition>
 
-        @inline(__always) init(_ pointer: UnsafePointer<Kv__Condition>) { self.pointer = pointer }
+        @inline(__always) package init(_ pointer: UnsafePointer<Kv__Condition>) { self.pointer = pointer }
 
-        enum Test {
+        package enum Test {
             case absent(Bool)
             case present(Bool)
             case version(Version)
             case value(UnsafeRawBufferPointer)
         }
-        @inline(__always) var test: Test? {
+        @inline(__always) package var test: Test? {
             switch pointer.pointee.test_case.rawValue {
             case 1: .absent(pointer.pointee.absent != 0)
             case 2: .present(pointer.pointee.present != 0)
@@ -70,7 +71,7 @@ extension WriteCondition {
             }
         }
 
-        func copied() -> WriteCondition { WriteCondition(pointer.pointee) }
+        package func copied() -> WriteCondition { WriteCondition(pointer.pointee) }
 
         /// Adds all fields but those marked `per_attempt`.
         @inline(__always) func add(to digest: inout RequestDigest, tag: Int) {
@@ -88,35 +89,35 @@ extension WriteCondition {
 
 extension SetRequest {
     /// Reads the message in place. It is valid only as long as the memory into which it was unpacked.
-    struct Borrowed {
+    package struct Borrowed {
         private let pointer: UnsafePointer<Kv__SetRequest>
 
-        @inline(__always) init(_ pointer: UnsafePointer<Kv__SetRequest>) { self.pointer = pointer }
+        @inline(__always) package init(_ pointer: UnsafePointer<Kv__SetRequest>) { self.pointer = pointer }
 
         /// Returns nil if the payload is malformed, or the decoder is full.
-        @inline(__always) init?(_ payload: UnsafeRawBufferPointer, _ decoder: RequestDecoder) {
+        @inline(__always) package init?(_ payload: UnsafeRawBufferPointer, _ decoder: RequestDecoder) {
             guard let message = kv__set_request__unpack(decoder.allocator, payload.count, payload.start) else { return nil }
             self.init(message)
         }
 
-        @inline(__always) var key: UnsafeRawBufferPointer { pointer.pointee.key.view }
-        @inline(__always) var value: UnsafeRawBufferPointer { pointer.pointee.value.view }
-        @inline(__always) var ttlMilliseconds: Int64 { pointer.pointee.ttl_ms }
-        @inline(__always) var view: UInt64 { pointer.pointee.view }
-        @inline(__always) var call: CallID { CallID(pointer.pointee.call) }
-        @inline(__always) var condition: WriteCondition.Borrowed? { pointer.pointee.condition == nil ? nil : WriteCondition.Borrowed(pointer.pointee.condition.unsafelyUnwrapped) }
-        @inline(__always) var withVersion: Bool { pointer.pointee.with_version != 0 }
-        @inline(__always) var withOldValue: Bool { pointer.pointee.with_old_value != 0 }
-        @inline(__always) var keepTTL: Bool { pointer.pointee.keep_ttl != 0 }
-        @inline(__always) var requestID: String { String(cString: pointer.pointee.request_id!) }
+        @inline(__always) package var key: UnsafeRawBufferPointer { pointer.pointee.key.view }
+        @inline(__always) package var value: UnsafeRawBufferPointer { pointer.pointee.value.view }
+        @inline(__always) package var ttlMilliseconds: Int64 { pointer.pointee.ttl_ms }
+        @inline(__always) package var view: UInt64 { pointer.pointee.view }
+        @inline(__always) package var call: CallID { CallID(pointer.pointee.call) }
+        @inline(__always) package var condition: WriteCondition.Borrowed? { pointer.pointee.condition == nil ? nil : WriteCondition.Borrowed(pointer.pointee.condition.unsafelyUnwrapped) }
+        @inline(__always) package var withVersion: Bool { pointer.pointee.with_version != 0 }
+        @inline(__always) package var withOldValue: Bool { pointer.pointee.with_old_value != 0 }
+        @inline(__always) package var keepTTL: Bool { pointer.pointee.keep_ttl != 0 }
+        @inline(__always) package var requestID: String { String(cString: pointer.pointee.request_id!) }
 
-        func copied() -> SetRequest { SetRequest(pointer.pointee) }
+        package func copied() -> SetRequest { SetRequest(pointer.pointee) }
 
         @inline(__always) var options: WriteOptions {
             WriteOptions(view: pointer.pointee.view, call: pointer.pointee.call, requestID: pointer.pointee.request_id)
         }
 
-        @inline(__always) func allKeys(satisfy test: (UnsafeRawBufferPointer) -> Bool) -> Bool {
+        @inline(__always) package func allKeys(satisfy test: (UnsafeRawBufferPointer) -> Bool) -> Bool {
             if !test(self.key) { return false }
             return true
         }
@@ -138,52 +139,52 @@ extension SetRequest {
 
 extension ReplicateRequest {
     /// Reads the message in place. It is valid only as long as the memory into which it was unpacked.
-    struct Borrowed {
+    package struct Borrowed {
         private let pointer: UnsafePointer<Kv__ReplicateRequest>
 
-        @inline(__always) init(_ pointer: UnsafePointer<Kv__ReplicateRequest>) { self.pointer = pointer }
+        @inline(__always) package init(_ pointer: UnsafePointer<Kv__ReplicateRequest>) { self.pointer = pointer }
 
         /// Returns nil if the payload is malformed, or the decoder is full.
-        @inline(__always) init?(_ payload: UnsafeRawBufferPointer, _ decoder: RequestDecoder) {
+        @inline(__always) package init?(_ payload: UnsafeRawBufferPointer, _ decoder: RequestDecoder) {
             guard let message = kv__replicate_request__unpack(decoder.allocator, payload.count, payload.start) else { return nil }
             self.init(message)
         }
 
-        @inline(__always) var shard: Int { Int(clamping: pointer.pointee.shard) }
-        @inline(__always) var writeMethod: Int { Int(clamping: pointer.pointee.write_method) }
-        @inline(__always) var write: UnsafeRawBufferPointer { pointer.pointee.write.view }
+        @inline(__always) package var shard: Int { Int(clamping: pointer.pointee.shard) }
+        @inline(__always) package var writeMethod: Int { Int(clamping: pointer.pointee.write_method) }
+        @inline(__always) package var write: UnsafeRawBufferPointer { pointer.pointee.write.view }
 
-        func copied() -> ReplicateRequest { ReplicateRequest(pointer.pointee) }
+        package func copied() -> ReplicateRequest { ReplicateRequest(pointer.pointee) }
     }
 }
 
 extension DeleteRequest {
     /// Reads the message in place. It is valid only as long as the memory into which it was unpacked.
-    struct Borrowed {
+    package struct Borrowed {
         private let pointer: UnsafePointer<Kv__DeleteRequest>
 
-        @inline(__always) init(_ pointer: UnsafePointer<Kv__DeleteRequest>) { self.pointer = pointer }
+        @inline(__always) package init(_ pointer: UnsafePointer<Kv__DeleteRequest>) { self.pointer = pointer }
 
         /// Returns nil if the payload is malformed, or the decoder is full.
-        @inline(__always) init?(_ payload: UnsafeRawBufferPointer, _ decoder: RequestDecoder) {
+        @inline(__always) package init?(_ payload: UnsafeRawBufferPointer, _ decoder: RequestDecoder) {
             guard let message = kv__delete_request__unpack(decoder.allocator, payload.count, payload.start) else { return nil }
             self.init(message)
         }
 
-        @inline(__always) var key: UnsafeRawBufferPointer { pointer.pointee.key.view }
-        @inline(__always) var view: UInt64 { pointer.pointee.view }
-        @inline(__always) var call: CallID { CallID(pointer.pointee.call) }
-        @inline(__always) var condition: WriteCondition.Borrowed? { pointer.pointee.condition == nil ? nil : WriteCondition.Borrowed(pointer.pointee.condition.unsafelyUnwrapped) }
-        @inline(__always) var withOldValue: Bool { pointer.pointee.with_old_value != 0 }
-        @inline(__always) var requestID: String { String(cString: pointer.pointee.request_id!) }
+        @inline(__always) package var key: UnsafeRawBufferPointer { pointer.pointee.key.view }
+        @inline(__always) package var view: UInt64 { pointer.pointee.view }
+        @inline(__always) package var call: CallID { CallID(pointer.pointee.call) }
+        @inline(__always) package var condition: WriteCondition.Borrowed? { pointer.pointee.condition == nil ? nil : WriteCondition.Borrowed(pointer.pointee.condition.unsafelyUnwrapped) }
+        @inline(__always) package var withOldValue: Bool { pointer.pointee.with_old_value != 0 }
+        @inline(__always) package var requestID: String { String(cString: pointer.pointee.request_id!) }
 
-        func copied() -> DeleteRequest { DeleteRequest(pointer.pointee) }
+        package func copied() -> DeleteRequest { DeleteRequest(pointer.pointee) }
 
         @inline(__always) var options: WriteOptions {
             WriteOptions(view: pointer.pointee.view, call: pointer.pointee.call, requestID: pointer.pointee.request_id)
         }
 
-        @inline(__always) func allKeys(satisfy test: (UnsafeRawBufferPointer) -> Bool) -> Bool {
+        @inline(__always) package func allKeys(satisfy test: (UnsafeRawBufferPointer) -> Bool) -> Bool {
             if !test(self.key) { return false }
             return true
         }
@@ -201,38 +202,38 @@ extension DeleteRequest {
 
 extension IncrementRequest {
     /// Reads the message in place. It is valid only as long as the memory into which it was unpacked.
-    struct Borrowed {
+    package struct Borrowed {
         private let pointer: UnsafePointer<Kv__IncrementRequest>
 
-        @inline(__always) init(_ pointer: UnsafePointer<Kv__IncrementRequest>) { self.pointer = pointer }
+        @inline(__always) package init(_ pointer: UnsafePointer<Kv__IncrementRequest>) { self.pointer = pointer }
 
         /// Returns nil if the payload is malformed, or the decoder is full.
-        @inline(__always) init?(_ payload: UnsafeRawBufferPointer, _ decoder: RequestDecoder) {
+        @inline(__always) package init?(_ payload: UnsafeRawBufferPointer, _ decoder: RequestDecoder) {
             guard let message = kv__increment_request__unpack(decoder.allocator, payload.count, payload.start) else { return nil }
             self.init(message)
         }
 
-        @inline(__always) var key: UnsafeRawBufferPointer { pointer.pointee.key.view }
-        @inline(__always) var amount: Int64 { pointer.pointee.amount }
-        @inline(__always) var ttlMilliseconds: Int64 { pointer.pointee.ttl_ms }
-        @inline(__always) var view: UInt64 { pointer.pointee.view }
-        @inline(__always) var call: CallID { CallID(pointer.pointee.call) }
-        @inline(__always) var limit: Int64? {
+        @inline(__always) package var key: UnsafeRawBufferPointer { pointer.pointee.key.view }
+        @inline(__always) package var amount: Int64 { pointer.pointee.amount }
+        @inline(__always) package var ttlMilliseconds: Int64 { pointer.pointee.ttl_ms }
+        @inline(__always) package var view: UInt64 { pointer.pointee.view }
+        @inline(__always) package var call: CallID { CallID(pointer.pointee.call) }
+        @inline(__always) package var limit: Int64? {
             switch pointer.pointee.bound_case.rawValue {
             case 7: .some(pointer.pointee.limit)
             default: nil
             }
         }
-        @inline(__always) var requestID: String { String(cString: pointer.pointee.request_id!) }
-        @inline(__always) var zeroAllowed: Bool { pointer.pointee.zero_allowed != 0 }
+        @inline(__always) package var requestID: String { String(cString: pointer.pointee.request_id!) }
+        @inline(__always) package var zeroAllowed: Bool { pointer.pointee.zero_allowed != 0 }
 
-        func copied() -> IncrementRequest { IncrementRequest(pointer.pointee) }
+        package func copied() -> IncrementRequest { IncrementRequest(pointer.pointee) }
 
         @inline(__always) var options: WriteOptions {
             WriteOptions(view: pointer.pointee.view, call: pointer.pointee.call, requestID: pointer.pointee.request_id)
         }
 
-        @inline(__always) func allKeys(satisfy test: (UnsafeRawBufferPointer) -> Bool) -> Bool {
+        @inline(__always) package func allKeys(satisfy test: (UnsafeRawBufferPointer) -> Bool) -> Bool {
             if !test(self.key) { return false }
             return true
         }
@@ -255,34 +256,34 @@ extension IncrementRequest {
 
 extension TouchRequest {
     /// Reads the message in place. It is valid only as long as the memory into which it was unpacked.
-    struct Borrowed {
+    package struct Borrowed {
         private let pointer: UnsafePointer<Kv__TouchRequest>
 
-        @inline(__always) init(_ pointer: UnsafePointer<Kv__TouchRequest>) { self.pointer = pointer }
+        @inline(__always) package init(_ pointer: UnsafePointer<Kv__TouchRequest>) { self.pointer = pointer }
 
         /// Returns nil if the payload is malformed, or the decoder is full.
-        @inline(__always) init?(_ payload: UnsafeRawBufferPointer, _ decoder: RequestDecoder) {
+        @inline(__always) package init?(_ payload: UnsafeRawBufferPointer, _ decoder: RequestDecoder) {
             guard let message = kv__touch_request__unpack(decoder.allocator, payload.count, payload.start) else { return nil }
             self.init(message)
         }
 
-        @inline(__always) var key: UnsafeRawBufferPointer { pointer.pointee.key.view }
-        @inline(__always) var withValue: Bool { pointer.pointee.with_value != 0 }
-        @inline(__always) var ttlMilliseconds: Int64 { pointer.pointee.ttl_ms }
-        @inline(__always) var view: UInt64 { pointer.pointee.view }
-        @inline(__always) var call: CallID { CallID(pointer.pointee.call) }
-        @inline(__always) var condition: WriteCondition.Borrowed? { pointer.pointee.condition == nil ? nil : WriteCondition.Borrowed(pointer.pointee.condition.unsafelyUnwrapped) }
-        @inline(__always) var requestID: String { String(cString: pointer.pointee.request_id!) }
-        @inline(__always) var persist: Bool { pointer.pointee.persist != 0 }
-        @inline(__always) var slackMilliseconds: Int64 { pointer.pointee.slack_ms }
+        @inline(__always) package var key: UnsafeRawBufferPointer { pointer.pointee.key.view }
+        @inline(__always) package var withValue: Bool { pointer.pointee.with_value != 0 }
+        @inline(__always) package var ttlMilliseconds: Int64 { pointer.pointee.ttl_ms }
+        @inline(__always) package var view: UInt64 { pointer.pointee.view }
+        @inline(__always) package var call: CallID { CallID(pointer.pointee.call) }
+        @inline(__always) package var condition: WriteCondition.Borrowed? { pointer.pointee.condition == nil ? nil : WriteCondition.Borrowed(pointer.pointee.condition.unsafelyUnwrapped) }
+        @inline(__always) package var requestID: String { String(cString: pointer.pointee.request_id!) }
+        @inline(__always) package var persist: Bool { pointer.pointee.persist != 0 }
+        @inline(__always) package var slackMilliseconds: Int64 { pointer.pointee.slack_ms }
 
-        func copied() -> TouchRequest { TouchRequest(pointer.pointee) }
+        package func copied() -> TouchRequest { TouchRequest(pointer.pointee) }
 
         @inline(__always) var options: WriteOptions {
             WriteOptions(view: pointer.pointee.view, call: pointer.pointee.call, requestID: pointer.pointee.request_id)
         }
 
-        @inline(__always) func allKeys(satisfy test: (UnsafeRawBufferPointer) -> Bool) -> Bool {
+        @inline(__always) package func allKeys(satisfy test: (UnsafeRawBufferPointer) -> Bool) -> Bool {
             if !test(self.key) { return false }
             return true
         }
@@ -303,31 +304,31 @@ extension TouchRequest {
 
 extension TransactRequest {
     /// Reads the message in place. It is valid only as long as the memory into which it was unpacked.
-    struct Borrowed {
+    package struct Borrowed {
         private let pointer: UnsafePointer<Kv__TransactRequest>
 
-        @inline(__always) init(_ pointer: UnsafePointer<Kv__TransactRequest>) { self.pointer = pointer }
+        @inline(__always) package init(_ pointer: UnsafePointer<Kv__TransactRequest>) { self.pointer = pointer }
 
         /// Returns nil if the payload is malformed, or the decoder is full.
-        @inline(__always) init?(_ payload: UnsafeRawBufferPointer, _ decoder: RequestDecoder) {
+        @inline(__always) package init?(_ payload: UnsafeRawBufferPointer, _ decoder: RequestDecoder) {
             guard let message = kv__transact_request__unpack(decoder.allocator, payload.count, payload.start) else { return nil }
             self.init(message)
         }
 
-        @inline(__always) var checks: some RandomAccessCollection<TransactRequest.Check.Borrowed> { UnsafeBufferPointer(start: pointer.pointee.checks, count: pointer.pointee.n_checks).lazy.map { TransactRequest.Check.Borrowed($0.unsafelyUnwrapped) } }
-        @inline(__always) var then: some RandomAccessCollection<TransactRequest.Operation.Borrowed> { UnsafeBufferPointer(start: pointer.pointee.then, count: pointer.pointee.n_then).lazy.map { TransactRequest.Operation.Borrowed($0.unsafelyUnwrapped) } }
-        @inline(__always) var otherwise: some RandomAccessCollection<TransactRequest.Operation.Borrowed> { UnsafeBufferPointer(start: pointer.pointee.otherwise, count: pointer.pointee.n_otherwise).lazy.map { TransactRequest.Operation.Borrowed($0.unsafelyUnwrapped) } }
-        @inline(__always) var view: UInt64 { pointer.pointee.view }
-        @inline(__always) var call: CallID { CallID(pointer.pointee.call) }
-        @inline(__always) var requestID: String { String(cString: pointer.pointee.request_id!) }
+        @inline(__always) package var checks: some RandomAccessCollection<TransactRequest.Check.Borrowed> { UnsafeBufferPointer(start: pointer.pointee.checks, count: pointer.pointee.n_checks).lazy.map { TransactRequest.Check.Borrowed($0.unsafelyUnwrapped) } }
+        @inline(__always) package var then: some RandomAccessCollection<TransactRequest.Operation.Borrowed> { UnsafeBufferPointer(start: pointer.pointee.then, count: pointer.pointee.n_then).lazy.map { TransactRequest.Operation.Borrowed($0.unsafelyUnwrapped) } }
+        @inline(__always) package var otherwise: some RandomAccessCollection<TransactRequest.Operation.Borrowed> { UnsafeBufferPointer(start: pointer.pointee.otherwise, count: pointer.pointee.n_otherwise).lazy.map { TransactRequest.Operation.Borrowed($0.unsafelyUnwrapped) } }
+        @inline(__always) package var view: UInt64 { pointer.pointee.view }
+        @inline(__always) package var call: CallID { CallID(pointer.pointee.call) }
+        @inline(__always) package var requestID: String { String(cString: pointer.pointee.request_id!) }
 
-        func copied() -> TransactRequest { TransactRequest(pointer.pointee) }
+        package func copied() -> TransactRequest { TransactRequest(pointer.pointee) }
 
         @inline(__always) var options: WriteOptions {
             WriteOptions(view: pointer.pointee.view, call: pointer.pointee.call, requestID: pointer.pointee.request_id)
         }
 
-        @inline(__always) func allKeys(satisfy test: (UnsafeRawBufferPointer) -> Bool) -> Bool {
+        @inline(__always) package func allKeys(satisfy test: (UnsafeRawBufferPointer) -> Bool) -> Bool {
             for value in self.checks { if !value.allKeys(satisfy: test) { return false } }
             for value in self.then { if !value.allKeys(satisfy: test) { return false } }
             for value in self.otherwise { if !value.allKeys(satisfy: test) { return false } }
@@ -346,17 +347,17 @@ extension TransactRequest {
 
 extension TransactRequest.Check {
     /// Reads the message in place. It is valid only as long as the memory into which it was unpacked.
-    struct Borrowed {
+    package struct Borrowed {
         private let pointer: UnsafePointer<Kv__TransactRequest__Check>
 
-        @inline(__always) init(_ pointer: UnsafePointer<Kv__TransactRequest__Check>) { self.pointer = pointer }
+        @inline(__always) package init(_ pointer: UnsafePointer<Kv__TransactRequest__Check>) { self.pointer = pointer }
 
-        @inline(__always) var key: UnsafeRawBufferPointer { pointer.pointee.key.view }
-        @inline(__always) var condition: WriteCondition.Borrowed? { pointer.pointee.condition == nil ? nil : WriteCondition.Borrowed(pointer.pointee.condition.unsafelyUnwrapped) }
+        @inline(__always) package var key: UnsafeRawBufferPointer { pointer.pointee.key.view }
+        @inline(__always) package var condition: WriteCondition.Borrowed? { pointer.pointee.condition == nil ? nil : WriteCondition.Borrowed(pointer.pointee.condition.unsafelyUnwrapped) }
 
-        func copied() -> TransactRequest.Check { TransactRequest.Check(pointer.pointee) }
+        package func copied() -> TransactRequest.Check { TransactRequest.Check(pointer.pointee) }
 
-        @inline(__always) func allKeys(satisfy test: (UnsafeRawBufferPointer) -> Bool) -> Bool {
+        @inline(__always) package func allKeys(satisfy test: (UnsafeRawBufferPointer) -> Bool) -> Bool {
             if !test(self.key) { return false }
             return true
         }
@@ -372,19 +373,19 @@ extension TransactRequest.Check {
 
 extension TransactRequest.Operation {
     /// Reads the message in place. It is valid only as long as the memory into which it was unpacked.
-    struct Borrowed {
+    package struct Borrowed {
         private let pointer: UnsafePointer<Kv__TransactRequest__Operation>
 
-        @inline(__always) init(_ pointer: UnsafePointer<Kv__TransactRequest__Operation>) { self.pointer = pointer }
+        @inline(__always) package init(_ pointer: UnsafePointer<Kv__TransactRequest__Operation>) { self.pointer = pointer }
 
-        enum Request {
+        package enum Request {
             case get(GetRequest.Borrowed)
             case set(SetRequest.Borrowed)
             case delete(DeleteRequest.Borrowed)
             case increment(IncrementRequest.Borrowed)
             case touch(TouchRequest.Borrowed)
         }
-        @inline(__always) var request: Request? {
+        @inline(__always) package var request: Request? {
             switch pointer.pointee.request_case.rawValue {
             case 1: .get(GetRequest.Borrowed(pointer.pointee.get.unsafelyUnwrapped))
             case 2: .set(SetRequest.Borrowed(pointer.pointee.set.unsafelyUnwrapped))
@@ -395,9 +396,9 @@ extension TransactRequest.Operation {
             }
         }
 
-        func copied() -> TransactRequest.Operation { TransactRequest.Operation(pointer.pointee) }
+        package func copied() -> TransactRequest.Operation { TransactRequest.Operation(pointer.pointee) }
 
-        @inline(__always) func allKeys(satisfy test: (UnsafeRawBufferPointer) -> Bool) -> Bool {
+        @inline(__always) package func allKeys(satisfy test: (UnsafeRawBufferPointer) -> Bool) -> Bool {
             switch self.request {
             case .get(let value): if !value.allKeys(satisfy: test) { return false }
             case .set(let value): if !value.allKeys(satisfy: test) { return false }
@@ -426,33 +427,33 @@ extension TransactRequest.Operation {
 
 extension LockRequest {
     /// Reads the message in place. It is valid only as long as the memory into which it was unpacked.
-    struct Borrowed {
+    package struct Borrowed {
         private let pointer: UnsafePointer<Kv__LockRequest>
 
-        @inline(__always) init(_ pointer: UnsafePointer<Kv__LockRequest>) { self.pointer = pointer }
+        @inline(__always) package init(_ pointer: UnsafePointer<Kv__LockRequest>) { self.pointer = pointer }
 
         /// Returns nil if the payload is malformed, or the decoder is full.
-        @inline(__always) init?(_ payload: UnsafeRawBufferPointer, _ decoder: RequestDecoder) {
+        @inline(__always) package init?(_ payload: UnsafeRawBufferPointer, _ decoder: RequestDecoder) {
             guard let message = kv__lock_request__unpack(decoder.allocator, payload.count, payload.start) else { return nil }
             self.init(message)
         }
 
-        @inline(__always) var key: UnsafeRawBufferPointer { pointer.pointee.key.view }
-        @inline(__always) var owner: UnsafeRawBufferPointer { pointer.pointee.owner.view }
-        @inline(__always) var ttlMilliseconds: Int64 { pointer.pointee.ttl_ms }
-        @inline(__always) var view: UInt64 { pointer.pointee.view }
-        @inline(__always) var call: CallID { CallID(pointer.pointee.call) }
-        @inline(__always) var waitMilliseconds: Int { Int(clamping: pointer.pointee.wait_ms) }
-        @inline(__always) var ticket: UInt64 { pointer.pointee.ticket }
-        @inline(__always) var requestID: String { String(cString: pointer.pointee.request_id!) }
+        @inline(__always) package var key: UnsafeRawBufferPointer { pointer.pointee.key.view }
+        @inline(__always) package var owner: UnsafeRawBufferPointer { pointer.pointee.owner.view }
+        @inline(__always) package var ttlMilliseconds: Int64 { pointer.pointee.ttl_ms }
+        @inline(__always) package var view: UInt64 { pointer.pointee.view }
+        @inline(__always) package var call: CallID { CallID(pointer.pointee.call) }
+        @inline(__always) package var waitMilliseconds: Int { Int(clamping: pointer.pointee.wait_ms) }
+        @inline(__always) package var ticket: UInt64 { pointer.pointee.ticket }
+        @inline(__always) package var requestID: String { String(cString: pointer.pointee.request_id!) }
 
-        func copied() -> LockRequest { LockRequest(pointer.pointee) }
+        package func copied() -> LockRequest { LockRequest(pointer.pointee) }
 
         @inline(__always) var options: WriteOptions {
             WriteOptions(view: pointer.pointee.view, call: pointer.pointee.call, requestID: pointer.pointee.request_id)
         }
 
-        @inline(__always) func allKeys(satisfy test: (UnsafeRawBufferPointer) -> Bool) -> Bool {
+        @inline(__always) package func allKeys(satisfy test: (UnsafeRawBufferPointer) -> Bool) -> Bool {
             if !test(self.key) { return false }
             return true
         }
@@ -469,36 +470,36 @@ extension LockRequest {
 
 extension RunRequest {
     /// Reads the message in place. It is valid only as long as the memory into which it was unpacked.
-    struct Borrowed {
+    package struct Borrowed {
         private let pointer: UnsafePointer<Kv__RunRequest>
 
-        @inline(__always) init(_ pointer: UnsafePointer<Kv__RunRequest>) { self.pointer = pointer }
+        @inline(__always) package init(_ pointer: UnsafePointer<Kv__RunRequest>) { self.pointer = pointer }
 
         /// Returns nil if the payload is malformed, or the decoder is full.
-        @inline(__always) init?(_ payload: UnsafeRawBufferPointer, _ decoder: RequestDecoder) {
+        @inline(__always) package init?(_ payload: UnsafeRawBufferPointer, _ decoder: RequestDecoder) {
             guard let message = kv__run_request__unpack(decoder.allocator, payload.count, payload.start) else { return nil }
             self.init(message)
         }
 
-        @inline(__always) var database: Int { Int(clamping: pointer.pointee.database) }
-        @inline(__always) var commands: UnsafeRawBufferPointer { pointer.pointee.commands.view }
-        @inline(__always) var partition: Int { Int(clamping: pointer.pointee.partition) }
-        @inline(__always) var view: UInt64 { pointer.pointee.view }
-        @inline(__always) var call: CallID { CallID(pointer.pointee.call) }
-        @inline(__always) var requestID: String { String(cString: pointer.pointee.request_id!) }
-        @inline(__always) var resp3: Bool { pointer.pointee.resp3 != 0 }
-        @inline(__always) var atomic: Bool { pointer.pointee.atomic != 0 }
-        @inline(__always) var readOnly: Bool { pointer.pointee.read_only != 0 }
-        @inline(__always) var withVersion: Bool { pointer.pointee.with_version != 0 }
-        @inline(__always) var watched: some RandomAccessCollection<RunRequest.WatchedKey.Borrowed> { UnsafeBufferPointer(start: pointer.pointee.watched, count: pointer.pointee.n_watched).lazy.map { RunRequest.WatchedKey.Borrowed($0.unsafelyUnwrapped) } }
+        @inline(__always) package var database: Int { Int(clamping: pointer.pointee.database) }
+        @inline(__always) package var commands: UnsafeRawBufferPointer { pointer.pointee.commands.view }
+        @inline(__always) package var partition: Int { Int(clamping: pointer.pointee.partition) }
+        @inline(__always) package var view: UInt64 { pointer.pointee.view }
+        @inline(__always) package var call: CallID { CallID(pointer.pointee.call) }
+        @inline(__always) package var requestID: String { String(cString: pointer.pointee.request_id!) }
+        @inline(__always) package var resp3: Bool { pointer.pointee.resp3 != 0 }
+        @inline(__always) package var atomic: Bool { pointer.pointee.atomic != 0 }
+        @inline(__always) package var readOnly: Bool { pointer.pointee.read_only != 0 }
+        @inline(__always) package var withVersion: Bool { pointer.pointee.with_version != 0 }
+        @inline(__always) package var watched: some RandomAccessCollection<RunRequest.WatchedKey.Borrowed> { UnsafeBufferPointer(start: pointer.pointee.watched, count: pointer.pointee.n_watched).lazy.map { RunRequest.WatchedKey.Borrowed($0.unsafelyUnwrapped) } }
 
-        func copied() -> RunRequest { RunRequest(pointer.pointee) }
+        package func copied() -> RunRequest { RunRequest(pointer.pointee) }
 
         @inline(__always) var options: WriteOptions {
             WriteOptions(view: pointer.pointee.view, call: pointer.pointee.call, requestID: pointer.pointee.request_id)
         }
 
-        @inline(__always) func allKeys(satisfy test: (UnsafeRawBufferPointer) -> Bool) -> Bool {
+        @inline(__always) package func allKeys(satisfy test: (UnsafeRawBufferPointer) -> Bool) -> Bool {
             for value in self.watched { if !value.allKeys(satisfy: test) { return false } }
             return true
         }
@@ -521,17 +522,17 @@ extension RunRequest {
 
 extension RunRequest.WatchedKey {
     /// Reads the message in place. It is valid only as long as the memory into which it was unpacked.
-    struct Borrowed {
+    package struct Borrowed {
         private let pointer: UnsafePointer<Kv__RunRequest__WatchedKey>
 
-        @inline(__always) init(_ pointer: UnsafePointer<Kv__RunRequest__WatchedKey>) { self.pointer = pointer }
+        @inline(__always) package init(_ pointer: UnsafePointer<Kv__RunRequest__WatchedKey>) { self.pointer = pointer }
 
-        @inline(__always) var key: UnsafeRawBufferPointer { pointer.pointee.key.view }
-        @inline(__always) var version: Version { Version(rawValue: pointer.pointee.version) }
+        @inline(__always) package var key: UnsafeRawBufferPointer { pointer.pointee.key.view }
+        @inline(__always) package var version: Version { Version(rawValue: pointer.pointee.version) }
 
-        func copied() -> RunRequest.WatchedKey { RunRequest.WatchedKey(pointer.pointee) }
+        package func copied() -> RunRequest.WatchedKey { RunRequest.WatchedKey(pointer.pointee) }
 
-        @inline(__always) func allKeys(satisfy test: (UnsafeRawBufferPointer) -> Bool) -> Bool {
+        @inline(__always) package func allKeys(satisfy test: (UnsafeRawBufferPointer) -> Bool) -> Bool {
             if !test(self.key) { return false }
             return true
         }
@@ -547,37 +548,37 @@ extension RunRequest.WatchedKey {
 
 extension HeartbeatResponse.ViewEntry {
     /// Reads the message in place. It is valid only as long as the memory into which it was unpacked.
-    struct Borrowed {
+    package struct Borrowed {
         private let pointer: UnsafePointer<Kv__RegistryEntry>
 
-        @inline(__always) init(_ pointer: UnsafePointer<Kv__RegistryEntry>) { self.pointer = pointer }
+        @inline(__always) package init(_ pointer: UnsafePointer<Kv__RegistryEntry>) { self.pointer = pointer }
 
-        @inline(__always) var key: String { String(cString: pointer.pointee.key!) }
-        @inline(__always) var value: UnsafeRawBufferPointer { pointer.pointee.value.view }
-        @inline(__always) var revision: UInt64 { pointer.pointee.revision }
+        @inline(__always) package var key: String { String(cString: pointer.pointee.key!) }
+        @inline(__always) package var value: UnsafeRawBufferPointer { pointer.pointee.value.view }
+        @inline(__always) package var revision: UInt64 { pointer.pointee.revision }
 
-        func copied() -> HeartbeatResponse.ViewEntry { HeartbeatResponse.ViewEntry(pointer.pointee) }
+        package func copied() -> HeartbeatResponse.ViewEntry { HeartbeatResponse.ViewEntry(pointer.pointee) }
     }
 }
 
 extension AppendEntriesRequest {
     /// Reads the message in place. It is valid only as long as the memory into which it was unpacked.
-    struct Borrowed {
+    package struct Borrowed {
         private let pointer: UnsafePointer<Kv__StoreRequest>
 
-        @inline(__always) init(_ pointer: UnsafePointer<Kv__StoreRequest>) { self.pointer = pointer }
+        @inline(__always) package init(_ pointer: UnsafePointer<Kv__StoreRequest>) { self.pointer = pointer }
 
         /// Returns nil if the payload is malformed, or the decoder is full.
-        @inline(__always) init?(_ payload: UnsafeRawBufferPointer, _ decoder: RequestDecoder) {
+        @inline(__always) package init?(_ payload: UnsafeRawBufferPointer, _ decoder: RequestDecoder) {
             guard let message = kv__store_request__unpack(decoder.allocator, payload.count, payload.start) else { return nil }
             self.init(message)
         }
 
-        @inline(__always) var batches: UnsafeRawBufferPointer { pointer.pointee.runs.view }
-        @inline(__always) var now: UInt64 { pointer.pointee.now_ms }
-        @inline(__always) var views: some RandomAccessCollection<HeartbeatResponse.ViewEntry.Borrowed> { UnsafeBufferPointer(start: pointer.pointee.views, count: pointer.pointee.n_views).lazy.map { HeartbeatResponse.ViewEntry.Borrowed($0.unsafelyUnwrapped) } }
+        @inline(__always) package var batches: UnsafeRawBufferPointer { pointer.pointee.runs.view }
+        @inline(__always) package var now: UInt64 { pointer.pointee.now_ms }
+        @inline(__always) package var views: some RandomAccessCollection<HeartbeatResponse.ViewEntry.Borrowed> { UnsafeBufferPointer(start: pointer.pointee.views, count: pointer.pointee.n_views).lazy.map { HeartbeatResponse.ViewEntry.Borrowed($0.unsafelyUnwrapped) } }
 
-        func copied() -> AppendEntriesRequest { AppendEntriesRequest(pointer.pointee) }
+        package func copied() -> AppendEntriesRequest { AppendEntriesRequest(pointer.pointee) }
     }
 }
 

@@ -1,11 +1,11 @@
 // Generated from proto/ by scripts/generate.sh. Do not edit.
 // swift-format-ignore-file
 
-import KVServing
-import KVWire
+package import KVServing
+package import KVWire
 
 /// A decoded write request, with its meaning.
-enum Mutation: WriteOperation {
+package enum Mutation: WriteOperation {
     case set(SetWrite)
     case delete(DeleteWrite)
     case increment(IncrementWrite)
@@ -15,12 +15,12 @@ enum Mutation: WriteOperation {
     case run(RunWrite)
 
     /// The writes that `decode` knows, for messages.
-    static var decodedNames: String {
+    package static var decodedNames: String {
         "Set, Delete, Increment, Touch, Transact or Lock"
     }
 
     /// Returns nil if the method's path is not `write`, the payload is malformed, or the decoder is full.
-    @inline(__always) static func decode(_ method: Method, _ payload: UnsafeRawBufferPointer, _ decoder: RequestDecoder) -> Mutation? {
+    @inline(__always) package static func decode(_ method: Method, _ payload: UnsafeRawBufferPointer, _ decoder: RequestDecoder) -> Mutation? {
         switch method.rawValue {
         case 0x0001: SetRequest.Borrowed(payload, decoder).map { .set(SetWrite(request: $0)) }  // Set
         case 0x0002: DeleteRequest.Borrowed(payload, decoder).map { .delete(DeleteWrite(request: $0)) }  // Delete
@@ -33,7 +33,7 @@ enum Mutation: WriteOperation {
     }
 
     /// The request's first key, by which it is routed.
-    @inline(__always) var key: UnsafeRawBufferPointer {
+    @inline(__always) package var key: UnsafeRawBufferPointer {
         switch self {
         case .set(let write): write.request.key
         case .delete(let write): write.request.key
@@ -45,7 +45,7 @@ enum Mutation: WriteOperation {
         }
     }
 
-    @inline(__always) var options: WriteOptions {
+    @inline(__always) package var options: WriteOptions {
         switch self {
         case .set(let write): write.request.options
         case .delete(let write): write.request.options
@@ -71,7 +71,7 @@ enum Mutation: WriteOperation {
     }
 
     /// Whether every key in the request passes `test`. It is false for a write that does not list its keys.
-    func allKeys(satisfy test: (UnsafeRawBufferPointer) -> Bool) -> Bool {
+    package func allKeys(satisfy test: (UnsafeRawBufferPointer) -> Bool) -> Bool {
         switch self {
         case .set(let write): write.request.allKeys(satisfy: test)
         case .delete(let write): write.request.allKeys(satisfy: test)

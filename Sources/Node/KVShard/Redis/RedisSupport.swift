@@ -1,6 +1,6 @@
 import KVCore
 package import KVRedis
-import KVStatus
+package import KVStatus
 import Synchronization
 
 /// The configuration that a server gives its node for Redis commands: their clocks, and a way to run Lua scripts. It
@@ -23,7 +23,7 @@ package final class RedisSupport: Sendable {
     private let options = Mutex(Options())
     private let exceeded = Mutex<[ExceededLimit.Kind: (count: Int, reportsUntil: MonotonicTime)]>([:])
 
-    init(node: String, budget: MemoryBudget, clocks: any HostClocks) {
+    package init(node: String, budget: MemoryBudget, clocks: any HostClocks) {
         self.node = node
         self.budget = budget
         host = clocks
@@ -51,13 +51,13 @@ package final class RedisSupport: Sendable {
         return ExceededLimit.Kind.allCases.map { ($0.rawValue, exceeded[$0]?.count ?? 0) }
     }
 
-    var problem: Problem? {
+    package var problem: Problem? {
         let now = host.now
         let recent = exceeded.withLock { $0 }.filter { now < $0.value.reportsUntil }.map(\.key.rawValue)
         return recent.isEmpty ? nil : .redisLimit(at: node, limits: recent.sorted())
     }
 
-    var shape: TreeShape { options.withLock { $0.shape } }
+    package var shape: TreeShape { options.withLock { $0.shape } }
     var clocks: RunClocks { options.withLock { $0.clocks } }
 
     func makeScriptRunner() -> (any ScriptRunner)? { options.withLock { $0.makeScriptRunner }?() }

@@ -1,6 +1,6 @@
 import KVServing
 import KVCore
-import KVRedis
+package import KVRedis
 import KVSharding
 import KVStorage
 import KVWire
@@ -10,7 +10,7 @@ import Synchronization
 ///
 /// `decode` makes a request the current Run. The shard's stream then calls `run` with a `Draft`, which collects the
 /// pending writes, as for any other write.
-final class RunExecutor {
+package final class RunExecutor {
     /// Where the records of a partition live. A partition is an unsharded Redis database, or a part of a sharded one.
     private final class Location {
         let partition: RedisPartition
@@ -49,7 +49,7 @@ final class RunExecutor {
     @exclusivity(unchecked) private var caller: Caller?
     @exclusivity(unchecked) private var location: Location
 
-    init(_ support: RedisSupport, _ table: ShardTable) {
+    package init(_ support: RedisSupport, _ table: ShardTable) {
         self.support = support
         self.table = table
         scripts = support.makeScriptRunner()
@@ -62,7 +62,7 @@ final class RunExecutor {
     }
 
     /// Makes a request the current Run.
-    func decode(_ payload: Bytes, from caller: Caller) throws(Refusal) {
+    package func decode(_ payload: Bytes, from caller: Caller) throws(Refusal) {
         current = nil
         decoder.reset(firstPayloadBytes: payload.count)
         guard let request = RunRequest.Borrowed(payload, decoder) else { throw .malformed }
@@ -82,11 +82,11 @@ final class RunExecutor {
     // MARK: The current Run
 
     var request: RunRequest.Borrowed { current! }
-    var shard: Int { location.shard }
+    package var shard: Int { location.shard }
     /// The hash tag that all keys of the Run begin with.
-    var tag: Bytes { location.tag }
+    package var tag: Bytes { location.tag }
     /// Whether the Run can write. Otherwise it is a read, which leaves no result in the call table.
-    var mayWrite: Bool { !request.readOnly && keyspace.allows(caller!, in: location.partition, writing: true) }
+    package var mayWrite: Bool { !request.readOnly && keyspace.allows(caller!, in: location.partition, writing: true) }
 
     /// Runs the commands under the shard's lock, and fills in the response. If it throws, the draft must be dropped.
     /// - Returns: the version of the newest record that the commands have read.
@@ -144,7 +144,7 @@ final class RunExecutor {
 
     /// Releases the memory of a Run whose entry and response have been written.
     /// - Returns: a key that the caller's ACL refused, if there was one.
-    func end() -> [UInt8]? {
+    package func end() -> [UInt8]? {
         replies.clear()
         return keyspace.end()
     }
@@ -180,7 +180,7 @@ final class RunExecutor {
     }
 
     /// Calls `body` with the first key of each of the first 128 commands, for `shardkv top`.
-    func forEachCommand(_ body: (_ key: Bytes, _ isWrite: Bool) -> Void) {
+    package func forEachCommand(_ body: (_ key: Bytes, _ isWrite: Bool) -> Void) {
         guard var rest = current?.commands else { return }
         let prefix = RecordSpace.key.prefix(in: location.partition)
         for _ in 0..<128 {

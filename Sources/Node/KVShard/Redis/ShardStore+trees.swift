@@ -1,12 +1,12 @@
-import KVCore
-import KVRedis
+package import KVCore
+package import KVRedis
 import KVStorage
 import Synchronization
 
 extension ShardStore {
     /// Keeps the bookmarks up to date. Call it for each record that is stored.
     @inline(__always)
-    func bookmarkIfRoot(_ key: UnsafeRawBufferPointer, kind: RecordKind) {
+    package func bookmarkIfRoot(_ key: UnsafeRawBufferPointer, kind: RecordKind) {
         if TreeRecordKey.mayBeRoot(key) { updateBookmark(key, kind: kind) }
     }
 
@@ -18,7 +18,7 @@ extension ShardStore {
     }
 
     /// The key of the large collection to which a root or a page belongs, as the key of its head's record.
-    func owner(of record: TreeRecordKey) -> [UInt8]? {
+    package func owner(of record: TreeRecordKey) -> [UInt8]? {
         record.rootKey.withUnsafeBytes { key in
             let hash = pool.hash(key)
             stripe(hash).lock()

@@ -2,35 +2,37 @@ import Glibc
 
 /// A FIFO queue of bytes in one contiguous buffer. A position is an offset into the sequence of all bytes ever added,
 /// so it stays valid when the buffer is compacted or reallocated.
-struct ByteFIFO: ~Copyable {
+package struct ByteFIFO: ~Copyable {
     private var memory: UnsafeMutableRawPointer?
-    private(set) var capacity = 0
+    package private(set) var capacity = 0
     /// Where the first byte is in `memory`.
     private var offset = 0
-    private(set) var count = 0
+    package private(set) var count = 0
     /// The position of the first byte.
-    private(set) var start = 0
+    package private(set) var start = 0
+
+    package init() {}
 
     deinit { free(memory) }
 
     var end: Int { start + count }
-    var isEmpty: Bool { count == 0 }
+    package var isEmpty: Bool { count == 0 }
 
     /// Returns the address of the byte at a position. It is valid until the queue changes.
-    func address(of position: Int) -> UnsafeMutableRawPointer {
+    package func address(of position: Int) -> UnsafeMutableRawPointer {
         precondition(position >= start && position < end, "a position of the queue")
         return memory.unsafelyUnwrapped + offset + (position - start)
     }
 
     /// Adds bytes, which the caller writes at the returned address.
     @inline(__always)
-    mutating func append(count added: Int) -> UnsafeMutableRawPointer {
+    package mutating func append(count added: Int) -> UnsafeMutableRawPointer {
         if offset + count + added > capacity { makeRoom(for: added) }
         defer { count += added }
         return memory.unsafelyUnwrapped + offset + count
     }
 
-    mutating func removeFirst(_ removed: Int) {
+    package mutating func removeFirst(_ removed: Int) {
         precondition(removed <= count, "no more than the queue has")
         count -= removed
         start += removed
@@ -45,7 +47,7 @@ struct ByteFIFO: ~Copyable {
     }
 
     /// Frees the buffer if the queue is empty.
-    mutating func trim() {
+    package mutating func trim() {
         guard isEmpty else { return }
         free(memory)
         memory = nil
@@ -66,7 +68,7 @@ struct ByteFIFO: ~Copyable {
 
 extension [UInt8] {
     /// Appends a value's in-memory representation.
-    mutating func append(bytesOf value: some BitwiseCopyable) {
+    package mutating func append(bytesOf value: some BitwiseCopyable) {
         Swift.withUnsafeBytes(of: value) { append(contentsOf: $0) }
     }
 }

@@ -1,18 +1,18 @@
-import KVCore
+package import KVCore
 import KVMembership
 
 /// How far a shard's stream has come at all of its replicas (rule S3 of docs/replication.md).
-struct Watermarks: BitwiseCopyable, Equatable {
+package struct Watermarks: BitwiseCopyable, Equatable {
     /// All replicas have the entries up to this one in memory.
-    var replicated = Version.none
+    package var replicated = Version.none
     /// The entries up to this one are delivered, and on as many disks as the view demands.
     var commit = Version.none
 }
 
 /// The primary's record of another replica in one view. The primary replicates with Store requests, which carry a run
 /// (a batch of entries, and the marks) for each shard.
-struct Follower {
-    enum State {
+package struct Follower {
+    package enum State {
         /// The follower's position is unknown. This is the state in a new view, and after a Store has failed.
         case unknown
         /// An empty run has been sent to ask for the follower's position.
@@ -21,16 +21,16 @@ struct Follower {
         case streaming
     }
 
-    let node: String
+    package let node: String
     /// False for a joining replica, whose disk does not count.
     let isMember: Bool
     /// For the `ReplicationSender`: the index of the follower's link, and whether an empty run is queued on it.
-    var link: Int?
-    var isQueued = false
+    package var link: Int?
+    package var isQueued = false
 
-    private(set) var state = State.unknown
+    package private(set) var state = State.unknown
     /// The newest entry and the marks that were sent.
-    private(set) var sent = Version.none
+    package private(set) var sent = Version.none
     private(set) var told = Watermarks()
     /// The newest entries that the follower has reported in its memory and on its disk.
     private(set) var last = Version.none
@@ -102,20 +102,20 @@ struct Follower {
 }
 
 /// The other replicas of a primary's view, and what their reports prove.
-struct Followers {
+package struct Followers {
     private var all: [Follower]
 
     init(_ all: [Follower] = []) { self.all = all }
 
     var isEmpty: Bool { all.isEmpty }
-    var indices: Range<Int> { all.indices }
+    package var indices: Range<Int> { all.indices }
 
-    subscript(index: Int) -> Follower {
+    package subscript(index: Int) -> Follower {
         _read { yield all[index] }
         _modify { yield &all[index] }
     }
 
-    func index(ofLink link: Int) -> Int? { indices.first { all[$0].link == link } }
+    package func index(ofLink link: Int) -> Int? { indices.first { all[$0].link == link } }
     func index(ofNode node: String) -> Int? { indices.first { all[$0].node == node } }
 
     /// The newest version in the memory of all replicas, if the primary has `own`.

@@ -1,6 +1,6 @@
 /// Tracks which event loops must be notified about a shard. In each mask, a loop's bit is its index modulo 64. The
 /// first loop is the sender, which replicates the shard's writes.
-struct LoopSignals {
+package struct LoopSignals {
     static var sender: UInt64 { 1 }
 
     /// The loops that hold back responses for the shard, and must be notified when more writes are committed or
@@ -10,7 +10,7 @@ struct LoopSignals {
     /// The loops that have been notified, but have not looked at the shard yet.
     private var told: UInt64 = 0
 
-    static func bit(ofLoop index: Int) -> UInt64 { 1 << UInt64(index % 64) }
+    package static func bit(ofLoop index: Int) -> UInt64 { 1 << UInt64(index % 64) }
 
     mutating func notifySender() { due |= Self.sender }
     mutating func notifyWaiting() { due |= exchange(&waiting, with: 0) }

@@ -71,7 +71,7 @@ extension ShardReplica {
 }
 
 extension ShardStore {
-    func observedValues(now: MonotonicTime) -> [ObservedRecord] {
+    package func observedValues(now: MonotonicTime) -> [ObservedRecord] {
         var values: [ObservedRecord] = []
         var cursor: ScanCursor? = .start
         while let position = cursor {

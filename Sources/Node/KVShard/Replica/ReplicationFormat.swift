@@ -1,11 +1,11 @@
-import KVCore
+package import KVCore
 
 // A shard's replication stream has the same format in memory and on the wire: these structs, little-endian and without
 // padding. docs/replication.md has the rules of the stream.
 
 /// One atomic change of a shard, usually made by a call (a client's write). The header is followed by the written
 /// records, the `Reference`s of the call's result, and the result itself.
-struct ReplicationEntry {
+package struct ReplicationEntry {
     struct Header: BitwiseCopyable {
         /// The entry's total size, including the header, all records and the result.
         var bytes: UInt32
@@ -42,14 +42,28 @@ struct ReplicationEntry {
         static var renewal: UInt32 { .max - 1 }
     }
 
-    struct Record {
+    package struct Record {
         var key: UnsafeRawBufferPointer
-        var value = UnsafeRawBufferPointer(start: nil, count: 0)
-        var deadline: UInt64 = 0
-        var kind = RecordKind.deleted
+        var value: UnsafeRawBufferPointer
+        var deadline: UInt64
+        var kind: RecordKind
         /// If this is not `.none`, the record is a renewal: it gives a new deadline to the stored value with this
         /// version, and `value` is empty.
-        var renewed = Version.none
+        var renewed: Version
+
+        package init(
+            key: UnsafeRawBufferPointer,
+            value: UnsafeRawBufferPointer = .init(start: nil, count: 0),
+            deadline: UInt64 = 0,
+            kind: RecordKind = .deleted,
+            renewed: Version = .none
+        ) {
+            self.key = key
+            self.value = value
+            self.deadline = deadline
+            self.kind = kind
+            self.renewed = renewed
+        }
 
         var bytes: Int { MemoryLayout<RecordHeader>.size + key.count + (renewed.isNone ? value.count : 8) }
 
@@ -112,7 +126,7 @@ struct ReplicationEntry {
         }
     }
 
-    static var headerBytes: Int { MemoryLayout<Header>.size }
+    package static var headerBytes: Int { MemoryLayout<Header>.size }
 
     let start: UnsafeRawPointer
 
@@ -174,7 +188,7 @@ struct ReplicationEntry {
 
     /// Returns whether `bytes` consists of entries in which nothing is truncated. Calls `body` with each record.
     @inline(__always)
-    static func check(_ bytes: UnsafeRawBufferPointer, _ body: (Record) -> Void = { _ in }) -> Bool {
+    package static func check(_ bytes: UnsafeRawBufferPointer, _ body: (Record) -> Void = { _ in }) -> Bool {
         var isWhole = true
         return forEach(in: bytes) { entry in
             let hasWholeRecords = entry.forEachRecord { record, _ in body(record) }
@@ -184,19 +198,20 @@ struct ReplicationEntry {
 }
 
 /// The header of a run, which is one shard's part of a replication request (Store). The shard's entries follow it.
-struct EntryBatch: BitwiseCopyable {
-    var shard: UInt32
-    var entryBytes: UInt32
-    var view: UInt64
+package struct EntryBatch: BitwiseCopyable {
+    package var shard: UInt32
+    package var entryBytes: UInt32
+    package var view: UInt64
     var watermarks: Watermarks
     /// The newest version that the primary has sent to this replica.
-    var sent: Version
+    package var sent: Version
     /// The primary's count of failures for this replica (`Follower.round`), which identifies stale responses.
     var round: UInt64
 
     /// Calls `body` with each run of `bytes` and its entries. Returns false if a run is truncated.
     @inline(__always) @discardableResult
-    static func forEach(in bytes: UnsafeRawBufferPointer, _ body: (EntryBatch, UnsafeRawBufferPointer) -> Void) -> Bool
+    package static func forEach(in bytes: UnsafeRawBufferPointer, _ body: (EntryBatch, UnsafeRawBufferPointer) -> Void)
+        -> Bool
     {
         var offset = 0
         while offset < bytes.count {
@@ -212,19 +227,30 @@ struct EntryBatch: BitwiseCopyable {
 }
 
 /// A replica's answer to a run.
-struct FollowerPosition: BitwiseCopyable {
+package struct FollowerPosition: BitwiseCopyable {
     /// The number of the view in which the replica accepted the run, or 0 if the node did not accept it.
-    var view: UInt64 = 0
-    var last = Version.none
-    var flushed = Version.none
+    package var view: UInt64
+    package var last: Version
+    package var flushed: Version
+
+    package init(view: UInt64 = 0, last: Version = .none, flushed: Version = .none) {
+        self.view = view
+        self.last = last
+        self.flushed = flushed
+    }
 }
 
 /// Converts deadlines from another node's monotonic clock to this node's. A converted deadline is late by the message's
 /// transit time, and never early.
-struct ClockShift {
+package struct ClockShift {
     /// The other node's monotonic time when it sent the message, in milliseconds.
     let theirs: UInt64
     let ours: MonotonicTime
+
+    package init(theirs: UInt64, ours: MonotonicTime) {
+        self.theirs = theirs
+        self.ours = ours
+    }
 
     func convert(_ deadline: UInt64) -> UInt64 {
         if deadline == 0 { return 0 }
@@ -235,7 +261,7 @@ struct ClockShift {
 
 extension [UInt8] {
     /// Appends a record as an entry encodes it.
-    mutating func append(_ record: ReplicationEntry.Record) {
+    package mutating func append(_ record: ReplicationEntry.Record) {
         let offset = count
         append(contentsOf: repeatElement(0, count: record.bytes))
         withUnsafeMutableBytes { record.write(to: $0.baseAddress! + offset) }

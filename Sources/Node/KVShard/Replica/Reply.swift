@@ -1,10 +1,10 @@
 import KVCore
-import KVServing
+package import KVServing
 import KVStorage
-import KVWire
+package import KVWire
 
 /// What becomes of a request that a replica has examined.
-enum Outcome {
+package enum Outcome {
     /// The `Reply` is written, and may be sent once its dependency is met.
     case reply(after: Dependency)
     /// The request fails. A refusal that says something about stored values has a dependency too.
@@ -15,18 +15,18 @@ enum Outcome {
 
 /// Takes the response to one request. Writing it sends nothing: the node's `CommitGate` lends it out under the shard's
 /// lock, and then sends, holds or discards the bytes, according to the `Outcome`.
-struct Reply: ~Copyable {
+package struct Reply: ~Copyable {
     private unowned(unsafe) let frames: ResponseFrames
     private unowned(unsafe) let output: OutputBuffer
     private let requestID: UInt32
 
-    init(frames: ResponseFrames, output: OutputBuffer, requestID: UInt32) {
+    package init(frames: ResponseFrames, output: OutputBuffer, requestID: UInt32) {
         self.frames = frames
         self.output = output
         self.requestID = requestID
     }
 
-    func write(_ response: some Message) { frames.response(requestID, response, to: output) }
+    package func write(_ response: some Message) { frames.response(requestID, response, to: output) }
 
     func write(encoded: UnsafeRawBufferPointer) { frames.response(requestID, encoded: encoded, to: output) }
 

@@ -1,31 +1,31 @@
 import KVCluster
-import KVCore
+package import KVCore
 import KVDiskLog
-import KVMembership
-import KVStorage
-import KVWire
+package import KVMembership
+package import KVStorage
+package import KVWire
 
 /// The parts of a replica that other nodes copy, and what a joining replica does with those that it has copied.
 extension ShardReplica {
     // MARK: The source of a copy
 
     /// The encoded entries after `version` that some replica may lack, as many as fit into one message (S7).
-    func entries(after version: Version) -> [UInt8] {
+    package func entries(after version: Version) -> [UInt8] {
         tail.entries(from: tail.position(after: version), maxBytes: settings.messageBytes).map { Array($0.bytes) } ?? []
     }
 
     /// The number of pages in which the deduplication table should be copied.
-    var callPageCount: Int {
+    package var callPageCount: Int {
         calls.partCount(partBytes: min(4 << 20, settings.cluster.maxResponseBytes / 4), in: store)
     }
 
     /// One of `count` pages of the deduplication table, counted from 0.
-    func callPage(_ index: Int, of count: Int) -> [UInt8] { calls.part(index, of: count, in: store) }
+    package func callPage(_ index: Int, of count: Int) -> [UInt8] { calls.part(index, of: count, in: store) }
 
     // MARK: Joining and leaving
 
     /// How up to date this replica is, or nil if the node has no replica.
-    var copyState: CopyState? {
+    package var copyState: CopyState? {
         guard let store else { return nil }
         // A joining replica may have copied records before it has received any entry from the primary.
         let least = last.isNone && store.statistics.liveCount > 0 ? Version(view: view, count: 0) : .none
@@ -34,7 +34,7 @@ extension ShardReplica {
 
     /// The current value for `CatchUpPoint.callCeiling`. It is nil unless the replica is in sync and has applied the first
     /// entry of a view that includes it, because only then has it seen all calls.
-    var callCeiling: UInt64? { role.isMember && !noOp.isNone ? max(calls.cutoff, calls.newestBegan) : nil }
+    package var callCeiling: UInt64? { role.isMember && !noOp.isNone ? max(calls.cutoff, calls.newestBegan) : nil }
 
     /// The `CatchUpPoint` to keep with this replica's records if it is dropped now.
     var catchUpPointAtEnd: CatchUpPoint {
@@ -50,7 +50,7 @@ extension ShardReplica {
     }
 
     /// Merges one record of a page. Returns false if there is no memory for it.
-    mutating func put(
+    package mutating func put(
         _ value: ShardValue,
         in store: ShardStore,
         ignoresLimit: Bool,
@@ -75,22 +75,22 @@ extension ShardReplica {
     }
 
     /// Merges a page of another replica's deduplication table. Returns false if it is malformed.
-    mutating func merge(callPage: [UInt8]) -> Bool {
+    package mutating func merge(callPage: [UInt8]) -> Bool {
         callPage.withUnsafeBytes { calls.merge($0, in: store) { [settings] in settings.budget.admitsLargeResult } }
     }
 
     /// Raises the version up to which tombstones may have been removed (R11).
-    func raisePurgeVersion(to version: Version) {
+    package func raisePurgeVersion(to version: Version) {
         guard let store, version > store.purgeVersion else { return }
         store.raisePurgeVersion(to: version)
         log?.append(.purgeVersion(version))
     }
 
     /// Logs that a catch-up has removed a record which the shard does not have (R9).
-    func logRemoval(of key: [UInt8], _ version: Version) {
+    package func logRemoval(of key: [UInt8], _ version: Version) {
         key.withUnsafeBytes { log?.append(ReplicationEntry.Record(key: $0), version) }
     }
 
     /// Logs that the node has erased its kept copy of the shard (R14).
-    func logErasure() { if keeps(.erasedRecord) { log?.append(.isErased) } }
+    package func logErasure() { if keeps(.erasedRecord) { log?.append(.isErased) } }
 }

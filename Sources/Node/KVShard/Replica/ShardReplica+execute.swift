@@ -1,30 +1,30 @@
 import KVDiskLog
 import KVCluster
 import KVServing
-import KVCore
+package import KVCore
 import KVMembership
 import KVStorage
 import KVWire
 
 /// One attempt of a write, independent of its operation.
-struct Write {
+package struct Write {
     /// The call's id. If the caller sent none, it is `.none` until the node assigns one.
-    var call: CallID
+    package var call: CallID
     let digest: RequestDigest
     /// Whether the id is a `request_id`. Such a caller cannot adjust the id's time to the shard's clock.
     let hasRequestID: Bool
     /// Whether this node assigns the id, because the caller sent none.
-    let hasAssignedID: Bool
+    package let hasAssignedID: Bool
     /// The view that the caller believes to be in force, or `View.Number.none`.
-    let view: UInt64
+    package let view: UInt64
     /// The bytes of this shard's responses that the event loop holds until their commit, plus the size of this
     /// request if the loop keeps it for a retry. They count towards the shard's memory limit.
-    var heldBytes = 0
+    package var heldBytes = 0
     /// The bytes that the loop's uncommitted writes to all shards have added to the write-ahead log.
-    var uncommittedBytes = 0
+    package var uncommittedBytes = 0
 
     /// - Parameter owner: the caller to which the request's id belongs.
-    init(_ mutation: Mutation, owner: CallerID) {
+    package init(_ mutation: Mutation, owner: CallerID) {
         let options = mutation.options
         call = options.call.owned(by: owner)
         digest = options.hasID ? RequestDigest(mutation, call: call) : .unknown
@@ -37,7 +37,7 @@ struct Write {
 extension CallID {
     /// Binds an id from a request to its owner, so that it cannot name another caller's call or lane.
     @inline(__always)
-    func owned(by owner: CallerID) -> CallID {
+    package func owned(by owner: CallerID) -> CallID {
         var call = self
         call.owner = owner
         if call.lane != 0 { call.lane ^= owner.rawValue }
@@ -46,16 +46,16 @@ extension CallID {
 }
 
 /// Time limits for the call tables that deduplicate retried writes, in milliseconds.
-enum CallTimes {
+package enum CallTimes {
     /// The minimum time for which a call's result is kept, unless its client promises not to retry the call.
     static let retention: UInt64 = 60_000
     /// How far a call's time may be ahead of the primary's wall clock.
-    static let ahead: UInt64 = 5000
+    package static let ahead: UInt64 = 5000
     /// After a shard has lost its call table, it rejects calls that began up to this far in the future. That covers
     /// every call that an earlier primary with a similar clock can have accepted.
     static let afterLoss = 2 * ahead
     /// The longest time that one Lock request may wait for its turn.
-    static let longestLockWait: UInt64 = 10_000
+    package static let longestLockWait: UInt64 = 10_000
 }
 
 /// The primary executes each write, and appends its effects to the shard's stream (its replication log) as an entry
@@ -69,7 +69,7 @@ extension ShardReplica {
     /// - Parameters:
     ///   - place: the hashes of the mutation's `key`.
     ///   - reply: may have been written to even if the write is refused.
-    mutating func execute(
+    package mutating func execute(
         _ mutation: Mutation,
         at place: KeyPlace,
         as write: Write,
@@ -197,7 +197,9 @@ extension ShardReplica {
 
     /// The time for an id that this node assigns.
     @inline(__always)
-    func newCallTime(now: MonotonicTime) -> UInt64 { max(settings.wall(at: now).milliseconds, calls.cutoff &+ 1) }
+    package func newCallTime(now: MonotonicTime) -> UInt64 {
+        max(settings.wall(at: now).milliseconds, calls.cutoff &+ 1)
+    }
 
     /// Returns why this replica cannot accept the call now, or nil if it can.
     @inline(__always)
@@ -245,7 +247,7 @@ extension ShardReplica {
 
     /// Whether this replica may append an entry that no write has asked for. Such entries would only pile up while
     /// nothing can commit (S4).
-    var mayAppend: Bool { role.isPrimary && !isBlocked && hasRoom }
+    package var mayAppend: Bool { role.isPrimary && !isBlocked && hasRoom }
 
     /// The refusal of a read that needs an entry although `mayAppend` is false.
     var refusalToAppend: Refusal { isBlocked ? .notReady(shard: shard) : .overloaded }
@@ -281,7 +283,7 @@ extension ShardReplica {
     }
 
     /// Appends tombstones for those of the keys whose values have expired.
-    mutating func expire(_ keys: [[UInt8]], _ context: ReplicaContext) {
+    package mutating func expire(_ keys: [[UInt8]], _ context: ReplicaContext) {
         var records: [UInt8] = []
         for key in keys where mayAppend {
             key.withUnsafeBytes { key in

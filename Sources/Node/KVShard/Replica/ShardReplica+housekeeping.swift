@@ -1,9 +1,9 @@
-import KVCore
+package import KVCore
 import KVMembership
 import Synchronization
 
 /// The history from which a replica decides when old tombstones and the results kept for retries can be removed.
-struct Housekeeping {
+package struct Housekeeping {
     /// The newest call (client's write) and the newest version at one moment. Once the retention time has passed, the
     /// primary can forget the results of the calls up to that one.
     struct CallSample {
@@ -13,9 +13,9 @@ struct Housekeeping {
     }
 
     /// The interval between two rounds of housekeeping, in milliseconds.
-    static let period: UInt64 = 5000
+    package static let period: UInt64 = 5000
     /// How long a tombstone is kept, in milliseconds: longer than any write can be in flight.
-    static let tombstoneRetentionMilliseconds: UInt64 = 60_000
+    package static let tombstoneRetentionMilliseconds: UInt64 = 60_000
 
     var calls: CallSample?
     /// The shard's committed version at the last round, and at the round before.
@@ -57,37 +57,37 @@ struct Housekeeping {
 extension ShardReplica {
     /// The version up to which tombstones may be removed (R11). A joining replica removes none, because it may still
     /// copy older values that they must override (S8).
-    var removableTombstones: Version {
+    package var removableTombstones: Version {
         guard role.isMember || !keeps(.joinerTombstones) else { return .none }
         guard keeps(.committedTombstones) else { return last }
         return settings.budget.hasCrowdedTombstones ? readable : housekeeping.unneededTombstones
     }
 
     /// Keeps the id of a queued Lock valid until its wait ends (L1).
-    mutating func noteLockWait(until end: MonotonicTime) {
+    package mutating func noteLockWait(until end: MonotonicTime) {
         housekeeping.lockWaitsUntil = max(housekeeping.lockWaitsUntil, end)
     }
 
     /// Keeps the tombstones after `version`, which a watcher needs after its pass over the table (W1).
-    mutating func notePass(after version: Version, now: MonotonicTime) {
+    package mutating func notePass(after version: Version, now: MonotonicTime) {
         if keeps(.passTombstones) { housekeeping.notePass(after: version, now: now) }
     }
 
     /// The version up to which other replicas may have removed tombstones, because it was committed long enough ago.
-    var agedCommit: Version { housekeeping.commits.older }
+    package var agedCommit: Version { housekeeping.commits.older }
 
     /// Whether the background sweep may expire values now.
-    var maySweep: Bool {
+    package var maySweep: Bool {
         mayAppend && (housekeeping.sweep.last <= readable || housekeeping.sweep.count < Housekeeping.maxSweptEntries)
     }
 
-    mutating func expire(swept keys: [[UInt8]], _ context: ReplicaContext) {
+    package mutating func expire(swept keys: [[UInt8]], _ context: ReplicaContext) {
         expire(keys, context)
         noteSweptEntry()
     }
 
     /// Appends the encoded records that background work has written, as one entry.
-    mutating func append(swept records: [UInt8], _ context: ReplicaContext) {
+    package mutating func append(swept records: [UInt8], _ context: ReplicaContext) {
         append(records: records, context)
         noteSweptEntry()
     }
@@ -97,10 +97,10 @@ extension ShardReplica {
     }
 
     /// Whether the primary has used a quarter of the versions of its view, and should ask for a new view number.
-    var needsNewView: Bool { role.isPrimary && last.view == view && last.count > Version.maxCount / 4 }
+    package var needsNewView: Bool { role.isPrimary && last.view == view && last.count > Version.maxCount / 4 }
 
     /// Frees old call results, snapshots and buffers. It is called once every `Housekeeping.period`.
-    mutating func runHousekeeping(_ context: ReplicaContext) {
+    package mutating func runHousekeeping(_ context: ReplicaContext) {
         housekeeping.commits = (readable, housekeeping.commits.newer)
         tail.trim()
         calls.moveCount = 0

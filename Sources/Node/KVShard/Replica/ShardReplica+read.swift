@@ -1,13 +1,13 @@
 import KVCore
 import KVMembership
 import KVStorage
-import KVWire
+package import KVWire
 
 /// A member with a lease answers reads from its own records (S6), and a follower answers the copies of a replicating
 /// client's writes from its deduplication table (S10).
 extension ShardReplica {
     /// Answers a Get that `ShardTable.readCommitted` could not answer.
-    mutating func read(
+    package mutating func read(
         _ get: GetRequest.Borrowed,
         at place: KeyPlace,
         _ context: ReplicaContext,
@@ -36,7 +36,7 @@ extension ShardReplica {
 
     /// Answers a Touch with slack without an entry, if the key lives long enough. Otherwise the outcome is
     /// `needsPrimary`, and the Touch must be executed as a write.
-    func read(
+    package func read(
         _ touch: TouchWrite,
         at place: KeyPlace,
         as write: Write,
@@ -67,7 +67,7 @@ extension ShardReplica {
     /// Executes the current Run of `runs`, which only reads. Usually the replica's lease and commit prove that all the
     /// records were current at one moment. Otherwise the primary must execute it and append an empty entry, whose
     /// commit gives that proof.
-    mutating func read(_ runs: RunExecutor, _ context: ReplicaContext, reply: borrowing Reply) -> Outcome {
+    package mutating func read(_ runs: RunExecutor, _ context: ReplicaContext, reply: borrowing Reply) -> Outcome {
         let hasLease = hasLease(at: context.now)
         guard let store, role.isPrimary || hasLease else { return .needsPrimary() }
         return withUnsafeTemporaryAllocation(byteCount: Draft.scratchBytes(steps: 1), alignment: 8) { scratch in
@@ -119,7 +119,7 @@ extension ShardReplica {
 
     /// Returns the receipt for a write that the primary executes, which has no version if this replica declines.
     /// Returns nil while the write's entry has not arrived, or is not flushed.
-    func receipt(for write: Write) -> Receipt? {
+    package func receipt(for write: Write) -> Receipt? {
         let declined = Receipt(view: view)
         guard write.view == view, followersProveCommits else { return declined }
         switch calls.find(write.call, digest: write.digest) {

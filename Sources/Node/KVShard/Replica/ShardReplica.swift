@@ -1,38 +1,40 @@
-import KVCluster
-import KVCore
+package import KVCluster
+package import KVCore
 import KVDiskLog
-import KVMembership
+package import KVMembership
 import KVRedis
-import KVSharding
-import KVStorage
-import KVWire
+package import KVSharding
+package import KVStorage
+package import KVWire
 import Synchronization
 
 /// The inputs that the calling thread passes to each operation on a stream.
-struct ReplicaContext {
-    let now: MonotonicTime
+package struct ReplicaContext {
+    package let now: MonotonicTime
+
+    package init(now: MonotonicTime) { self.now = now }
 }
 
 /// The configuration and resources that all shards of a node share.
-final class ReplicaSettings: Sendable {
-    let pool: MemoryPool
+package final class ReplicaSettings: Sendable {
+    package let pool: MemoryPool
     let log: NodeLog?
     let ablations: Ablations
     let routing: KeyRouting
     /// Seeds hash tables and the ids that the node gives to calls.
     let seed: UInt64
     let budget: MemoryBudget
-    let cluster: NodeSettings
+    package let cluster: NodeSettings
     /// The number of snapshots begun so far, from which their ids are made.
     let snapshotCount = Atomic<UInt64>(0)
     let clock: ClusterClock
-    let interests: Interests
+    package let interests: Interests
     let lanes = Lanes()
     let observer: (any ReplicaObserver)?
     /// Whether there is an observer, in a form that costs a write only one comparison.
     let isObserved: Bool
 
-    init(
+    package init(
         pool: MemoryPool,
         budget: MemoryBudget,
         log: NodeLog?,
@@ -58,15 +60,15 @@ final class ReplicaSettings: Sendable {
 
     /// The size of the largest entry that fits into a message. It is large enough to resend any stored value, as a
     /// Touch may have to.
-    var maxEntryBytes: Int { cluster.maxResponseBytes - 512 }
+    package var maxEntryBytes: Int { cluster.maxResponseBytes - 512 }
 
     /// The size limit of a message between nodes. A message with a single entry may exceed it.
-    var messageBytes: Int { min(256 << 10, maxEntryBytes) }
+    package var messageBytes: Int { min(256 << 10, maxEntryBytes) }
 
     func shard(of key: UnsafeRawBufferPointer) -> Int { routing.shard(of: key) }
 
     /// Whether snapshots may save another record. The limit always leaves room for one record of the maximum size.
-    var hasRoomForSnapshots: Bool {
+    package var hasRoomForSnapshots: Bool {
         budget.snapshots.load(ordering: .relaxed) < budget.maxSnapshotBytes + maxEntryBytes
     }
 
@@ -83,7 +85,8 @@ final class ReplicaSettings: Sendable {
 ///
 /// `ShardTable` holds the stream under the shard's lock. The file `+execute` turns calls into entries, and
 /// `+read` answers those that need none.
-struct ShardReplica: ~Copyable {
+@usableFromInline
+package struct ShardReplica: ~Copyable {
     /// Whether the store's records match a version of the stream. Changes are recorded in the write-ahead log.
     private enum Phase {
         /// The store has not changed since the replica was created.
@@ -96,26 +99,26 @@ struct ShardReplica: ~Copyable {
         case exact
     }
 
-    let shard: Int
-    let settings: ReplicaSettings
+    package let shard: Int
+    package let settings: ReplicaSettings
     /// The state that reads check without taking the shard's lock.
     let gate: UnsafePointer<ReadGate>
     /// Distinguishes this replica from the node's earlier and later replicas of the same shard.
-    let replicaID: UInt64
+    package let replicaID: UInt64
     /// The shard's records, or nil if the node has no replica.
-    let store: ShardStore?
+    package let store: ShardStore?
     /// The shard's access to the write-ahead log, or nil if the node has no disk.
     let log: ShardLog?
 
     /// The number of the view in force, or 0 if there is none.
-    private(set) var view: UInt64 = 0
-    private(set) var replicaState: ReplicaState?
-    private(set) var role = ReplicaRole()
+    package private(set) var view: UInt64 = 0
+    package private(set) var replicaState: ReplicaState?
+    package private(set) var role = ReplicaRole()
     private(set) var hasEnoughMembers = true
     /// How many members must flush an entry for its commit. It is 0 unless the view is durable.
     private var flushQuorum = 0
     /// Whether the view is durable, and lacks the members or the working disks for a commit.
-    @inline(__always) var isBlocked: Bool { blockedSince != nil }
+    @inline(__always) package var isBlocked: Bool { blockedSince != nil }
     private var blockedSince: MonotonicTime?
     /// Whether a replica is still copying the shard, and so may lack stored values.
     private(set) var hasJoiningReplica = false
@@ -123,22 +126,22 @@ struct ShardReplica: ~Copyable {
     var tail = Tail()
     /// The newest committed version that this replica knows (S3). After a recovery it is `.none` until the first
     /// commit, because a disk cannot tell what was committed.
-    private(set) var commit = Version.none
+    package private(set) var commit = Version.none
     /// An upper bound on the versions of the store's records.
     private var newestRecord = Version.none
     /// The version of the first opening entry of a view that includes this replica, or `.none` until it is applied.
-    private(set) var noOp = Version.none
+    package private(set) var noOp = Version.none
     var calls: DeduplicationTable
     /// The bytes that are currently charged to the node's memory budget for this replica.
     private var counted = (calls: 0, replica: 0)
     var snapshots: [ShardSnapshot] = []
     /// How far the old data with which this replica started can be trusted, or nil if it started empty.
-    private(set) var catchUpPoint: CatchUpPoint?
+    package private(set) var catchUpPoint: CatchUpPoint?
     /// If the shard was recovered from this node's copy, an upper bound on the start times of the calls applied to that
     /// copy. It is nil if no bound is known, as for a copy that was mixed (see `Phase`) or has changed since.
     private(set) var inheritedCallCeiling: UInt64?
     /// Whether a joining replica has copied all records and the call table.
-    private(set) var hasAllPages = false
+    package private(set) var hasAllPages = false
     /// How up to date the store's existing records were when this replica was created.
     private let startPosition: CopyPosition
     private var phase = Phase.unchanged
@@ -149,7 +152,7 @@ struct ShardReplica: ~Copyable {
     private var watermarksWanted = Version.none
 
     /// The other replicas, while this one is the primary.
-    private(set) var followers = Followers()
+    package private(set) var followers = Followers()
     var housekeeping = Housekeeping()
     private var loops = LoopSignals()
 
@@ -177,7 +180,7 @@ struct ShardReplica: ~Copyable {
     ///   - store: the next replica's records, or nil if the node no longer has a replica.
     ///   - copy: the kept copy from which `store` comes, if any.
     /// - Returns: the data of the replica that has ended, if there was one.
-    mutating func replace(with store: ShardStore?, from copy: KeptCopy? = nil) -> KeptCopy? {
+    package mutating func replace(with store: ShardStore?, from copy: KeptCopy? = nil) -> KeptCopy? {
         var old: KeptCopy?
         if let store = self.store, let state = copyState {
             old = KeptCopy(
@@ -221,44 +224,44 @@ struct ShardReplica: ~Copyable {
 
     /// Whether a replication rule is enabled. It is always true outside mutation tests.
     @inline(__always)
-    func keeps(_ rule: Ablation) -> Bool { !settings.ablations.contains(rule) }
+    package func keeps(_ rule: Ablation) -> Bool { !settings.ablations.contains(rule) }
 
     // MARK: Positions
 
     /// The version at which the shard's stream (replication log) began, when the shard was created or last recovered.
     /// Writes from before a recovery may have been lost.
-    var start: Version { Version(view: replicaState?.logStart ?? 0, count: 0) }
-    @inline(__always) var last: Version { tail.last }
-    @inline(__always) var replicated: Version { tail.replicated }
+    package var start: Version { Version(view: replicaState?.logStart ?? 0, count: 0) }
+    @inline(__always) package var last: Version { tail.last }
+    @inline(__always) package var replicated: Version { tail.replicated }
     /// The newest entry that is known to be on this node's disk. Only the members of durable views keep track of it.
-    @inline(__always) var flushed: Version { flushes.flushed }
-    @inline(__always) var isDurable: Bool { flushQuorum > 0 }
+    @inline(__always) package var flushed: Version { flushes.flushed }
+    @inline(__always) package var isDurable: Bool { flushQuorum > 0 }
 
     /// The version up to which clients may see records (S4).
-    @inline(__always) var readable: Version { progress.reached(.read) }
+    @inline(__always) package var readable: Version { progress.reached(.read) }
 
     /// A version after which no entry has changed a record. Scans wait for it rather than for `last`, which may be the
     /// opening entry of a view that cannot commit.
-    var lastChange: Version { max(newestRecord, readable) }
+    package var lastChange: Version { max(newestRecord, readable) }
 
     @inline(__always)
-    var progress: ReplicaProgress {
+    package var progress: ReplicaProgress {
         ReplicaProgress(replicaID: replicaID, watermarks: watermarks, isDurable: isDurable, blockedSince: blockedSince)
     }
 
     @inline(__always) private var watermarks: Watermarks { Watermarks(replicated: replicated, commit: commit) }
 
     /// The size of all entries that this replica has ever appended.
-    var appendedBytes: Int { tail.end }
+    package var appendedBytes: Int { tail.end }
 
     /// Calls that began at or before this time, in milliseconds since 1970, are refused unless they are known (S5).
-    var callCutoff: UInt64 { calls.cutoff }
+    package var callCutoff: UInt64 { calls.cutoff }
 
     /// Whether a call has not run yet, and is recent enough to run.
-    func isNew(_ call: CallID) -> Bool { calls.find(call).isNew }
+    package func isNew(_ call: CallID) -> Bool { calls.find(call).isNew }
 
     /// The primary's node, unless it is this one.
-    var remotePrimary: String? {
+    package var remotePrimary: String? {
         replicaState?.isFirstMember == false ? replicaState?.redirect.members.first?.node : nil
     }
 
@@ -270,7 +273,7 @@ struct ShardReplica: ~Copyable {
     }
 
     /// The position that replaying the write-ahead log would produce.
-    var loggedPosition: CopyPosition {
+    package var loggedPosition: CopyPosition {
         switch phase {
         case .unchanged: startPosition
         case .inconsistent: position
@@ -283,30 +286,30 @@ struct ShardReplica: ~Copyable {
 
     /// Marks the store as inconsistent. Call it before copied records change the store.
     /// - Returns: false if the replica is already complete, so that only entries may change it.
-    mutating func markInconsistent() -> Bool {
+    package mutating func markInconsistent() -> Bool {
         guard phase == .unchanged else { return phase == .inconsistent }
         phase = .inconsistent
         if keeps(.inconsistentRecord) { log?.append(.isInconsistent(startPosition.version)) }
         return true
     }
 
-    mutating func noteAllPagesCopied() { hasAllPages = true }
+    package mutating func noteAllPagesCopied() { hasAllPages = true }
 
     /// Logs that a joining replica has finished copying the shard. `position` reflects that after
     /// `completionIsFlushed`.
-    mutating func complete() {
+    package mutating func complete() {
         guard !isExact else { return }
         phase = .flushing
         newestRecord = last
         log?.append(.isAt(last))
     }
 
-    mutating func completionIsFlushed() { if phase == .flushing { phase = .exact } }
+    package mutating func completionIsFlushed() { if phase == .flushing { phase = .exact } }
 
     // MARK: Views
 
     /// Adopts a new view, or a new role in the current view.
-    mutating func adoptView(_ next: ReplicaState, _ context: ReplicaContext) {
+    package mutating func adoptView(_ next: ReplicaState, _ context: ReplicaContext) {
         precondition(next.view >= view, "views follow each other")
         let beginsView = next.role.isPrimary && (next.view != view || !role.isPrimary)
         view = next.view
@@ -354,13 +357,13 @@ struct ShardReplica: ~Copyable {
     }
 
     /// Whether a joining replica's opening entry is delivered, which it needs to become a member (S9).
-    var isCaughtUp: Bool { !noOp.isNone && replicated >= noOp || !keeps(.caughtUp) }
+    package var isCaughtUp: Bool { !noOp.isNone && replicated >= noOp || !keeps(.caughtUp) }
 
     // MARK: Entries
 
     /// Applies a run (a batch of entries) in order, if it comes from the primary of this replica's view (S2). Returns
     /// whether it does.
-    mutating func receive(
+    package mutating func receive(
         _ batch: EntryBatch,
         _ entries: UnsafeRawBufferPointer,
         shift: ClockShift,
@@ -387,7 +390,7 @@ struct ShardReplica: ~Copyable {
     }
 
     /// Applies those of the entries that follow `last` without a gap.
-    mutating func extend(_ entries: UnsafeRawBufferPointer, shift: ClockShift, _ context: ReplicaContext) {
+    package mutating func extend(_ entries: UnsafeRawBufferPointer, shift: ClockShift, _ context: ReplicaContext) {
         ReplicationEntry.forEach(in: entries) { entry in
             let header = entry.header
             guard header.previous == last || !keeps(.inOrder), header.version > last, header.version.view <= view
@@ -515,14 +518,14 @@ struct ShardReplica: ~Copyable {
     }
 
     /// Adopts the primary's answer to a GetCommits.
-    mutating func learn(readable: Version, in view: UInt64) {
+    package mutating func learn(readable: Version, in view: UInt64) {
         guard view == self.view, !role.isPrimary else { return }
         raise(to: Watermarks(replicated: readable, commit: isDurable ? readable : .none))
     }
 
     /// Notes that a replica waits for this version's delivery or commit (S3). Returns false if that is no news.
     @discardableResult
-    mutating func wantWatermarks(through version: Version) -> Bool {
+    package mutating func wantWatermarks(through version: Version) -> Bool {
         guard version > watermarksWanted else { return false }
         watermarksWanted = version
         if role.isPrimary { loops.notifySender() }
@@ -539,13 +542,13 @@ struct ShardReplica: ~Copyable {
     ///   - version: that of the newest record or tombstone that the read has examined, or `.none` if it found neither.
     ///     `lastChange` covers all records.
     ///   - rule: the switch by which a mutation test disables this wait.
-    func dependency(on version: Version, rule: Ablation = .holdRead) -> Dependency {
+    package func dependency(on version: Version, rule: Ablation = .holdRead) -> Dependency {
         dependency(on: version, keeps(rule) ? .read : nil)
     }
 
     /// The dependency of a page of the shard. That of a joining replica need not be flushed, and a stale one need not
     /// wait at all.
-    func dependency(on version: Version, for request: GetShardContentsRequest) -> Dependency {
+    package func dependency(on version: Version, for request: GetShardContentsRequest) -> Dependency {
         let need: Dependency.Need? = request.copy != nil ? .replication : request.staleAllowed ? nil : .read
         return dependency(on: version, keeps(.holdPage) ? need : nil)
     }
@@ -556,7 +559,7 @@ struct ShardReplica: ~Copyable {
     }
 
     /// Whether a reply must still wait. If so, the event loop with this bit is notified of the shard's progress.
-    mutating func mustWait(for dependency: Dependency, notifying loopBit: UInt64) -> Bool {
+    package mutating func mustWait(for dependency: Dependency, notifying loopBit: UInt64) -> Bool {
         if dependency.isMet(by: progress) { return false }
         notifyOfProgress(loopBit)
         return true
@@ -565,10 +568,10 @@ struct ShardReplica: ~Copyable {
     // MARK: Event loops
 
     /// Has the event loop with this bit notified of the shard's next progress.
-    mutating func notifyOfProgress(_ loopBit: UInt64) { loops.waiting |= loopBit }
+    package mutating func notifyOfProgress(_ loopBit: UInt64) { loops.waiting |= loopBit }
 
     /// Records that a loop has followed its notification, and so needs another one for further changes.
-    mutating func noteVisit(by loopBit: UInt64) { loops.noteLook(by: loopBit) }
+    package mutating func noteVisit(by loopBit: UInt64) { loops.noteLook(by: loopBit) }
 
     /// Returns the bits of the loops that the caller must notify after releasing the shard's lock.
     mutating func takeDueLoops() -> UInt64 { loops.takeDue() }
@@ -576,10 +579,10 @@ struct ShardReplica: ~Copyable {
     // MARK: The disk
 
     /// Whether the commit counts this replica's disk, and that may lack entries.
-    @inline(__always) var needsFlush: Bool { isDurable && role.isMember && flushed < last }
+    @inline(__always) package var needsFlush: Bool { isDurable && role.isMember && flushed < last }
 
     /// Learns how far the log is flushed, and returns the number of the flush that this replica waits for, if any.
-    mutating func follow(_ log: NodeLog) -> UInt64? {
+    package mutating func follow(_ log: NodeLog) -> UInt64? {
         guard needsFlush else { return nil }
         let before = flushed
         let awaited = flushes.update(last: last, next: log.nextFlush, succeeded: log.succeededFlush)
@@ -592,14 +595,14 @@ struct ShardReplica: ~Copyable {
     // MARK: Followers
 
     /// Records the number of the link on which the sender reaches a follower.
-    mutating func setLink(_ link: Int, for index: Int) { followers[index].link = link }
+    package mutating func setLink(_ link: Int, for index: Int) { followers[index].link = link }
 
     /// Records whether the sender has queued an empty batch for a follower.
-    mutating func setQueued(_ isQueued: Bool, for index: Int) { followers[index].isQueued = isQueued }
+    package mutating func setQueued(_ isQueued: Bool, for index: Int) { followers[index].isQueued = isQueued }
 
     /// Whether a follower lacks entries, or marks for which a replica waits.
     @inline(__always)
-    func hasUrgentBatch(for index: Int) -> Bool {
+    package func hasUrgentBatch(for index: Int) -> Bool {
         let told = followers[index].told
         return followers[index].sent < last || told.replicated < min(replicated, watermarksWanted)
             || told.commit < min(commit, watermarksWanted)
@@ -608,14 +611,14 @@ struct ShardReplica: ~Copyable {
     /// Whether a follower should soon get a run even without entries: to tell it the marks, or to ask for a flush whose
     /// report may have been lost.
     @inline(__always)
-    func needsEmptyBatch(for index: Int) -> Bool {
+    package func needsEmptyBatch(for index: Int) -> Bool {
         guard followers[index].state == .streaming else { return false }
         return followers[index].told != watermarks
             || isDurable && !isBlocked && max(commit, followers[index].flushed) < replicated
     }
 
     /// Appends a run for a follower: the next entries that fit into `maxBytes`, and the marks.
-    mutating func appendBatch(for index: Int, maxBytes: Int, to batches: inout [UInt8]) -> EntryBatch {
+    package mutating func appendBatch(for index: Int, maxBytes: Int, to batches: inout [UInt8]) -> EntryBatch {
         let watermarks = watermarks
         return followers[index].appendBatch(
             shard: shard,
@@ -629,7 +632,7 @@ struct ShardReplica: ~Copyable {
 
     /// Processes a follower's answer to a run. `answer.view` is 0 if the Store has failed.
     /// - Returns: whether the run was for a follower of the view in force.
-    mutating func take(_ answer: FollowerPosition, for batch: EntryBatch, from link: Int) -> Bool {
+    package mutating func take(_ answer: FollowerPosition, for batch: EntryBatch, from link: Int) -> Bool {
         guard batch.view == view, let index = followers.index(ofLink: link) else { return false }
         let hasNewState = followers[index].take(answer, for: batch, tail: tail)
         advanceWatermarks()
@@ -638,14 +641,14 @@ struct ShardReplica: ~Copyable {
     }
 
     /// Processes a follower's ReportFlushes. Only the process that this view names can have one of its entries.
-    mutating func noteFlush(through version: Version, at node: String) {
+    package mutating func noteFlush(through version: Version, at node: String) {
         guard version.view == view, version <= last, let index = followers.index(ofNode: node) else { return }
         followers[index].noteFlush(through: version)
         advanceWatermarks()
     }
 
     /// Traps if the replica's parts contradict each other. The simulation calls it after each step.
-    func checkInvariants() {
+    package func checkInvariants() {
         precondition(commit <= replicated && replicated <= last && flushed <= last, "S3: the marks keep their order")
         precondition(gate.pointee.readable.load(ordering: .acquiring) == readable.rawValue, "S4: reads know the commit")
         precondition(role.isPrimary || followers.isEmpty, "only a primary has followers")
@@ -733,19 +736,19 @@ extension ShardReplica {
 }
 
 /// The two hashes of a key.
-struct KeyPlace {
+package struct KeyPlace {
     /// The node's seeded hash (`MemoryPool.hash`), which locates the key in the hash tables.
-    let hash: UInt64
+    package let hash: UInt64
     /// The cluster-wide hash (`RoutingHash.fingerprint`), which is used for routing and digests.
-    let fingerprint: UInt64
+    package let fingerprint: UInt64
 }
 
 extension KeyPlace {
     /// The placeholder for a Run, which finds and hashes its keys as it executes.
-    static var unknown: KeyPlace { KeyPlace(hash: 0, fingerprint: 0) }
+    package static var unknown: KeyPlace { KeyPlace(hash: 0, fingerprint: 0) }
 
     @inline(__always)
-    init(_ key: UnsafeRawBufferPointer, _ pool: MemoryPool) {
+    package init(_ key: UnsafeRawBufferPointer, _ pool: MemoryPool) {
         self.init(hash: pool.hash(key), fingerprint: RoutingHash.fingerprint(key))
     }
 }

@@ -1,6 +1,6 @@
-import KVCore
+package import KVCore
 import KVStorage
-import KVWire
+package import KVWire
 import Synchronization
 
 /// A point-in-time snapshot of a shard after one entry (write), which a client reads page by page. Use it under the
@@ -9,7 +9,7 @@ import Synchronization
 /// It is copy-on-write. A scan takes the records that are unchanged since that entry. Before a write replaces a record
 /// that the scan has not reached, the snapshot saves the old one for the next page. So the reader gets each key once,
 /// and the snapshot never grows beyond the shard's size at that entry, however fast the writes come.
-final class ShardSnapshot {
+package final class ShardSnapshot {
     private struct Saved {
         var value: ShardValue
         let deadline: UInt64
@@ -27,11 +27,11 @@ final class ShardSnapshot {
     private static let scanBudget = 16_000
 
     /// Identifies the snapshot in page tokens.
-    let id: UInt64
+    package let id: UInt64
     /// The only caller that may read the snapshot.
     let owner: CallerID
     /// The version of the last write that the snapshot includes.
-    let version: Version
+    package let version: Version
     private let store: ShardStore
     private let settings: ReplicaSettings
     /// The position of the scan, or nil once it has finished.
@@ -39,10 +39,10 @@ final class ShardSnapshot {
     /// The saved records that have not been returned to the reader yet, in no particular order.
     private var saved: [Saved] = []
     private var savedBytes = 0
-    private(set) var pageCount: UInt64 = 0
+    package private(set) var pageCount: UInt64 = 0
     private(set) var readAt: MonotonicTime
     /// Whether the snapshot was abandoned because saving the replaced records took more memory than the node allows.
-    private(set) var hasOverflowed = false
+    package private(set) var hasOverflowed = false
 
     init(
         id: UInt64,
@@ -63,7 +63,7 @@ final class ShardSnapshot {
     deinit { count(bytes: -savedBytes) }
 
     /// Whether the reader has received all records.
-    var isComplete: Bool { cursor == nil && saved.isEmpty }
+    package var isComplete: Bool { cursor == nil && saved.isEmpty }
 
     /// Saves a record that a write is about to replace, if the snapshot still needs it.
     func willReplace(_ record: RecordView, hash: UInt64, now: MonotonicTime) {
@@ -88,7 +88,7 @@ final class ShardSnapshot {
     }
 
     /// Returns the next page, which may be empty. Its size is at most `maxBytes`, unless it has only one value.
-    func nextPage(maxBytes: Int, now: MonotonicTime) -> [ShardValue] {
+    package func nextPage(maxBytes: Int, now: MonotonicTime) -> [ShardValue] {
         pageCount += 1
         readAt = now
         let maxBytes = min(maxBytes, Self.maxPageBytes)
@@ -135,7 +135,7 @@ final class ShardSnapshot {
 
 extension ShardReplica {
     /// Begins a snapshot of the newest records. At the limit, it evicts that caller's least recently read snapshot.
-    mutating func beginSnapshot(for owner: CallerID, now: MonotonicTime) -> ShardSnapshot? {
+    package mutating func beginSnapshot(for owner: CallerID, now: MonotonicTime) -> ShardSnapshot? {
         guard let store else { return nil }
         let own = snapshots.filter { $0.owner == owner }
         if own.count >= ShardSnapshot.maxCount, let idle = own.min(by: { $0.readAt < $1.readAt }) {
@@ -149,11 +149,11 @@ extension ShardReplica {
     }
 
     /// Returns the caller's open snapshot with this id, if it still exists.
-    func snapshot(_ id: UInt64, of owner: CallerID) -> ShardSnapshot? {
+    package func snapshot(_ id: UInt64, of owner: CallerID) -> ShardSnapshot? {
         snapshots.first { $0.id == id && $0.owner == owner }
     }
 
-    mutating func end(_ snapshot: ShardSnapshot) { snapshots.removeAll { $0 === snapshot } }
+    package mutating func end(_ snapshot: ShardSnapshot) { snapshots.removeAll { $0 === snapshot } }
 
     /// Lets the open snapshots save a key's record. Call it under the stripe's lock, before the key is written.
     @inline(never)

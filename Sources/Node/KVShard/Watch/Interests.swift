@@ -1,21 +1,21 @@
-import KVCore
-import KVRedis
+package import KVCore
+package import KVRedis
 import KVStorage
 import Synchronization
 
 /// Hears of the next write to a key or a prefix. It is called on any thread, under the shard's lock.
-protocol InterestListener: AnyObject, Sendable {
+package protocol InterestListener: AnyObject, Sendable {
     func wasWritten(_ interest: Interest)
 }
 
 /// A key or a prefix that watchers or lock waiters wait for. All its waiters at a node share it.
-final class Interest: @unchecked Sendable {
-    let key: [UInt8]
-    let isPrefix: Bool
+package final class Interest: @unchecked Sendable {
+    package let key: [UInt8]
+    package let isPrefix: Bool
     /// The shards that can contain matching keys.
-    let shards: ClosedRange<Int>
+    package let shards: ClosedRange<Int>
     /// The Redis messages or removals that the prefix stands for, if any.
-    let feed: Feed?
+    package let feed: Feed?
 
     // When the interest was last used. The lock of `Interests` guards this field and the following ones.
     fileprivate var usedAt = MonotonicTime.zero
@@ -42,7 +42,7 @@ final class Interest: @unchecked Sendable {
     }
 
     /// Whether a record of the table belongs to the interest.
-    func covers(_ record: UnsafeRawBufferPointer) -> Bool {
+    package func covers(_ record: UnsafeRawBufferPointer) -> Bool {
         feed?.spansSlots == true ? Feed.key(ofShardedMessage: record)?.starts(with: key) == true : matches(record)
     }
 
@@ -60,12 +60,12 @@ final class Interest: @unchecked Sendable {
 ///
 /// Without interests, a write costs one extra branch. With interests, it also costs a Bloom filter lookup, and takes
 /// this object's lock only if the filter matches. That lock is always taken after the shard's.
-final class Interests: @unchecked Sendable {
+package final class Interests: @unchecked Sendable {
     /// How long an interest outlives its last use, in milliseconds: longer than any wait.
     static let retention: UInt64 = 30_000
     /// The maximum length of a watched prefix. It bounds the cost of a write, which needs one lookup for each length in
     /// use.
-    static let maxPrefixBytes = 1024
+    package static let maxPrefixBytes = 1024
     /// The bytes that one write may add to all journals together. Watchers of further prefixes must scan the shard
     /// instead.
     private static let maxBytesOfWrite = 128 << 10
@@ -121,7 +121,7 @@ final class Interests: @unchecked Sendable {
 
     /// Whether anybody waits for Redis keys to be deleted or to expire.
     @inline(__always)
-    var wantsRemovals: Bool { removalFeeds.load(ordering: .relaxed) != 0 }
+    package var wantsRemovals: Bool { removalFeeds.load(ordering: .relaxed) != 0 }
 
     /// Notifies the feeds of removals of a value that has just ended. The caller holds the shard's lock.
     @inline(never)
@@ -199,7 +199,7 @@ final class Interests: @unchecked Sendable {
     // MARK: Waiters
 
     /// Finds or registers an interest. Every write that is applied after this call is matched against it.
-    func interest(in key: [UInt8], isPrefix: Bool, shards: ClosedRange<Int>, now: MonotonicTime) -> Interest {
+    package func interest(in key: [UInt8], isPrefix: Bool, shards: ClosedRange<Int>, now: MonotonicTime) -> Interest {
         let hash = key.withUnsafeBytes { self.hash($0, length: $0.count) }
         return state.withLock { state in
             if let known = state.interests[hash]?.first(where: { $0.isPrefix == isPrefix && $0.key == key }) {
@@ -218,7 +218,7 @@ final class Interests: @unchecked Sendable {
     }
 
     /// Subscribes an event loop's mailbox to the next matching write only.
-    func listen(to interest: Interest, _ mailbox: any InterestListener, now: MonotonicTime) {
+    package func listen(to interest: Interest, _ mailbox: any InterestListener, now: MonotonicTime) {
         state.withLock { _ in
             interest.usedAt = now
             if !interest.listeners.contains(where: { $0 === mailbox }) { interest.listeners.append(mailbox) }
@@ -227,7 +227,7 @@ final class Interests: @unchecked Sendable {
 
     /// Returns a shard's journal for a prefix, creating it on first use. The caller holds the shard's lock, and must
     /// drop the returned copy before unlocking.
-    func journal(of interest: Interest, in replica: borrowing ShardReplica) -> Journal {
+    package func journal(of interest: Interest, in replica: borrowing ShardReplica) -> Journal {
         let index = replica.shard - interest.shards.lowerBound
         let start = replica.start
         let empty = Journal(replicaID: replica.replicaID, from: replica.lastChange)
@@ -245,7 +245,7 @@ final class Interests: @unchecked Sendable {
     /// Examines some interests, and forgets those that nobody has used for the time of `retention`.
     /// - Parameter isCrowded: whether memory is short, in which case those without a current waiter are
     ///   forgotten too.
-    func forgetUnused(now: MonotonicTime, isCrowded: Bool = false) {
+    package func forgetUnused(now: MonotonicTime, isCrowded: Bool = false) {
         guard lengths.load(ordering: .relaxed) != 0 else { return }
         state.withLock { examine(Self.maxExaminations, in: &$0, now: now, isCrowded: isCrowded) }
     }

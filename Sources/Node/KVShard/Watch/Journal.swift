@@ -1,15 +1,15 @@
-import KVCore
-import KVRedis
+package import KVCore
+package import KVRedis
 
 /// The recently written keys of one shard that match a watched prefix, in version order. It lets a watcher find changes
 /// without scanning the shard. The values stay in the shard's table.
-struct Journal {
-    struct Entry {
-        let key: [UInt8]
-        let version: Version
-        let isTombstone: Bool
+package struct Journal {
+    package struct Entry {
+        package let key: [UInt8]
+        package let version: Version
+        package let isTombstone: Bool
         /// Why the value has ended, in the journal of a feed of removals.
-        var removal: Feed.Removal?
+        package var removal: Feed.Removal?
 
         var bytes: Int { 64 + key.count }
     }
@@ -22,7 +22,7 @@ struct Journal {
     /// rejoined.
     let replicaID: UInt64
     /// The journal has the newest write of each key that was written after this version.
-    private(set) var from: Version
+    package private(set) var from: Version
     private(set) var entries: [Entry] = []
     private(set) var bytes = 0
 
@@ -59,7 +59,7 @@ struct Journal {
         return keep(Array(entries(after: from)))
     }
 
-    func entries(after version: Version) -> ArraySlice<Entry> {
+    package func entries(after version: Version) -> ArraySlice<Entry> {
         entries[(entries.lastIndex { $0.version <= version } ?? -1) + 1..<entries.count]
     }
 

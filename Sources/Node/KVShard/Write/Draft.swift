@@ -8,7 +8,7 @@ import KVWire
 ///
 /// Keys and values are not copied, but point into the request or the table. A draft is therefore valid only under the
 /// shard's lock.
-struct Draft {
+package struct Draft {
     /// The state of one key, as the call sees it.
     struct ItemState {
         let key: UnsafeRawBufferPointer
@@ -51,7 +51,7 @@ struct Draft {
     }
 
     /// The limit on the total size of the values that a call returns, because all replicas keep its result for retries.
-    static let maxReturnedBytes = 1 << 20
+    package static let maxReturnedBytes = 1 << 20
     /// Shorter values are copied into the result, because a reference would save nothing.
     private static let minReferencedBytes = 32
     /// The maximum length of a counter in decimal: that of `Int64.min`.

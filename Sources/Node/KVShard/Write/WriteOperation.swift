@@ -18,8 +18,8 @@ protocol WriteOperation {
 }
 
 /// The fields that all writes have.
-struct WriteOptions {
-    let view: UInt64
+package struct WriteOptions {
+    package let view: UInt64
     private let callField: UnsafeMutablePointer<Kv__CallId>?
     /// The `request_id` field, or nil if it is empty.
     private let requestID: UnsafePointer<CChar>?
@@ -32,7 +32,7 @@ struct WriteOptions {
     }
 
     var hasRequestID: Bool { requestID != nil }
-    var hasID: Bool { callField != nil || requestID != nil }
+    package var hasID: Bool { callField != nil || requestID != nil }
 
     /// The id that the caller set in `request_id` or `call`, or `.none` if there is no valid one.
     @inline(__always)
@@ -40,7 +40,7 @@ struct WriteOptions {
 
     /// Rejects a malformed or ambiguous id. Ignoring it would let a retry run twice without notice.
     @inline(__always)
-    func checkID() throws(Refusal) {
+    package func checkID() throws(Refusal) {
         if callField != nil, hasRequestID { throw .invalid("the write has both request_id and call: leave out call") }
         guard hasID, call.isNone else { return }
         guard hasRequestID else {

@@ -1,3 +1,4 @@
+import KVShard
 import Dispatch
 import Glibc
 import KVCluster

@@ -1,3 +1,4 @@
+import KVShard
 import CLinux
 import KVEventLoop
 import KVNode

@@ -1,3 +1,4 @@
+import KVShard
 internal import KVCluster
 internal import KVCore
 internal import KVHistory

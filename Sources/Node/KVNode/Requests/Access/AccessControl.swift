@@ -1,3 +1,4 @@
+import KVShard
 import KVCluster
 import KVServing
 import KVCore

@@ -1,3 +1,4 @@
+import KVShard
 import KVCore
 
 /// The waiters that are ready to run. Callers take turns, and each caller's waiters run in their order.

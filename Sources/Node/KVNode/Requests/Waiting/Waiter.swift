@@ -1,3 +1,4 @@
+import KVShard
 import KVCore
 
 /// The base class for a waiting Watch or Lock request, and for a watch's state between requests. One event loop owns

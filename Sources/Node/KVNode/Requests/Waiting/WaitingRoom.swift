@@ -1,3 +1,4 @@
+import KVShard
 import KVServing
 import KVCore
 import KVMembership

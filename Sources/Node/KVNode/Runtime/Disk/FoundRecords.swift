@@ -1,3 +1,4 @@
+package import KVShard
 package import KVCluster
 import KVCore
 package import KVDiskLog

@@ -1,3 +1,4 @@
+import KVShard
 package import KVCluster
 package import KVPlanner
 import KVMembership

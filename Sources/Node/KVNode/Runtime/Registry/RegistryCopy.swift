@@ -1,3 +1,4 @@
+import KVShard
 import KVCluster
 package import KVRegistry
 import KVWire

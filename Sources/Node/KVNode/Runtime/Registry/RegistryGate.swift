@@ -1,3 +1,4 @@
+import KVShard
 import KVMembership
 import KVCluster
 import KVDiskLog

@@ -1,3 +1,4 @@
+import KVShard
 import Synchronization
 
 /// The node's kept copies, each retained until a better copy is complete (R15). They change only under the replication

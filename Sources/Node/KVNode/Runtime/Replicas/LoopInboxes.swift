@@ -1,3 +1,4 @@
+import KVShard
 import KVServing
 import KVWire
 import Synchronization

@@ -1,3 +1,4 @@
+import KVShard
 import KVCore
 import KVDiskLog
 import KVMembership

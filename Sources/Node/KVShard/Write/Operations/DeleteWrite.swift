@@ -1,7 +1,7 @@
 import KVWire
 
 /// Removes a key's value.
-struct DeleteWrite: WriteOperation {
+package struct DeleteWrite: WriteOperation {
     let request: DeleteRequest.Borrowed
 
     func check(_ rules: RequestRules) throws(Refusal) { try rules.check(request.key, request.condition) }

@@ -2,7 +2,7 @@ import KVCore
 import KVWire
 
 /// Adds to a counter, which is stored in decimal digits.
-struct IncrementWrite: WriteOperation {
+package struct IncrementWrite: WriteOperation {
     let request: IncrementRequest.Borrowed
 
     func check(_ rules: RequestRules) throws(Refusal) {

@@ -1,10 +1,10 @@
 import KVCore
-import KVWire
+package import KVWire
 
 /// Takes a lock, or reports its owner. `LockService` does the waiting.
-struct LockWrite: WriteOperation {
+package struct LockWrite: WriteOperation {
     /// The request's position in the lock's queue, which decides when it fails.
-    enum Turn {
+    package enum Turn {
         /// Nobody waits for the lock. If another owner has it, the call is refused, and then joins the queue.
         case unqueued
         /// The call is first in the queue, and fails only if another owner has the lock.
@@ -13,8 +13,13 @@ struct LockWrite: WriteOperation {
         case behind
     }
 
-    let request: LockRequest.Borrowed
-    var turn = Turn.unqueued
+    package let request: LockRequest.Borrowed
+    var turn: Turn
+
+    package init(request: LockRequest.Borrowed, turn: Turn = .unqueued) {
+        self.request = request
+        self.turn = turn
+    }
 
     func check(_ rules: RequestRules) throws(Refusal) {
         try rules.check(request.key, value: request.owner.count, ttlMilliseconds: request.ttlMilliseconds)

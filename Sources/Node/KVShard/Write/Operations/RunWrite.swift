@@ -1,8 +1,10 @@
 import KVWire
 
 /// A batch of Redis commands: the Run request that an executor decoded last.
-struct RunWrite: WriteOperation {
+package struct RunWrite: WriteOperation {
     let executor: Unmanaged<RunExecutor>
+
+    package init(executor: Unmanaged<RunExecutor>) { self.executor = executor }
 
     var request: RunRequest.Borrowed { executor.takeUnretainedValue().request }
     var key: UnsafeRawBufferPointer { executor.takeUnretainedValue().tag }

@@ -2,7 +2,7 @@ import KVCore
 import KVWire
 
 /// Stores a value.
-struct SetWrite: WriteOperation {
+package struct SetWrite: WriteOperation {
     let request: SetRequest.Borrowed
 
     @inline(__always)

@@ -2,11 +2,11 @@ import KVCore
 import KVWire
 
 /// Gives a key's value a new time to live.
-struct TouchWrite: WriteOperation {
+package struct TouchWrite: WriteOperation {
     let request: TouchRequest.Borrowed
 
     /// Whether the Touch has a slack, and so usually makes no entry.
-    var hasSlack: Bool { request.slackMilliseconds > 0 }
+    package var hasSlack: Bool { request.slackMilliseconds > 0 }
 
     func check(_ rules: RequestRules) throws(Refusal) {
         try rules.check(request.key, ttlMilliseconds: request.ttlMilliseconds, request.condition)

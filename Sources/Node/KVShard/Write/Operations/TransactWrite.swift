@@ -1,9 +1,9 @@
 import KVCore
-import KVSharding
+package import KVSharding
 import KVWire
 
 /// Checks conditions, and then runs one of two lists of operations.
-struct TransactWrite: WriteOperation {
+package struct TransactWrite: WriteOperation {
     /// The maximum length of each list of checks or operations, the same as in etcd.
     private static let maxCount = 128
 
@@ -99,7 +99,7 @@ private enum Step {
 extension TransactRequest {
     /// Returns an error message that names two keys in different shards, and explains how to put them in the same
     /// shard.
-    func explainShards(_ routing: KeyRouting) -> String {
+    package func explainShards(_ routing: KeyRouting) -> String {
         func shard(of key: [UInt8]) -> Int { key.withUnsafeBytes(routing.shard(of:)) }
         func describe(_ key: [UInt8]) -> String {
             let tag = key.withUnsafeBytes { KeyRouting.tag(of: $0).map { [UInt8]($0) } }
