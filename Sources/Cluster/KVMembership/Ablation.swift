@@ -2,7 +2,7 @@
 /// docs/replication.md, and describes the bug that the switch introduces.
 ///
 /// A view is a shard's replica list, and its members are the in-sync replicas. A member's read lease needs a grant from
-/// every other replica. The call table deduplicates retries.
+/// every other replica.
 ///
 /// An entry is one write in a shard's replication log, and is committed by rule S3. A recovery restarts
 /// a shard that has lost all members from one node's copy; a copy's position is its last version.
@@ -102,11 +102,11 @@ public enum Ablation: String, Sendable, CaseIterable {
     case minMembers = "min-members"
     /// S5: a retried call is executed again.
     case deduplication
-    /// S5: a joining replica does not copy the call table.
+    /// S5: a joining replica does not copy the deduplication table.
     case copyCalls = "copy-calls"
     /// S5: a call that the table has forgotten counts as new.
     case cutoff
-    /// S5: a shard that has lost its call table accepts calls from before the loss.
+    /// S5: a shard that has lost its deduplication table accepts calls from before the loss.
     case lossCutoff = "loss-cutoff"
     /// S6: a primary without a lease answers reads without committing an empty entry to confirm that it is still the
     /// primary.

@@ -1,7 +1,7 @@
 import KVCluster
 import KVCore
 
-/// A node's current knowledge of the cluster, apart from the state of its shards. The decisions on a shard's next view
+/// A node's current copy of the cluster state, apart from the state of its shards. The decisions on a shard's next view
 /// (its replica list) and on its recovery depend only on this value and that shard.
 struct ClusterState: Sendable {
     let times: ReplicationTimes

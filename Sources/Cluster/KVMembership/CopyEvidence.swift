@@ -11,7 +11,8 @@ struct CopyEvidence {
     /// A replica without which nothing was committed, and whose node has reported its copy.
     private struct Voucher {
         let position: Version
-        /// Whether the node has kept its memory or closed its log. Otherwise it has only the entries that it flushed.
+        /// Whether the node has kept its memory or closed its write-ahead log. Otherwise it has only the entries that
+        /// it flushed.
         let isIntact: Bool
     }
 

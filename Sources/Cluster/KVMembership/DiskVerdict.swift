@@ -17,7 +17,7 @@ package struct DiskVerdict: Sendable {
     private var hasWorked = false
     /// The unfinished flush at the last tick.
     private var flush: UInt64?
-    /// For how many milliseconds the log has been unhealthy, that flush unfinished, and all flushes quick.
+    /// For how many milliseconds the write-ahead log has been unhealthy, that flush unfinished, and all flushes quick.
     private var unhealthy: UInt64 = 0
     private var stalled: UInt64 = 0
     private var quick: UInt64 = 0

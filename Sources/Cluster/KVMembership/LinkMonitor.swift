@@ -10,7 +10,7 @@ import KVWire
 /// Partners, the nodes that share a shard, exchange several heartbeats in each lease. The others exchange rare ones,
 /// unless one of the two makes a `survey`, or a third node reports one of them as down.
 ///
-/// A Store is the request that replicates writes. Times are given in lease periods, one second by default.
+/// Times are given in lease periods, one second by default.
 struct LinkMonitor: Sendable {
     /// The state that a node reports in its heartbeat responses, and that affects its shards.
     struct Condition: Sendable, Equatable {
@@ -32,8 +32,8 @@ struct LinkMonitor: Sendable {
 
     /// One node's measurements of its links to the other nodes.
     struct Row: Sendable, Equatable {
-        /// The nodes to which a heartbeat or a Store has gone unanswered for half a lease, with no success of that kind
-        /// since.
+        /// The nodes to which a heartbeat or an AppendEntries request has gone unanswered for half a lease, with no
+        /// success of that kind since.
         var down: [String] = []
         /// The nodes to which a request has failed in the last three leases, or that took longer to answer a heartbeat
         /// than the stall of a healthy node explains.
@@ -83,9 +83,10 @@ struct LinkMonitor: Sendable {
         /// When this node first heard from the peer's current process. Silence before that time does not make the link
         /// down.
         var processSince = MonotonicTime.zero
-        /// Until when the link counts as down because a Store timed out. A successful Store clears it.
+        /// Until when the link counts as down because an AppendEntries request timed out. A successful one clears it.
         var appendsFailUntil = MonotonicTime.zero
-        /// When the first of the Stores that have lately timed out was sent, and when the last one timed out.
+        /// When the first of the AppendEntries requests that have lately timed out was sent, and when the last one
+        /// timed out.
         var unansweredAppends: ClosedRange<MonotonicTime>?
         var lateUntil = MonotonicTime.zero
         var slowUntil = MonotonicTime.zero
@@ -373,12 +374,14 @@ struct LinkMonitor: Sendable {
         return true
     }
 
-    // MARK: Stores
+    // MARK: AppendEntries requests
 
-    /// Marks the link as down after a Store timed out. If this process has paused meanwhile, it takes more timeouts.
+    /// Marks the link as down after an AppendEntries request timed out. If this process has paused meanwhile, it takes
+    /// more timeouts.
     mutating func appendTimedOut(_ node: String) {
         let index = add(node)
-        // If only large packets are lost, small Stores may succeed between the timeouts. Padded heartbeats never do.
+        // If only large packets are lost, small AppendEntries requests may succeed between the timeouts. Padded
+        // heartbeats never do.
         if links[index].downSince == nil { padsUntil = now + times.isolation }
         var since = now.earlier(by: times.silence)
         if let earlier = links[index].unansweredAppends, clock.running(since: earlier.upperBound) < 2 * times.lease {

@@ -79,8 +79,8 @@ package struct MembershipStatus: Sendable {
     /// The nodes that at least half of their partners report as much slower than other peers.
     package var slowNodes: [String] { links.slowNodes.sorted() }
 
-    /// Whether some peer is short of memory for its call tables, which keep the results of writes to deduplicate
-    /// retries.
+    /// Whether some peer is short of memory for its deduplication tables, which keep the results of writes to
+    /// deduplicate retries.
     package var peerHasCrowdedCalls: Bool {
         links.calledNodes.contains { links.capacity(of: $0).hasCrowdedCalls && links.isInContact($0) }
     }

@@ -3,7 +3,7 @@ import Synchronization
 /// The branches of replication and recovery that only faults lead to. The simulation prints how often its histories
 /// have reached each one, and names those that they have not: its checkers say nothing about those.
 package enum RareBranch: Int, Sendable, CaseIterable {
-    // The stream.
+    // The replication log.
     case batchOfOtherView, joinerSkipsAhead, followerAskedAgain, entriesGathered, gatherTimesOut
     case retryOfUncommittedCall, callTooOld, noMemoryForEntry, viewLacksDisks, callCeilingInherited
 

@@ -68,7 +68,7 @@ struct RecoverEvaluator {
         var (outcome, text) = consequence(of: winner, in: view)
         let ahead = plan.copies.filter { $0.key != winner.node && $0.value.newest > winner.position }.keys.sorted()
         if winner.loss != nil, !ahead.isEmpty {
-            text += "; the incomplete copy of \(ahead.listed) has newer records, and is set aside for shardkv restore"
+            text += "; the incomplete copy of \(ahead.listed) has newer records, and is quarantined for shardkv restore"
         }
         if plan.awaited.isEmpty, plan.missingDisks.isEmpty { return (outcome, text) }
         let rest = plan.awaited.isEmpty ? "the missing disk of \(plan.missingDisks.listed)" : plan.awaited.listed

@@ -66,14 +66,14 @@ struct Replica: Sendable {
 
     enum Duty: Sendable {
         case follower
-        /// This node was the primary from the given view on, and its successor has not yet fetched its undelivered
+        /// This node was the primary from the given view on, and its successor has not yet fetched its unreplicated
         /// entries (S7).
         case handingOver(primarySince: UInt64)
         case takingOver(Takeover)
         case primary(Primary)
     }
 
-    /// The state of a new primary while it collects the other replicas' tails, their undelivered entries (S7).
+    /// The state of a new primary while it collects the other replicas' tails, their unreplicated entries (S7).
     struct Takeover: Sendable {
         /// The view in which this node became the first member.
         let since: UInt64
@@ -113,7 +113,7 @@ struct Replica: Sendable {
     var recovery: ShardRecovery?
     /// Whether this node has offered its copy for a recovery in this view, and so must not erase it.
     var isCandidate = false
-    /// Whether this replica has seen the opening entry of `view` committed (R18).
+    /// Whether this replica has seen the no-op entry of `view` committed (R18).
     var hasSeenCommit = false
 
     init(shard: Int, hasCopy: Bool = false) {
@@ -219,7 +219,7 @@ struct Replica: Sendable {
             primary.mayHandOver = false
             return .primary(primary)
         }
-        // A new primary must collect the others' undelivered entries before it orders writes (S7). A new or just
+        // A new primary must collect the others' unreplicated entries before it orders writes (S7). A new or just
         // recovered shard has no such entries.
         let needsTails = view.logStart != view.number && !beginsLog && known.keeps(.gather)
         return needsTails ? .takingOver(Takeover(since: view.number)) : .primary(Primary(since: view.number))
@@ -241,13 +241,13 @@ struct Replica: Sendable {
         joined = 0
     }
 
-    /// Makes this node the active primary, once it has the undelivered entries of all other replicas (S7).
+    /// Makes this node the active primary, once it has the unreplicated entries of all other replicas (S7).
     mutating func completeTakeover() {
         guard let takeover else { preconditionFailure("only a first member becomes the primary") }
         member?.duty = .primary(Primary(since: takeover.since))
     }
 
-    /// Records that the primary of `view` has fetched all of this replica's undelivered entries. `view` may be older
+    /// Records that the primary of `view` has fetched all of this replica's unreplicated entries. `view` may be older
     /// than the current view.
     mutating func completeHandover(in view: UInt64) {
         if case .handingOver(let since)? = member?.duty, view > since { member?.duty = .follower }

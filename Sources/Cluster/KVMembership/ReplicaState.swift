@@ -31,7 +31,7 @@ package struct ReplicaState: Sendable, Hashable {
     package var viewEntry: HeartbeatResponse.ViewEntry?
     /// The number of the view in which this node's replica joined.
     package var joined: UInt64 = 0
-    /// The number of the view in which the shard's stream of writes began, at its creation or its last recovery. No
+    /// The number of the view in which the shard's replication log began, at its creation or its last recovery. No
     /// replica has an older entry.
     package var logStart: UInt64 = 0
     /// Whether the shard has been recovered, which loses the call ids that deduplicate retries of earlier writes.

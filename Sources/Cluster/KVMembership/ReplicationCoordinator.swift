@@ -494,7 +494,7 @@ package struct ReplicationCoordinator: Sendable {
         publish(shard)
     }
 
-    /// Checks whether the view's opening entry is committed, which the next view records (R10, R18).
+    /// Checks whether the view's no-op entry is committed, which the next view records (R10, R18).
     private mutating func noteCommit(_ shard: Int) {
         guard let view = self[shard].view, view.awaitsCommit || view.isDurable, !self[shard].hasSeenCommit,
             let commit = lookUpCopy(shard)?.commit

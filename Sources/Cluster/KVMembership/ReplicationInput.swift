@@ -26,17 +26,17 @@ package enum ReplicationInput: Sendable {
     case ended(Set<UInt64>)
     /// The attempt with this id to copy a shard has succeeded or failed.
     case copied(shard: Int, id: UInt64, Result<Void, RPCError>)
-    /// This node, as a new primary, has tried to fetch the undelivered entries of the replica on `node`. If `isDone` is
-    /// false, the attempt failed, and is retried in the newest view.
+    /// This node, as a new primary, has tried to fetch the unreplicated entries of the replica on `node`. If `isDone`
+    /// is false, the attempt failed, and is retried in the newest view.
     case gathered(shard: Int, view: UInt64, node: String, isDone: Bool)
-    /// The primary of this view has fetched this node's undelivered entries.
+    /// The primary of this view has fetched this node's unreplicated entries.
     case handedOver(shard: Int, view: UInt64)
     /// A recovering node asks how up to date this node's copies are. The same step returns `answerPositions`. Pass the
     /// request's views to the coordinator first, so that the reported copies get no more writes from older views.
     case positionsWanted(GetPositionsRequest)
     /// The response to this node's GetPositions request, or nil if the request failed.
     case positions(node: String, GetPositionsRequest, GetPositionsResponse?)
-    /// A replication request (Store) to the given node has timed out.
+    /// An AppendEntries request to the given node has timed out.
     case unanswered(node: String)
     /// The given node is answering replication requests again.
     case answered(node: String)
@@ -82,7 +82,7 @@ package enum ReplicationAction: Sendable {
     case findEnded([UInt64])
     /// Copy the shard from `source`, for the replica that joined in the view `joined`. It cancels any earlier attempt.
     case copy(shard: Int, joined: UInt64, source: String, id: UInt64)
-    /// As a new primary, fetch the undelivered writes of the replica on `node`.
+    /// As a new primary, fetch the unreplicated writes of the replica on `node`.
     case gather(shard: Int, view: UInt64, node: String)
     /// Save a kept copy as a backup in a separate directory, because it has records that the shard lacks in this view.
     case quarantine(shard: Int, view: UInt64, incarnation: UInt64)

@@ -24,7 +24,8 @@ package struct ReplicationTimes: Sendable {
     package var slowness: UInt64 { 10 * lease }
     /// How long a shard's replica list must be unchanged before its primary hands over to one that the map prefers.
     package var settling: UInt64 { 3 * lease }
-    /// A disk has failed once its log has been unhealthy for `diskFailure`, or one flush has taken `diskStall`.
+    /// A disk has failed once its write-ahead log has been unhealthy for `diskFailure`, or one flush has taken
+    /// `diskStall`.
     package var diskFailure: UInt64 { 2 * lease }
     package var diskStall: UInt64 { 30 * lease }
     /// How long all flushes must be quick before a disk that has failed counts as good.

@@ -2,7 +2,7 @@ import KVCluster
 import KVCore
 import KVSharding
 
-/// Computes a shard's next view (its replica list) from this node's knowledge.
+/// Computes a shard's next view (its replica list) from this node's `ClusterState`.
 ///
 /// A view's members are its in-sync replicas, and the first one is the primary. A member serves reads only with a grant
 /// from every other replica, which lasts one lease period. A group is a set of members that can all reach each other.
@@ -85,7 +85,7 @@ struct ViewRules {
         }
     }
 
-    // MARK: A new stream
+    // MARK: A new replication log
 
     /// Decides the view of a shard that is new, or that the map had assigned to no node.
     private func decideWithoutMembers() -> Decision {
@@ -342,7 +342,7 @@ struct ViewRules {
         let order = owners.filter { !links.slowNodes.contains($0) } + owners.filter(links.slowNodes.contains)
         let members = order.compactMap(view.member)
         guard members.count == view.members.count, members[0].node != node else { return nil }
-        // Hand over only if all replicas are healthy, because the next primary must collect their undelivered writes.
+        // Hand over only if all replicas are healthy, because the next primary must collect their unreplicated writes.
         let areWell = replica.others(than: node).allSatisfy { other in
             let condition = links.condition(of: other.node)
             return links.isInContact(other.node) && !roster.hasExitedOrRestarted(other) && !condition.isLeaving
@@ -389,7 +389,7 @@ struct ViewRules {
             for index in former.indices { former[index].minPosition = nil }
         }
         if next.logStart != view.logStart, let copies = replica.recovery?.plan.copies {
-            // A copy that is already mixed has nothing to lose, and a silent one may be the longest.
+            // A copy that is already inconsistent has nothing to lose, and a silent one may be the longest.
             func length(_ old: ShardView.Former) -> UInt64 {
                 copies[old.replica.node].map { $0.position.isInconsistent ? 0 : $0.position.version.rawValue } ?? .max
             }

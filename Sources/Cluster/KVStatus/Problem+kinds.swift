@@ -122,7 +122,7 @@ extension Problem {
             about: .shards,
             nodes: [node],
             shards: shards,
-            "\(node) has set aside records that the cluster may lack",
+            "\(node) has quarantined records that the cluster may lack",
             remedy: "on its machine, shardkv restore --if-absent \(path)/set-aside-* brings them back, also deleted "
                 + "ones; then remove those directories"
         )
@@ -135,7 +135,7 @@ extension Problem {
             about: .shards,
             nodes: [node],
             shards: shards,
-            "\(node) stays out, since it cannot set aside records that the cluster may lack (\(reason))",
+            "\(node) stays out, since it cannot quarantine records that the cluster may lack (\(reason))",
             remedy: "make room on its disk"
         )
     }

@@ -56,7 +56,8 @@ package struct Shedding: Equatable {
 
     package static var none: Shedding { Shedding(timeouts: 0) }
 
-    /// Stores and authentication are never refused, because later requests on their connection depend on them.
+    /// AppendEntries requests and authentication are never refused, because later requests on their connection depend
+    /// on them.
     @inline(__always)
     package func refuses(_ request: RequestFrame) -> Bool {
         // A timeout of 0 means no timeout. The subtraction wraps it around, so that such a request is never shed.

@@ -10,7 +10,7 @@ package import Synchronization
 /// Records cannot be evicted, so their pool has its own limit. All other parts share the *working memory*, which is a
 /// reserve plus the unused part of the records' limit.
 ///
-/// Call tables (results kept for retries) and waiting Watches and Locks are limited to fixed fractions of the working
+/// Deduplication tables and waiting Watches and Locks are limited to fixed fractions of the working
 /// memory. In-flight writes share the rest by dynamic thresholds (Choudhury and Hahne, 1998): a shard may buffer up to
 /// half as much as is still free. One busy shard can thus use a lot, but stalled shards cannot exhaust the memory.
 package final class MemoryBudget: Sendable {
@@ -22,7 +22,7 @@ package final class MemoryBudget: Sendable {
     private let pool: MemoryPool
     private let reserveBytes: Atomic<Int>
 
-    /// The bytes of undelivered writes, of responses that wait for a commit, and of replication requests in flight.
+    /// The bytes of unreplicated writes, of responses that wait for a commit, and of replication requests in flight.
     package let replication = Atomic(0)
     let snapshots = Atomic(0)
     let calls = Atomic(0)
@@ -35,7 +35,7 @@ package final class MemoryBudget: Sendable {
     package let connections = Atomic(0)
     package let log = Atomic(0)
 
-    /// Whether another node was short of memory for its call tables at the last timer tick.
+    /// Whether another node was short of memory for its deduplication tables at the last timer tick.
     package let peerHasCrowdedCalls = Atomic(false)
 
     /// The number of requests refused for lack of working memory.
@@ -78,7 +78,7 @@ package final class MemoryBudget: Sendable {
 
     // MARK: What may grow
 
-    /// Whether a shard's undelivered entries, or one of its queues, may reach this size.
+    /// Whether a shard's unreplicated entries, or one of its queues, may reach this size.
     @inline(__always)
     package func admits(shardBytes: Int) -> Bool { shardBytes <= Self.leastShardBytes || shardBytes <= freeBytes / 2 }
 
@@ -98,7 +98,7 @@ package final class MemoryBudget: Sendable {
     /// refusal.
     var admitsLargeResult: Bool { calls.load(ordering: .relaxed) < maxCallBytes / 4 * 3 }
 
-    /// Whether a call table, which keeps results for retries, has room for another call. As memory runs short, the
+    /// Whether a deduplication table has room for another call. As memory runs short, the
     /// clients with the most stored results are refused first.
     /// - Parameter clientBytes: the memory that this client's results would need, or 0 if the table need not grow.
     @inline(__always)

@@ -108,7 +108,7 @@ package struct ShardTable: @unchecked Sendable {
         prefetchCall(part, of: mutation.options.call.client, in: shard)
     }
 
-    /// Prefetches a client's part of the shard's call table, which keeps results for retries. It does nothing if
+    /// Prefetches a client's part of the shard's deduplication table. It does nothing if
     /// `client` is 0 or the shard is locked.
     @inline(__always)
     func prefetchCall(_ part: DeduplicationTable.Prefetch, of client: UInt64, in shard: Int) {
@@ -120,8 +120,8 @@ package struct ShardTable: @unchecked Sendable {
     /// How many records are prefetched together.
     private static var prefetchedCount: Int { 32 }
 
-    /// Returns whether the Store's runs of entries are well formed. Also prefetches the records and the slots of the
-    /// call table (the results kept for retries) that they will change.
+    /// Returns whether the AppendEntries request's batches of entries are well formed. Also prefetches the records and
+    /// the slots of the deduplication table that they will change.
     package func checkAndPrefetch(_ batches: UnsafeRawBufferPointer) -> Bool {
         let pool = settings.pool
         var isValid = true

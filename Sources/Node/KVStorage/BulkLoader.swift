@@ -3,7 +3,7 @@ import Glibc
 package import KVCore
 
 /// Replays many records into stores that no other thread can access yet. The last record of a key wins, whatever its
-/// version. A tombstone removes its key and raises the store's horizon (the version of its newest removed tombstone),
+/// version. A tombstone removes its key and raises the store's tombstone purge version,
 /// so dead keys take no memory.
 ///
 /// A node that stopped at its memory limit must be able to restart. So loading fails only if the live records alone

@@ -58,7 +58,8 @@ public final class ShardStore: Sendable {
     }
 
     /// The greatest version among the removed tombstones. A key without a record may have been deleted at any version
-    /// up to this one. A sweep raises the horizon before it unlocks the stripe from which it removed a tombstone.
+    /// up to this one. A sweep raises the tombstone purge version before it unlocks the stripe from which it removed a
+    /// tombstone.
     @inlinable
     public var purgeVersion: Version { Version(rawValue: purgeVersionWord.load(ordering: .relaxed)) }
 

@@ -158,7 +158,7 @@ struct Connection: ~Copyable {
     }
 
     /// Counts pending responses towards `isPaused`. Another node is never paused: it has counted what it forwards, and
-    /// other responses depend on its Stores.
+    /// other responses depend on its AppendEntries requests.
     /// - Parameter bytes: the size of the requests, and of the records that they keep in memory.
     mutating func owe(answers: Int, bytes: Int) {
         if answers > 0, !isOfNode { schedule.changeInFlightRequests { $0.add(count: answers, bytes: bytes) } }

@@ -44,7 +44,7 @@ extension Logger {
         case .lost(let shards, let loss): warning("\(shards.listedShards): \(loss.text)")
         case .quarantine(let shard, let records, let path):
             let outcome = path.map { "shardkv restore reads them from \($0)" } ?? "without --data-dir they are lost"
-            warning("shard \(shard) went on without this node's \(records) records, which are set aside: \(outcome)")
+            warning("shard \(shard) went on without this node's \(records) records, which are quarantined: \(outcome)")
         case .copyFailed(let shard, let source, let failure):
             notice("shard \(shard): copying from \(source) failed: \(failure.message)")
         case .registryFailed(let message): error("the registry fails, so no shard can fail over: \(message)")

@@ -36,7 +36,7 @@ extension ProcessTests {
             try files.removeItem(atPath: path)
             try files.moveItem(atPath: path + ".volume", toPath: path)
             try cluster.start("n1")
-            try await eventually("n1 tells") { try await cluster.status().contains("n1 has set aside records") }
+            try await eventually("n1 tells") { try await cluster.status().contains("n1 has quarantined records") }
             _ = try await stopFirst()
             let restored = try await cluster.run("restore", path, "--yes")
             #expect(restored.text.hasPrefix("1 record"), "\(restored)")

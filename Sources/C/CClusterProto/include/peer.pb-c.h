@@ -202,7 +202,7 @@ struct  Kv__HeartbeatResponse
    */
   uint32_t memory_percent;
   /*
-   * The node's call tables, which deduplicate retries, are short of memory, so primaries should forget calls early.
+   * The node's deduplication tables are short of memory, so primaries should forget calls early.
    */
   protobuf_c_boolean calls_crowded;
 };
@@ -212,13 +212,14 @@ struct  Kv__HeartbeatResponse
 
 
 /*
- * A primary sends the streams of its shards to another replica. docs/replication.md has the format of the bytes.
+ * AppendEntries: a primary sends new entries of its shards to another replica. docs/replication.md has the format of
+ * the bytes.
  */
 struct  Kv__StoreRequest
 {
   ProtobufCMessage base;
   /*
-   * For each shard: its view, how far it is delivered and committed, and its next entries.
+   * For each shard: its view, how far it is replicated and committed, and its next entries.
    */
   ProtobufCBinaryData runs;
   /*
@@ -240,7 +241,7 @@ struct  Kv__StoreResponse
 {
   ProtobufCMessage base;
   /*
-   * For each run: the recipient's view, and how far it has applied and flushed the stream.
+   * For each batch: the recipient's view, and how far it has applied and flushed the replication log.
    */
   ProtobufCBinaryData positions;
 };
@@ -264,7 +265,7 @@ struct  Kv__ReportFlushesRequest__Flush
 
 
 /*
- * A replica tells a primary of flushes that its answers to Stores have not reported.
+ * A replica tells a primary of flushes that its answers to AppendEntries requests have not reported.
  */
 struct  Kv__ReportFlushesRequest
 {
@@ -419,7 +420,7 @@ struct  Kv__GetCommitsRequest__Wanted
 
 /*
  * A replica holds reads or watches until these versions are committed. The primary answers at once with the commits
- * that it has, and sends the others in a Store as soon as it has them.
+ * that it has, and sends the others in an AppendEntries request as soon as it has them.
  */
 struct  Kv__GetCommitsRequest
 {

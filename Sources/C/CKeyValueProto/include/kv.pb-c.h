@@ -988,7 +988,7 @@ struct  Kv__GetShardContentsResponse
   size_t n_digests;
   uint64_t *digests;
   /*
-   * A part of the shard's call table, which holds the results of recent writes to deduplicate retries.
+   * A part of the shard's deduplication table, which holds the results of recent writes.
    */
   ProtobufCBinaryData calls;
   /*

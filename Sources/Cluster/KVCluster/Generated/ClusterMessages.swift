@@ -2328,7 +2328,7 @@ package struct HeartbeatResponse: GeneratedMessage, Hashable {
     package var isCopying: Bool
     /// How full the node's memory for records is, or 0 if it has no limit.
     package var memoryPercent: Int
-    /// The node's call tables, which deduplicate retries, are short of memory, so primaries should forget calls early.
+    /// The node's deduplication tables are short of memory, so primaries should forget calls early.
     package var callsCrowded: Bool
 
     package init(
@@ -2440,9 +2440,10 @@ package struct HeartbeatResponse: GeneratedMessage, Hashable {
     }
 }
 
-/// A primary sends the streams of its shards to another replica. docs/replication.md has the format of the bytes.
+/// AppendEntries: a primary sends new entries of its shards to another replica. docs/replication.md has the format of
+/// the bytes.
 package struct AppendEntriesRequest: GeneratedMessage, Hashable {
-    /// For each shard: its view, how far it is delivered and committed, and its next entries.
+    /// For each shard: its view, how far it is replicated and committed, and its next entries.
     package var batches: [UInt8]
     /// The sender's monotonic clock, which the entries' deadlines refer to.
     package var now: UInt64
@@ -2494,7 +2495,7 @@ package struct AppendEntriesRequest: GeneratedMessage, Hashable {
 }
 
 package struct AppendEntriesResponse: GeneratedMessage, Hashable {
-    /// For each run: the recipient's view, and how far it has applied and flushed the stream.
+    /// For each batch: the recipient's view, and how far it has applied and flushed the replication log.
     package var positions: [UInt8]
 
     package init(
@@ -2530,7 +2531,7 @@ package struct AppendEntriesResponse: GeneratedMessage, Hashable {
     }
 }
 
-/// A replica tells a primary of flushes that its answers to Stores have not reported.
+/// A replica tells a primary of flushes that its answers to AppendEntries requests have not reported.
 package struct ReportFlushesRequest: GeneratedMessage, Hashable {
     package var node: String
     package var flushes: [ReportFlushesRequest.Flush]
@@ -2940,7 +2941,7 @@ extension GetPositionsResponse {
 }
 
 /// A replica holds reads or watches until these versions are committed. The primary answers at once with the commits
-/// that it has, and sends the others in a Store as soon as it has them.
+/// that it has, and sends the others in an AppendEntries request as soon as it has them.
 package struct GetCommitsRequest: GeneratedMessage, Hashable {
     package var shards: [GetCommitsRequest.Wanted]
 

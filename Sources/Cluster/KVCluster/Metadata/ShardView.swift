@@ -3,8 +3,8 @@ package import KVCore
 /// The current replicas of a shard. The registry (the cluster's metadata store) has one sequence of views for each
 /// shard, and only a compare-and-set replaces a view with the next (R2).
 ///
-/// The view's primary orders the shard's writes into a stream. If all members are lost, a recovery starts a new stream
-/// from the best surviving copy.
+/// The view's primary orders the shard's writes into a replication log. If all members are lost, a recovery starts a
+/// new replication log from the best surviving copy.
 ///
 /// Members are the in-sync replicas. Tags such as R2 and S5 name rules of docs/replication.md.
 package struct ShardView: Sendable, Hashable {
@@ -54,8 +54,8 @@ package struct ShardView: Sendable, Hashable {
         }
     }
 
-    /// A replica whose disk counts towards the view's `durableCopies`: a member, or a former member that the remaining ones
-    /// are not yet known to have made up for (R18).
+    /// A replica whose disk counts towards the view's `durableCopies`: a member, or a former member that the remaining
+    /// ones are not yet known to have made up for (R18).
     package struct Holder: Sendable, Hashable {
         package let replica: Replica
         /// The position that the disk had when the replica became a member. A disk that shows less has lost records.
@@ -128,16 +128,17 @@ package struct ShardView: Sendable, Hashable {
     package var isDurable = false
     /// Every committed entry is on the disks of this many `holders`. With 0 the view promises nothing (R18).
     package var durableCopies = 0
-    /// The number of the last view whose opening entry is known to have been committed on disks, or 0. A copy from
+    /// The number of the last view whose no-op entry is known to have been committed on disks, or 0. A copy from
     /// before that view lacks committed entries, whatever else speaks for it (R10).
     package var lastCommitted: UInt64 = 0
     /// Whether a recovery has left out a member that may still answer reads, so that the winner must pause before it
     /// serves (R7). It is cleared after the next commit.
     package var needsPause = false
 
-    /// The number of the view in which the shard's stream began: its first view, or that of its last recovery.
+    /// The number of the view in which the shard's replication log began: its first view, or that of its last recovery.
     package private(set) var logStart: UInt64
-    /// The `Holder.minPosition` of the members with which the current stream started, or `.none` if it started empty.
+    /// The `Holder.minPosition` of the members with which the current replication log started, or `.none` if it started
+    /// empty.
     package private(set) var base = Version.none
     /// Whether the shard has been recovered, and so has lost the call ids that deduplicate retries of earlier writes
     /// (S5).
@@ -172,7 +173,7 @@ package struct ShardView: Sendable, Hashable {
         logStart = number
     }
 
-    /// Returns the view in which `member` alone begins a new stream from its copy. The view's number is
+    /// Returns the view in which `member` alone begins a new replication log from its copy. The view's number is
     /// `member.joined`.
     /// - Parameters:
     ///   - position: the last version of the replica's copy.
@@ -227,7 +228,7 @@ package struct ShardView: Sendable, Hashable {
     /// Whether `noteCommit` would change the view.
     package var awaitsCommit: Bool { durableCopies != flushQuorum || needsPause || former.contains(where: \.isHolder) }
 
-    /// Records that this view's opening entry is committed, so that its members' disks have all earlier entries (R18).
+    /// Records that this view's no-op entry is committed, so that its members' disks have all earlier entries (R18).
     package mutating func noteCommit() {
         durableCopies = flushQuorum
         needsPause = false

@@ -173,7 +173,7 @@ package final class Node: Sendable {
         disk.checkHealth()
     }
 
-    /// Traps if the state of a shard's stream is inconsistent. It is too slow for a server.
+    /// Traps if the state of a replica breaks an invariant. It is too slow for a server.
     package func checkReplicaInvariants() {
         for shard in 1...shardCount where table.store(shard) != nil {
             replicas.withReplica(shard) { $0.checkInvariants() }
@@ -296,14 +296,14 @@ package final class Node: Sendable {
     /// Sets the function that wakes the thread which calls `flushLog`.
     package func onWaitingForDisk(_ wakeUp: (@Sendable () -> Void)?) { log?.onWaiting(wakeUp) }
 
-    /// Writes and syncs all new records of the log, and blocks meanwhile.
+    /// Writes and syncs all new records of the write-ahead log, and blocks meanwhile.
     /// - Returns: whether the disk now has everything that was in the log before the call.
     @discardableResult
     package func flushLog() -> Bool { disk.flushLog() }
 
     /// Does one step of the disk's background work, and blocks meanwhile. It scrubs the files at their pace. Then it
     /// saves a copy with writes that its shard lost in a recovery, or advances a checkpoint.
-    /// - Parameter isWanted: start a checkpoint however short the log is.
+    /// - Parameter isWanted: start a checkpoint however short the write-ahead log is.
     /// - Returns: whether there is more to do now.
     package func advanceCheckpoint(isWanted: Bool = false) -> Bool {
         damage.scrub()
@@ -312,10 +312,10 @@ package final class Node: Sendable {
         return true
     }
 
-    /// Records a clean stop in the log. Call it after the last request, and before the log is closed.
+    /// Records a clean stop in the write-ahead log. Call it after the last request, and before the log is closed.
     package func noteCleanStop() { disk.noteCleanStop() }
 
-    /// The position that the log has for the node's copy of a shard, whether or not it is flushed.
+    /// The position that the write-ahead log has for the node's copy of a shard, whether or not it is flushed.
     package func loggedPosition(of shard: Int) -> CopyPosition? { membership.copy(of: shard)?.loggedPosition }
 
     // MARK: Status and metrics

@@ -9,7 +9,7 @@ package import KVWire
 
 /// Answers the requests of one event loop, by dispatching each to the service for its method.
 ///
-/// Gets, writes and Stores (replication requests) are the hot path: `BatchDecoder` decodes them in batches, and they
+/// Gets, writes and AppendEntries requests are the hot path: `BatchDecoder` decodes them in batches, and they
 /// allocate nothing. `ColdService` answers all other methods. At the end of each pass (iteration) of the loop, the
 /// handler sends new entries (writes) to the other replicas. It also sends the held answers whose writes are now
 /// committed.

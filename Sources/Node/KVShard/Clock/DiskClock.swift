@@ -7,7 +7,7 @@ import Synchronization
 /// A deadline on disk is *absolute*, by the time on which most nodes agree. Only while this process does not know that
 /// time, it writes *relative* deadlines, by a clock that stands still while the node is stopped. Absolute deadlines are
 /// even numbers of milliseconds, and relative ones are odd, so each keeps its meaning through any number of restarts. A
-/// note in the log has the readings of both clocks.
+/// note in the write-ahead log has the readings of both clocks.
 package final class DiskClock: Sendable {
     /// The clocks of the last process, continued from its last note as if the node had never been stopped.
     package struct Inherited {

@@ -11,8 +11,8 @@ struct CallResult {
     var references = UnsafeRawBufferPointer(start: nil, count: 0)
 }
 
-/// A write's response, which a `DeduplicationTable` keeps to answer retries. Short responses are stored inline. The table must
-/// call `release` to free the others.
+/// A write's response, which a `DeduplicationTable` keeps to answer retries. Short responses are stored inline. The
+/// table must call `release` to free the others.
 struct KeptResponse: BitwiseCopyable {
     private struct Loan {
         let place: Int
@@ -110,7 +110,7 @@ struct KeptResponse: BitwiseCopyable {
         self = .forgotten
     }
 
-    /// Frees the response without updating the shared values' index. Use it only when the whole call table is
+    /// Frees the response without updating the shared values' index. Use it only when the whole deduplication table is
     /// destroyed.
     func destroy() {
         guard let block else { return }

@@ -7,7 +7,7 @@ import KVStorage
 /// docs/replication.md; RIFL, SOSP 2015).
 ///
 /// A call is one write together with its retries, which share an id. A client *closes* a call by promising not to retry
-/// it. The *floor* is a cutoff time. The table forgets a call only if it is closed or began at or before the floor, and
+/// it. The table forgets a call only if it is closed or began at or before the cutoff time, and
 /// rejects such calls as too old, so no call takes effect twice. Any other call that is not in the table is new.
 ///
 /// A client is identified by its number together with the caller that owns it, so callers never share a call.
@@ -254,15 +254,15 @@ package struct DeduplicationTable: ~Copyable {
         shared.trim()
     }
 
-    /// Lowers a floor that only a wrong clock explains to where it would be after a loss of the table. The forgotten
-    /// calls stay refused: those with a right time by the new floor, and the others as too far ahead.
+    /// Lowers a cutoff that only a wrong clock explains to where it would be after a loss of the table. The forgotten
+    /// calls stay refused: those with a right time by the new cutoff, and the others as too far ahead.
     mutating func correctCutoff(at agreed: WallTime) {
         if cutoff > (agreed + 3 * CallTimes.afterLoss).milliseconds {
             cutoff = (agreed + CallTimes.afterLoss).milliseconds
         }
     }
 
-    /// Resets the floor, which breaks deduplication. Only the mutation test `Ablation.cutoff` calls it.
+    /// Resets the cutoff, which breaks deduplication. Only the mutation test `Ablation.cutoff` calls it.
     mutating func forgetCutoff() { cutoff = 0 }
 
     // MARK: Copies

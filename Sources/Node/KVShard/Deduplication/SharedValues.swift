@@ -33,7 +33,7 @@ struct SharedValues: ~Copyable {
     private(set) var count = 0
     private var buckets = UnsafeMutableBufferPointer<Pointer?>(start: nil, count: 0)
 
-    /// Frees only the index. The call table that owns this struct frees the values.
+    /// Frees only the index. The deduplication table that owns this struct frees the values.
     deinit { buckets.deallocate() }
 
     /// Returns a counted reference to the key's current value. Balance it with `release`.

@@ -22,7 +22,7 @@ package struct DiskLabel: Sendable {
 }
 
 extension DiskLabel {
-    /// Decodes the label from its note in the log. Returns nil if there is no label.
+    /// Decodes the label from its note in the write-ahead log. Returns nil if there is no label.
     package init?(_ note: [UInt8]?) {
         let numbers = NodeNote.numbers(note ?? [])
         guard numbers.count == 2 else { return nil }
@@ -30,8 +30,8 @@ extension DiskLabel {
     }
 }
 
-/// The note that a process writes to its log at a clean shutdown. It is valid only if the log was then closed with no
-/// records missing. The next process can then act as if the node had never lost its memory.
+/// The note that a process writes to its write-ahead log at a clean shutdown. It is valid only if the log was then
+/// closed with no records missing. The next process can then act as if the node had never lost its memory.
 package struct CleanStop: Sendable {
     /// The incarnation that began the current unbroken series of clean shutdowns.
     package let intactSince: UInt64

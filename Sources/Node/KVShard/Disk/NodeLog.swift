@@ -5,7 +5,7 @@ import Synchronization
 
 /// The node's write-ahead log, with the callbacks that wait for its flushes.
 package final class NodeLog: Sendable {
-    /// A callback that waits until all earlier records of the log are on the disk.
+    /// A callback that waits until all earlier records of the write-ahead log are on the disk.
     private struct Barrier: Sendable {
         /// The number of flushes that had begun when the callback was added. Only a later flush covers its records.
         let flushCount: UInt64
@@ -30,7 +30,7 @@ package final class NodeLog: Sendable {
     }
 
     package let records: RecordLog
-    /// Whether the log was damaged when it was read, so that even its notes may be stale.
+    /// Whether the write-ahead log was damaged when it was read, so that even its notes may be stale.
     package let wasDamagedAtStart: Bool
     package let clock: DiskClock
     private let appenders: [LogAppender]
@@ -41,7 +41,7 @@ package final class NodeLog: Sendable {
     private let succeeded = Atomic<UInt64>(0)
 
     /// The maximum number of appenders, which the shards share. Eight are enough to make contention between event loops
-    /// rare. One for each shard would split the log into many small frames.
+    /// rare. One for each shard would split the write-ahead log into many small frames.
     private static let maxAppenders = 8
     /// The number of consecutive failed flushes after which the waiting callbacks are told of the failure.
     private static let maxFailures = 4
@@ -79,7 +79,7 @@ package final class NodeLog: Sendable {
     /// Sets the function that wakes the flushing thread when a flush is requested.
     package func onWaiting(_ wakeUp: (@Sendable () -> Void)?) { state.withLock { $0.wakeUp = wakeUp } }
 
-    /// The number of the first flush that has not begun. It will cover all records that are in the log now.
+    /// The number of the first flush that has not begun. It will cover all records that are in the write-ahead log now.
     package var nextFlush: UInt64 { begun.load(ordering: .sequentiallyConsistent) + 1 }
 
     /// The number of the newest flush after which all earlier records were on the disk.
@@ -100,7 +100,7 @@ package final class NodeLog: Sendable {
         wakeUp?()
     }
 
-    /// Calls `completion` after the next flush that covers all records now in the log.
+    /// Calls `completion` after the next flush that covers all records now in the write-ahead log.
     /// - Parameter completion: receives false if the disk fails, or lacks records until a checkpoint is complete.
     package func whenFlushed(_ completion: @escaping @Sendable (_ isDurable: Bool) -> Void) {
         state.withLock { state in

@@ -33,15 +33,15 @@ package enum NodeNote {
 }
 
 extension RecordLog {
-    /// Saves how keys map to shards, so that a reader of the log can tell which records to discard when a shard is
-    /// erased.
+    /// Saves how keys map to shards, so that a reader of the write-ahead log can tell which records to discard when a
+    /// shard is erased.
     package func note(_ routing: KeyRouting) {
         setNote(NodeNote.routing, to: NodeNote.bytes([UInt64(routing.shardCount), routing.hashTags ? 1 : 0]))
     }
 }
 
 extension LogReplay {
-    /// How the log's keys map to shards, or nil if the log has no routing note. Load the whole log first.
+    /// How the write-ahead log's keys map to shards, or nil if the log has no routing note. Load the whole log first.
     package var routing: KeyRouting? {
         let numbers = NodeNote.numbers(notes[NodeNote.routing] ?? [])
         guard numbers.count == 2, numbers[0] > 0 else { return nil }

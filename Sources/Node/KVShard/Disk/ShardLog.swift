@@ -7,7 +7,7 @@ import KVSharding
 /// memory: then the log has the shard's changes in the order in which they happened.
 struct ShardLog {
     private let shard: Int
-    /// These references are unmanaged because the node keeps the log and the appender alive.
+    /// These references are unmanaged because the node keeps the write-ahead log and the appender alive.
     private let log: Unmanaged<NodeLog>
     private let appender: Unmanaged<LogAppender>
 

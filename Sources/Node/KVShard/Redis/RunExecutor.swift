@@ -8,7 +8,7 @@ import Synchronization
 
 /// Executes the Runs of one event loop, one at a time. A Run is a batch of Redis commands for one shard.
 ///
-/// `decode` makes a request the current Run. The shard's stream then calls `run` with a `Draft`, which collects the
+/// `decode` makes a request the current Run. The shard's replica then calls `run` with a `Draft`, which collects the
 /// pending writes, as for any other write.
 package final class RunExecutor {
     /// Where the records of a partition live. A partition is an unsharded Redis database, or a part of a sharded one.
@@ -85,7 +85,7 @@ package final class RunExecutor {
     package var shard: Int { location.shard }
     /// The hash tag that all keys of the Run begin with.
     package var tag: Bytes { location.tag }
-    /// Whether the Run can write. Otherwise it is a read, which leaves no result in the call table.
+    /// Whether the Run can write. Otherwise it is a read, which leaves no result in the deduplication table.
     package var mayWrite: Bool { !request.readOnly && keyspace.allows(caller!, in: location.partition, writing: true) }
 
     /// Runs the commands under the shard's lock, and fills in the response. If it throws, the draft must be dropped.

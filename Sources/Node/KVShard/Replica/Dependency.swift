@@ -5,7 +5,7 @@ package struct Dependency {
     package enum Need: Int {
         /// A page for a joining replica waits until all replicas have its records in memory.
         case replication
-        /// A client's read waits for the commit. In a shard that is not durable, the delivery suffices.
+        /// A client's read waits for the commit. In a shard that is not durable, replication suffices.
         case read
         /// A write waits for the commit.
         case write

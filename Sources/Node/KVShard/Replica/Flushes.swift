@@ -1,9 +1,9 @@
 import KVCore
 
-/// How much of one replica's stream is on its own disk.
+/// How much of one replica's replication log is on its own disk.
 ///
-/// The node's log numbers its flushes, and runs one at a time. So unflushed entries wait either for the flush that is
-/// running, or for the next one.
+/// The node's write-ahead log numbers its flushes, and runs one at a time. So unflushed entries wait either for the
+/// flush that is running, or for the next one.
 struct Flushes {
     /// The entries up to this version are on the disk.
     private(set) var flushed = Version.none
@@ -11,7 +11,7 @@ struct Flushes {
     private var older = (number: UInt64(0), last: Version.none)
     private var newer = (number: UInt64(0), last: Version.none)
 
-    /// Catches up with the stream and the log.
+    /// Catches up with the replication log and the write-ahead log.
     /// - Parameters:
     ///   - last: the newest entry, which must be in the log.
     ///   - next: the number of the first flush that has not begun.

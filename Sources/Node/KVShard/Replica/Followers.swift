@@ -1,21 +1,22 @@
 package import KVCore
 import KVMembership
 
-/// How far a shard's stream has come at all of its replicas (rule S3 of docs/replication.md).
+/// How far a shard's replication log has come at all of its replicas (rule S3 of docs/replication.md).
 package struct Watermarks: BitwiseCopyable, Equatable {
     /// All replicas have the entries up to this one in memory.
     package var replicated = Version.none
-    /// The entries up to this one are delivered, and on as many disks as the view demands.
+    /// The entries up to this one are replicated, and on as many disks as the view demands.
     var commit = Version.none
 }
 
-/// The primary's record of another replica in one view. The primary replicates with Store requests, which carry a run
-/// (a batch of entries, and the marks) for each shard.
+/// The primary's record of another replica in one view. The primary replicates with AppendEntries requests, which carry
+/// a batch of entries and the watermarks for each shard.
 package struct Follower {
     package enum State {
-        /// The follower's position is unknown. This is the state in a new view, and after a Store has failed.
+        /// The follower's position is unknown. This is the state in a new view, and after an AppendEntries request has
+        /// failed.
         case unknown
-        /// An empty run has been sent to ask for the follower's position.
+        /// An empty batch has been sent to ask for the follower's position.
         case asked
         /// The follower's position is known, and it is sent each new entry once.
         case streaming
@@ -24,18 +25,18 @@ package struct Follower {
     package let node: String
     /// False for a joining replica, whose disk does not count.
     let isMember: Bool
-    /// For the `ReplicationSender`: the index of the follower's link, and whether an empty run is queued on it.
+    /// For the `ReplicationSender`: the index of the follower's link, and whether an empty batch is queued on it.
     package var link: Int?
     package var isQueued = false
 
     package private(set) var state = State.unknown
-    /// The newest entry and the marks that were sent.
+    /// The newest entry and the watermarks that were sent.
     package private(set) var sent = Version.none
     private(set) var told = Watermarks()
     /// The newest entries that the follower has reported in its memory and on its disk.
     private(set) var last = Version.none
     private(set) var flushed = Version.none
-    /// The number of failures so far. Each run carries it, so that runs sent before a failure do not count as new
+    /// The number of failures so far. Each batch carries it, so that batches sent before a failure do not count as new
     /// failures.
     private var round: UInt64 = 0
     /// The tail's position after `sent`.
@@ -46,7 +47,7 @@ package struct Follower {
         self.isMember = isMember
     }
 
-    /// Appends a run with the next entries that fit into `maxBytes`. Only the first entry of a message may exceed it.
+    /// Appends a batch with the next entries that fit into `maxBytes`. Only the first entry of a message may exceed it.
     mutating func appendBatch(
         shard: Int,
         view: UInt64,
@@ -76,7 +77,7 @@ package struct Follower {
         return batch
     }
 
-    /// Records the follower's answer to a run, and returns whether its `state` has changed.
+    /// Records the follower's answer to a batch, and returns whether its `state` has changed.
     mutating func take(_ answer: FollowerPosition, for batch: EntryBatch, tail: borrowing Tail) -> Bool {
         let isAnswered = answer.view == batch.view
         if isAnswered {

@@ -8,11 +8,11 @@ package import KVStorage
 package struct CatchUpPoint: Sendable {
     /// The version above which a catch-up fetches all records. Older ones may be missing too, unless `isExact` is set.
     package var version: Version
-    /// Whether the replica was in sync, and `version` was its delivered version. If so, the copy has all records up to
+    /// Whether the replica was in sync, and `version` was its replicated version. If so, the copy has all records up to
     /// `version`, and only `suspects` may be wrong.
     package var isExact: Bool
-    /// The keys and versions of the writes that were undelivered when the replica was dropped. The shard may never have
-    /// committed them.
+    /// The keys and versions of the writes that were unreplicated when the replica was dropped. The shard may never
+    /// have committed them.
     package var suspects: [[UInt8]: Version] = [:]
     /// Whether the copy has expiry times that came from the disk.
     package var hasDiskDeadlines: Bool

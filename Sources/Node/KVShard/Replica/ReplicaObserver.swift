@@ -3,14 +3,14 @@ import KVMembership
 import KVStorage
 import KVWire
 
-/// Observes every entry (write) that a primary appends to its shard's stream (replication log). The simulation rebuilds
-/// the streams from these calls, and checks recoveries against them. Real servers have no observer.
+/// Observes every entry (write) that a primary appends to its shard's replication log. The simulation rebuilds
+/// the replication logs from these calls, and checks recoveries against them. Real servers have no observer.
 ///
 /// It is called under the shard's lock, and must not call the node.
 package protocol ReplicaObserver: Sendable {
     /// Called before the node appends its first entry in a view, a new list of the shard's replicas.
     /// - Parameters:
-    ///   - logStart: the view in which the shard's stream began.
+    ///   - logStart: the view in which the shard's replication log began.
     ///   - last: the version that the entry will follow.
     ///   - values: all live records of the node's copy.
     func willBeginView(shard: Int, logStart: UInt64, after last: Version, values: [ObservedRecord])
@@ -24,7 +24,7 @@ package struct ObservedEntry {
     /// The client and the number of the call that made the entry. The client is 0 if no call made it.
     package let call: (client: UInt64, number: UInt64)
     package let isNoOp: Bool
-    /// The time to which the entry raises the floor of the call table, or 0.
+    /// The time to which the entry raises the cutoff of the deduplication table, or 0.
     package let callCutoff: UInt64
     package let records: [ObservedRecord]
 }

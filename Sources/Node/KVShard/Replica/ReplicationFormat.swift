@@ -1,7 +1,7 @@
 package import KVCore
 
-// A shard's replication stream has the same format in memory and on the wire: these structs, little-endian and without
-// padding. docs/replication.md has the rules of the stream.
+// A shard's replication log has the same format in memory and on the wire: these structs, little-endian and without
+// padding. docs/replication.md has its rules.
 
 /// One atomic change of a shard, usually made by a call (a client's write). The header is followed by the written
 /// records, the `Reference`s of the call's result, and the result itself.
@@ -197,7 +197,7 @@ package struct ReplicationEntry {
     }
 }
 
-/// The header of a run, which is one shard's part of a replication request (Store). The shard's entries follow it.
+/// The header of a batch, which is one shard's part of an AppendEntries request. The shard's entries follow it.
 package struct EntryBatch: BitwiseCopyable {
     package var shard: UInt32
     package var entryBytes: UInt32
@@ -208,7 +208,7 @@ package struct EntryBatch: BitwiseCopyable {
     /// The primary's count of failures for this replica (`Follower.round`), which identifies stale responses.
     var round: UInt64
 
-    /// Calls `body` with each run of `bytes` and its entries. Returns false if a run is truncated.
+    /// Calls `body` with each batch of `bytes` and its entries. Returns false if a batch is truncated.
     @inline(__always) @discardableResult
     package static func forEach(in bytes: UnsafeRawBufferPointer, _ body: (EntryBatch, UnsafeRawBufferPointer) -> Void)
         -> Bool
@@ -226,9 +226,9 @@ package struct EntryBatch: BitwiseCopyable {
     }
 }
 
-/// A replica's answer to a run.
+/// A replica's answer to a batch.
 package struct FollowerPosition: BitwiseCopyable {
-    /// The number of the view in which the replica accepted the run, or 0 if the node did not accept it.
+    /// The number of the view in which the replica accepted the batch, or 0 if the node did not accept it.
     package var view: UInt64
     package var last: Version
     package var flushed: Version

@@ -32,8 +32,8 @@ extension ShardReplica {
         return CopyState(position: position, newest: max(last, least), commit: commit)
     }
 
-    /// The current value for `CatchUpPoint.callCeiling`. It is nil unless the replica is in sync and has applied the first
-    /// entry of a view that includes it, because only then has it seen all calls.
+    /// The current value for `CatchUpPoint.callCeiling`. It is nil unless the replica is in sync and has applied the
+    /// first entry of a view that includes it, because only then has it seen all calls.
     package var callCeiling: UInt64? { role.isMember && !noOp.isNone ? max(calls.cutoff, calls.newestBegan) : nil }
 
     /// The `CatchUpPoint` to keep with this replica's records if it is dropped now.

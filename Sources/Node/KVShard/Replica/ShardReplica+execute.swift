@@ -45,24 +45,24 @@ extension CallID {
     }
 }
 
-/// Time limits for the call tables that deduplicate retried writes, in milliseconds.
+/// Time limits for the deduplication tables, in milliseconds.
 package enum CallTimes {
     /// The minimum time for which a call's result is kept, unless its client promises not to retry the call.
     static let retention: UInt64 = 60_000
     /// How far a call's time may be ahead of the primary's wall clock.
     package static let ahead: UInt64 = 5000
-    /// After a shard has lost its call table, it rejects calls that began up to this far in the future. That covers
-    /// every call that an earlier primary with a similar clock can have accepted.
+    /// After a shard has lost its deduplication table, it rejects calls that began up to this far in the future. That
+    /// covers every call that an earlier primary with a similar clock can have accepted.
     static let afterLoss = 2 * ahead
     /// The longest time that one Lock request may wait for its turn.
     package static let longestLockWait: UInt64 = 10_000
 }
 
-/// The primary executes each write, and appends its effects to the shard's stream (its replication log) as an entry
+/// The primary executes each write, and appends its effects to the shard's replication log as an entry
 /// (S1).
 ///
-/// A call is a request together with its retries. The call table keeps results to answer those retries, and rejects
-/// unknown calls that began at or before a cutoff time, its floor. A `Draft` collects a call's reads and writes.
+/// A call is a request together with its retries. The deduplication table keeps results to answer those retries, and
+/// rejects unknown calls that began at or before its cutoff time. A `Draft` collects a call's reads and writes.
 extension ShardReplica {
 
     /// Runs a write against the newest records, committed or not. All that it writes becomes one entry.
@@ -208,7 +208,7 @@ extension ShardReplica {
         if write.call.began > wall.milliseconds &+ CallTimes.ahead, write.call.began - 1 > calls.cutoff {
             return write.hasRequestID ? .clockAhead(idTime: write.call.began) : tooOld(write)
         }
-        // Reject an old id even if an idle shard's floor is still below it. Otherwise a client with a slow clock would
+        // Reject an old id even if an idle shard's cutoff is still below it. Otherwise a client with a slow clock would
         // work at first, and fail only under load.
         if write.hasRequestID, write.call.began &+ CallTimes.retention < wall.milliseconds { return tooOld(write) }
         if !hasEnoughMembers { return .notReady(shard: shard) }
@@ -238,7 +238,7 @@ extension ShardReplica {
         return settings.pool.allocatedBytes <= room ? nil : .memoryFull
     }
 
-    /// Whether there is memory for another undelivered entry, and a version number for it in the current view.
+    /// Whether there is memory for another unreplicated entry, and a version number for it in the current view.
     @inline(__always)
     var hasRoom: Bool {
         settings.budget.admits(shardBytes: tail.byteCount)
@@ -267,16 +267,16 @@ extension ShardReplica {
 
     // MARK: Entries without a call
 
-    /// Starts a view (a new replica list) as its primary, by appending the view's empty opening entry (S1).
+    /// Starts a view (a new replica list) as its primary, by appending the view's no-op entry (S1).
     mutating func beginView(_ replicaState: ReplicaState, _ context: ReplicaContext) {
         housekeeping.calls = nil
-        // A recovered shard has lost its call table, and cannot tell which calls have taken effect. In that case, raise
-        // the floor to reject every call that may still be in flight.
+        // A recovered shard has lost its deduplication table, and cannot tell which calls have taken effect. In that
+        // case, raise the cutoff to reject every call that may still be in flight.
         let hasLostCalls = replicaState.hasEarlierLog && last.count == 0 && keeps(.lossCutoff)
         showCopy(logStart: replicaState.logStart, now: context.now)
         var cutoff = hasLostCalls ? (settings.clock.latest(at: context.now) + CallTimes.afterLoss).milliseconds : 0
         // If the shard was recovered from a copy with all earlier writes, no call that began after that copy's newest
-        // one has taken effect, so the floor need not be higher.
+        // one has taken effect, so the cutoff need not be higher.
         if let ceiling = inheritedCallCeiling, !replicaState.isAfterGap { cutoff = min(cutoff, ceiling) }
         append(flags: .noOp, cutoff: cutoff, context)
         wantWatermarks(through: last)
@@ -298,7 +298,7 @@ extension ShardReplica {
         if !records.isEmpty { append(records: records, context) }
     }
 
-    /// Appends an entry that belongs to no client's call, such as tombstones, a new floor, or an empty entry.
+    /// Appends an entry that belongs to no client's call, such as tombstones, a new cutoff, or an empty entry.
     mutating func append(
         flags: ReplicationEntry.Flags = [],
         cutoff: UInt64 = 0,

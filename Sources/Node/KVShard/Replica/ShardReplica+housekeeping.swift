@@ -110,7 +110,7 @@ extension ShardReplica {
         if settings.clock.vote.hasMajority { calls.correctCutoff(at: settings.clock.latest(at: context.now)) }
         let earlier = exchange(&housekeeping.last, with: last)
         guard role.isPrimary else { return }
-        // Raise the floor, the start time up to which calls are forgotten. That is always safe: a late retry then gets
+        // Raise the cutoff, the start time up to which calls are forgotten. That is always safe: a late retry then gets
         // an unknown outcome, but never runs twice.
         if settings.budget.forgetsCallsEarly, earlier <= commit, mayAppend {
             let hasWaiters = context.now < housekeeping.lockWaitsUntil + Housekeeping.period
@@ -122,8 +122,8 @@ extension ShardReplica {
             let retention = CallTimes.retention
             // Keep the calls while their writes are unacknowledged, because their clients may still retry them.
             guard context.now >= sample.at + retention, sample.last <= commit, mayAppend else { return }
-            // Cap the floor by this node's clock, so that a client with a fast clock cannot expire other clients' calls
-            // (S5).
+            // Cap the cutoff by this node's clock, so that a client with a fast clock cannot expire other clients'
+            // calls (S5).
             let wall = settings.wall(at: context.now)
             let cutoff = min(sample.newestBegan, wall.earlier(by: retention).milliseconds)
             if cutoff > calls.cutoff { append(cutoff: cutoff, context) }

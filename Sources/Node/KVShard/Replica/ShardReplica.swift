@@ -8,7 +8,7 @@ package import KVStorage
 package import KVWire
 import Synchronization
 
-/// The inputs that the calling thread passes to each operation on a stream.
+/// The inputs that the calling thread passes to each operation on a replica.
 package struct ReplicaContext {
     package let now: MonotonicTime
 
@@ -78,23 +78,24 @@ package final class ReplicaSettings: Sendable {
 
 /// One node's replica of one shard, as a state machine without I/O. It implements the S rules of docs/replication.md.
 ///
-/// The primary of the shard's view (its replica list) orders writes into a stream of entries, and starts each view with
-/// an empty opening entry. An entry is *delivered* once all replicas have it in memory, and *committed* once enough
+/// The primary of the shard's view (its replica list) orders writes into a replication log, and starts each view with
+/// a no-op entry. An entry is *replicated* once all replicas have it in memory, and *committed* once enough
 /// members have also flushed it. Members are in sync, while a joining replica still copies older records in pages. A
 /// call is a client's write together with its retries; `calls` keeps its result, so that it takes effect only once.
 ///
-/// `ShardTable` holds the stream under the shard's lock. The file `+execute` turns calls into entries, and
+/// `ShardTable` holds the replica under the shard's lock. The file `+execute` turns calls into entries, and
 /// `+read` answers those that need none.
 @usableFromInline
 package struct ShardReplica: ~Copyable {
-    /// Whether the store's records match a version of the stream. Changes are recorded in the write-ahead log.
+    /// Whether the store's records match a version of the replication log. Changes are recorded in the write-ahead log.
     private enum Phase {
         /// The store has not changed since the replica was created.
         case unchanged
         /// The store matches no single version, because a joining replica applies copied pages and new entries in any
         /// order.
         case inconsistent
-        /// The store matches the version `last` exactly, but the log record that says so may not be flushed yet.
+        /// The store matches the version `last` exactly, but the write-ahead log record that says so may not be flushed
+        /// yet.
         case flushing
         case exact
     }
@@ -129,7 +130,7 @@ package struct ShardReplica: ~Copyable {
     package private(set) var commit = Version.none
     /// An upper bound on the versions of the store's records.
     private var newestRecord = Version.none
-    /// The version of the first opening entry of a view that includes this replica, or `.none` until it is applied.
+    /// The version of the first no-op entry of a view that includes this replica, or `.none` until it is applied.
     package private(set) var noOp = Version.none
     var calls: DeduplicationTable
     /// The bytes that are currently charged to the node's memory budget for this replica.
@@ -138,17 +139,17 @@ package struct ShardReplica: ~Copyable {
     /// How far the old data with which this replica started can be trusted, or nil if it started empty.
     package private(set) var catchUpPoint: CatchUpPoint?
     /// If the shard was recovered from this node's copy, an upper bound on the start times of the calls applied to that
-    /// copy. It is nil if no bound is known, as for a copy that was mixed (see `Phase`) or has changed since.
+    /// copy. It is nil if no bound is known, as for a copy that was inconsistent (see `Phase`) or has changed since.
     private(set) var inheritedCallCeiling: UInt64?
-    /// Whether a joining replica has copied all records and the call table.
+    /// Whether a joining replica has copied all records and the deduplication table.
     package private(set) var hasAllPages = false
     /// How up to date the store's existing records were when this replica was created.
     private let startPosition: CopyPosition
     private var phase = Phase.unchanged
 
     private var flushes = Flushes()
-    /// A replica waits for the delivery or the commit of this version, so the primary announces them at once, instead
-    /// of with a later entry.
+    /// A replica waits for the replication or the commit of this version, so the primary announces them at once,
+    /// instead of with a later entry.
     private var watermarksWanted = Version.none
 
     /// The other replicas, while this one is the primary.
@@ -228,7 +229,7 @@ package struct ShardReplica: ~Copyable {
 
     // MARK: Positions
 
-    /// The version at which the shard's stream (replication log) began, when the shard was created or last recovered.
+    /// The version at which the shard's replication log began, when the shard was created or last recovered.
     /// Writes from before a recovery may have been lost.
     package var start: Version { Version(view: replicaState?.logStart ?? 0, count: 0) }
     @inline(__always) package var last: Version { tail.last }
@@ -241,7 +242,7 @@ package struct ShardReplica: ~Copyable {
     @inline(__always) package var readable: Version { progress.reached(.read) }
 
     /// A version after which no entry has changed a record. Scans wait for it rather than for `last`, which may be the
-    /// opening entry of a view that cannot commit.
+    /// no-op entry of a view that cannot commit.
     package var lastChange: Version { max(newestRecord, readable) }
 
     @inline(__always)
@@ -265,7 +266,7 @@ package struct ShardReplica: ~Copyable {
         replicaState?.isFirstMember == false ? replicaState?.redirect.members.first?.node : nil
     }
 
-    /// How up to date this replica is. A joining replica is mixed (inconsistent) until its copy is complete and
+    /// How up to date this replica is. A joining replica is inconsistent until its copy is complete and
     /// flushed.
     var position: CopyPosition {
         phase == .exact
@@ -342,7 +343,7 @@ package struct ShardReplica: ~Copyable {
         beginView(next, context)
     }
 
-    /// Starts a new stream on this member, when the shard is created or recovered.
+    /// Starts a new replication log on this member, when the shard is created or recovered.
     private mutating func begin(in view: UInt64) {
         calls = DeduplicationTable(seed: settings.seed)
         inheritedCallCeiling = phase == .unchanged && !startPosition.isInconsistent ? catchUpPoint?.callCeiling : nil
@@ -356,12 +357,12 @@ package struct ShardReplica: ~Copyable {
         commit = replicaState?.hasEarlierLog == true && keeps(.firstCommit) ? .none : last
     }
 
-    /// Whether a joining replica's opening entry is delivered, which it needs to become a member (S9).
+    /// Whether a joining replica's no-op entry is replicated, which it needs to become a member (S9).
     package var isCaughtUp: Bool { !noOp.isNone && replicated >= noOp || !keeps(.caughtUp) }
 
     // MARK: Entries
 
-    /// Applies a run (a batch of entries) in order, if it comes from the primary of this replica's view (S2). Returns
+    /// Applies a batch of entries in order, if it comes from the primary of this replica's view (S2). Returns
     /// whether it does.
     package mutating func receive(
         _ batch: EntryBatch,
@@ -375,8 +376,8 @@ package struct ShardReplica: ~Copyable {
             RareBranch.batchOfOtherView.reach()
             return false
         }
-        // A joining replica skips ahead to the delivered version, because the pages that it copies cover the earlier
-        // entries (S8). A complete replica never needs to skip: nothing is delivered without it.
+        // A joining replica skips ahead to the replicated version, because the pages that it copies cover the earlier
+        // entries (S8). A complete replica never needs to skip: nothing is replicated without it.
         if !isExact, last.isNone || batch.watermarks.replicated > last && keeps(.skipAhead) {
             if !last.isNone { RareBranch.joinerSkipsAhead.reach() }
             tail.skip(to: batch.watermarks.replicated)
@@ -473,7 +474,7 @@ package struct ShardReplica: ~Copyable {
         return true
     }
 
-    /// Logs the new position after an entry without records. An opening entry is flushed at once: unless some disk
+    /// Logs the new position after an entry without records. A no-op entry is flushed at once: unless some disk
     /// shows that the new view began, a recovery has to wait for the replicas that left before it.
     @inline(never)
     private func logWithoutRecords(_ header: ReplicationEntry.Header) {
@@ -484,7 +485,7 @@ package struct ShardReplica: ~Copyable {
 
     // MARK: The commit
 
-    /// Adopts the marks that are greater than the known ones.
+    /// Adopts the watermarks that are greater than the known ones.
     private mutating func raise(to next: Watermarks) {
         let before = watermarks
         if case let version = min(next.replicated, last), version > replicated { tail.markReplicated(through: version) }
@@ -495,7 +496,7 @@ package struct ShardReplica: ~Copyable {
     }
 
     private mutating func publishWatermarks() {
-        precondition(commit <= replicated && flushed <= last, "S3: the marks keep their order")
+        precondition(commit <= replicated && flushed <= last, "S3: the watermarks are in order")
         gate.pointee.readable.store(readable.rawValue, ordering: .releasing)
         loops.notifyWaiting()
     }
@@ -505,7 +506,7 @@ package struct ShardReplica: ~Copyable {
         let replicated = followers.inAllMemories(own: last, countsJoining: keeps(.joiningCounts))
         let onDisks = !isDurable ? last : keeps(.flushed) ? followers.onDisks(flushQuorum, own: flushed) : flushed
         let reached = min(replicated, onDisks)
-        // The entries of earlier views commit with this view's opening entry.
+        // The entries of earlier views commit with this view's no-op entry.
         let commits = hasEnoughMembers && reached > Version(view: view, count: 0)
         raise(to: Watermarks(replicated: replicated, commit: commits ? reached : .none))
     }
@@ -523,7 +524,7 @@ package struct ShardReplica: ~Copyable {
         raise(to: Watermarks(replicated: readable, commit: isDurable ? readable : .none))
     }
 
-    /// Notes that a replica waits for this version's delivery or commit (S3). Returns false if that is no news.
+    /// Notes that a replica waits for this version's replication or commit (S3). Returns false if that is no news.
     @discardableResult
     package mutating func wantWatermarks(through version: Version) -> Bool {
         guard version > watermarksWanted else { return false }
@@ -581,7 +582,8 @@ package struct ShardReplica: ~Copyable {
     /// Whether the commit counts this replica's disk, and that may lack entries.
     @inline(__always) package var needsFlush: Bool { isDurable && role.isMember && flushed < last }
 
-    /// Learns how far the log is flushed, and returns the number of the flush that this replica waits for, if any.
+    /// Learns how far the write-ahead log is flushed, and returns the number of the flush that this replica waits for,
+    /// if any.
     package mutating func follow(_ log: NodeLog) -> UInt64? {
         guard needsFlush else { return nil }
         let before = flushed
@@ -600,7 +602,7 @@ package struct ShardReplica: ~Copyable {
     /// Records whether the sender has queued an empty batch for a follower.
     package mutating func setQueued(_ isQueued: Bool, for index: Int) { followers[index].isQueued = isQueued }
 
-    /// Whether a follower lacks entries, or marks for which a replica waits.
+    /// Whether a follower lacks entries, or watermarks for which a replica waits.
     @inline(__always)
     package func hasUrgentBatch(for index: Int) -> Bool {
         let told = followers[index].told
@@ -608,8 +610,8 @@ package struct ShardReplica: ~Copyable {
             || told.commit < min(commit, watermarksWanted)
     }
 
-    /// Whether a follower should soon get a run even without entries: to tell it the marks, or to ask for a flush whose
-    /// report may have been lost.
+    /// Whether a follower should soon get a batch even without entries: to tell it the watermarks, or to ask for a
+    /// flush whose report may have been lost.
     @inline(__always)
     package func needsEmptyBatch(for index: Int) -> Bool {
         guard followers[index].state == .streaming else { return false }
@@ -617,7 +619,7 @@ package struct ShardReplica: ~Copyable {
             || isDurable && !isBlocked && max(commit, followers[index].flushed) < replicated
     }
 
-    /// Appends a run for a follower: the next entries that fit into `maxBytes`, and the marks.
+    /// Appends a batch for a follower: the next entries that fit into `maxBytes`, and the watermarks.
     package mutating func appendBatch(for index: Int, maxBytes: Int, to batches: inout [UInt8]) -> EntryBatch {
         let watermarks = watermarks
         return followers[index].appendBatch(
@@ -630,8 +632,8 @@ package struct ShardReplica: ~Copyable {
         )
     }
 
-    /// Processes a follower's answer to a run. `answer.view` is 0 if the Store has failed.
-    /// - Returns: whether the run was for a follower of the view in force.
+    /// Processes a follower's answer to a batch. `answer.view` is 0 if the AppendEntries request has failed.
+    /// - Returns: whether the batch was for a follower of the view in force.
     package mutating func take(_ answer: FollowerPosition, for batch: EntryBatch, from link: Int) -> Bool {
         guard batch.view == view, let index = followers.index(ofLink: link) else { return false }
         let hasNewState = followers[index].take(answer, for: batch, tail: tail)
@@ -649,11 +651,11 @@ package struct ShardReplica: ~Copyable {
 
     /// Traps if the replica's parts contradict each other. The simulation calls it after each step.
     package func checkInvariants() {
-        precondition(commit <= replicated && replicated <= last && flushed <= last, "S3: the marks keep their order")
+        precondition(commit <= replicated && replicated <= last && flushed <= last, "S3: the watermarks are in order")
         precondition(gate.pointee.readable.load(ordering: .acquiring) == readable.rawValue, "S4: reads know the commit")
         precondition(role.isPrimary || followers.isEmpty, "only a primary has followers")
-        // A mutation test may break the stream on purpose.
-        precondition(settings.ablations != [] || tail.isContiguous, "S2: the tail has exactly the undelivered entries")
+        // A mutation test may break the replication log on purpose.
+        precondition(settings.ablations != [] || tail.isContiguous, "S2: the tail has exactly the unreplicated entries")
     }
 }
 

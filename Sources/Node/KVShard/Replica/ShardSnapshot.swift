@@ -141,7 +141,7 @@ extension ShardReplica {
         if own.count >= ShardSnapshot.maxCount, let idle = own.min(by: { $0.readAt < $1.readAt }) {
             end(idle)
         }
-        // Set the top bit to distinguish the id from a replica's generation, which other page tokens store in the same
+        // Set the top bit to distinguish the id from a replica's id, which other page tokens store in the same
         // field.
         let id = settings.snapshotCount.add(1, ordering: .relaxed).newValue | 1 << 63
         snapshots.append(ShardSnapshot(id: id, owner: owner, of: store, at: lastChange, settings: settings, now: now))

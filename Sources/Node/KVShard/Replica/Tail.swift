@@ -1,11 +1,11 @@
 import KVCore
 
-/// The entries (writes) of a shard's stream that some replica may still lack. An entry is *delivered* once all replicas
-/// have it in memory, and then leaves the tail.
+/// The entries (writes) of a shard's replication log that some replica may still lack. An entry is *replicated* once
+/// all replicas have it in memory, and then leaves the tail.
 ///
 /// A position is an offset into all bytes that were ever added, so it stays valid while older entries leave.
 struct Tail: ~Copyable {
-    /// The newest entry's version, or `.none` if the replica has no place in the stream yet.
+    /// The newest entry's version, or `.none` if the replica has no place in the replication log yet.
     private(set) var last = Version.none
     /// All replicas have the entries up to this one.
     private(set) var replicated = Version.none
@@ -35,7 +35,7 @@ struct Tail: ~Copyable {
     }
 
     mutating func markReplicated(through version: Version) {
-        precondition(replicated <= version && version <= last, "a replica has all that is delivered")
+        precondition(replicated <= version && version <= last, "a replica has all that is replicated")
         replicated = version
         if bytes.isEmpty { return }
         bytes.removeFirst(version == last ? bytes.count : position(after: version) - bytes.start)
@@ -53,8 +53,8 @@ struct Tail: ~Copyable {
         return position
     }
 
-    /// Returns as many undelivered entries from `position` on as fit into `maxBytes` (at least one), the version of the
-    /// last of them, and the position after it. Returns nil at the end. The bytes are valid until the tail changes.
+    /// Returns as many unreplicated entries from `position` on as fit into `maxBytes` (at least one), the version of
+    /// the last of them, and the position after it. Returns nil at the end. The bytes are valid until the tail changes.
     func entries(from position: Int = 0, maxBytes: Int) -> (bytes: UnsafeRawBufferPointer, last: Version, end: Int)? {
         let start = max(position, bytes.start)
         guard start < bytes.end else { return nil }
@@ -72,7 +72,7 @@ struct Tail: ~Copyable {
         return (UnsafeRawBufferPointer(start: bytes.address(of: start), count: count), newest, start + count)
     }
 
-    /// Whether the tail holds exactly the undelivered entries. It reads all of them.
+    /// Whether the tail holds exactly the unreplicated entries. It reads all of them.
     var isContiguous: Bool {
         var position = bytes.start
         var previous = replicated

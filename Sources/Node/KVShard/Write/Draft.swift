@@ -4,7 +4,7 @@ import KVStorage
 import KVWire
 
 /// The working set of one call (a client's request): the keys that it reads and writes, before its writes become an
-/// entry in the shard's replication stream. A draft sees its own writes, and does not change the shard's table.
+/// entry in the shard's replication log. A draft sees its own writes, and does not change the shard's table.
 ///
 /// Keys and values are not copied, but point into the request or the table. A draft is therefore valid only under the
 /// shard's lock.
@@ -217,7 +217,7 @@ package struct Draft {
     }
 
     /// Like `renew`, but keeps a later deadline. So an attempt that arrives after its retry was answered as a read,
-    /// which leaves no result in the call table, cannot end a value early.
+    /// which leaves no result in the deduplication table, cannot end a value early.
     func extend(_ item: Item, toAtLeast ttlMilliseconds: Int64) {
         let old = item.deadline
         renew(item, ttlMilliseconds: ttlMilliseconds)

@@ -63,7 +63,7 @@ struct RecordArchive: Sendable {
     var onDamage: (@Sendable (String) -> Void)?
     private let disks: [(path: String, disk: FileDisk)]
 
-    /// Opens the directories, including the subdirectories in which a node has set aside older copies of shards.
+    /// Opens the directories, including the subdirectories in which a node has quarantined older copies of shards.
     init(_ directories: [String], selecting selection: KeySelection = KeySelection()) throws(CommandFailure) {
         self.selection = selection
         var disks: [(path: String, disk: FileDisk)] = []

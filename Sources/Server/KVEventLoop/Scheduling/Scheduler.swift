@@ -33,7 +33,7 @@ struct Schedule {
     /// Whether the connection must wait for its responses before it gets another turn. One request never holds it up.
     var isHeldBack: Bool { inFlightRequests.count > 1 && caller?.isWindowFull == true }
 
-    /// Changes the connection's debts, and with them its caller's.
+    /// Changes the connection's in-flight requests, and with them its caller's.
     @inline(__always)
     mutating func changeInFlightRequests(_ change: (inout InFlightRequests) -> Void) {
         let before = inFlightRequests.bytes
@@ -62,7 +62,7 @@ private struct CallerQueue: Contender, Equatable {
         var waiters = FairQueue<Waiter>()
         /// After a turn that took longer than a round, the caller lets other work pass for as long again.
         var yieldsUntil = StopwatchTime.zero
-        /// The sum of its connections' debts.
+        /// The sum of its connections' in-flight requests.
         var owedBytes = 0
     }
 

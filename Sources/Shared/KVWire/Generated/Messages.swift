@@ -1648,7 +1648,7 @@ package struct GetShardContentsResponse: GeneratedMessage, Hashable {
     package var purgeVersion: Version
     /// A hash for each bucket of keys. Replicas with the same values in a bucket have the same hash.
     package var digests: [UInt64]
-    /// A part of the shard's call table, which holds the results of recent writes to deduplicate retries.
+    /// A part of the shard's deduplication table, which holds the results of recent writes.
     package var calls: [UInt8]
     /// With stale_allowed: the time on which the nodes agree, in milliseconds since 1970, or 0 if there is none.
     package var wallMilliseconds: UInt64

@@ -98,7 +98,7 @@ final class ContentsAnswer: ShardPage {
     }
 
     private var isStillThere: Bool {
-        // Compare generations, because a later replica of the shard may reuse the same store.
+        // Compare replica ids, because a later replica of the shard may reuse the same store.
         loop.withReplica(request.shard) { $0.replicaID == dependency.replicaID }
     }
 

@@ -124,9 +124,9 @@ struct ContentsService {
         )
     }
 
-    /// Answers with the digests (hashes by which replicas compare their records), or with one part of the call table
-    /// (the results kept for retries). For the call table, the cursor's `stripe` is the index of the part, and its
-    /// `position` is the number of parts.
+    /// Answers with the digests (hashes by which replicas compare their records), or with one part of the deduplication
+    /// table. For the deduplication table, the cursor's `stripe` is the index of the part, and its `position` is the
+    /// number of parts.
     private func answerWithoutRecords(
         _ request: GetShardContentsRequest,
         cursor: ScanCursor,

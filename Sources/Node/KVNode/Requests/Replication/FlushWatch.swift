@@ -6,10 +6,10 @@ import KVMembership
 import KVWire
 
 /// Follows the node's disk for one event loop (rule R14 of docs/replication.md). It requests the flushes that durable
-/// shards need, tells their streams when those have succeeded, and reports that to their primaries.
+/// shards need, tells their replicas when those have succeeded, and reports that to their primaries.
 ///
-/// While the disk is quick, the answer to a Store stays here for a moment, so that one message reports both the
-/// delivery and the flush. Otherwise the answer leaves at once, and a ReportFlushes follows.
+/// While the disk is quick, the answer to an AppendEntries request stays here for a moment, so that one message reports
+/// both the replication and the flush. Otherwise the answer leaves at once, and a ReportFlushes follows.
 final class FlushWatch {
     /// A flush that takes this long, in milliseconds, is not quick.
     static let quickMilliseconds: UInt64 = 5
@@ -42,9 +42,9 @@ final class FlushWatch {
         isListed = Array(repeating: false, count: loop.node.shardCount + 1)
     }
 
-    /// Makes sure that a stream's entries are flushed, if its commit counts this disk. The caller holds the shard's
+    /// Makes sure that a replica's entries are flushed, if its commit counts this disk. The caller holds the shard's
     /// lock.
-    /// - Returns: the number of the flush that the stream waits for, or 0 if it waits for none.
+    /// - Returns: the number of the flush that the replica waits for, or 0 if it waits for none.
     @inline(__always) @discardableResult
     func follow(_ replica: inout ShardReplica) -> UInt64 {
         guard let flush = replica.follow(log) else { return 0 }
@@ -53,8 +53,8 @@ final class FlushWatch {
         return flush
     }
 
-    /// Takes over the answer to a Store whose entries wait for a flush. Returns false if the disk is not quick; the
-    /// caller must then answer at once.
+    /// Takes over the answer to an AppendEntries request whose entries wait for a flush. Returns false if the disk is
+    /// not quick; the caller must then answer at once.
     func delay(_ response: AppendEntriesResponse, until flush: UInt64, _ exchange: Exchange) -> Bool {
         guard exchange.now < lateAt, log.averageFlushMilliseconds < Self.quickMilliseconds else {
             unreported = max(unreported, flush)
@@ -85,7 +85,7 @@ final class FlushWatch {
         }
     }
 
-    /// Asks for the flush that the streams need.
+    /// Asks for the flush that the replicas need.
     /// - Returns: the latest time at which `advance` must be called.
     func request(now: MonotonicTime) -> MonotonicTime {
         guard wanted > seen else { return .max }
@@ -96,7 +96,7 @@ final class FlushWatch {
         return answers.isEmpty ? .max : lateAt
     }
 
-    /// A failed report is not retried, because a primary that lacks one asks again with an empty run.
+    /// A failed report is not retried, because a primary that lacks one asks again with an empty batch.
     private func updateReplicas(reporting: Bool) {
         var reports: [String: [ReportFlushesRequest.Flush]] = [:]
         let count = shards.count

@@ -6,10 +6,10 @@ import KVMembership
 import KVStorage
 import KVWire
 
-/// A replica's side of the replication stream: it applies the entries that primaries send in Store requests (rule S2 of
-/// docs/replication.md).
+/// A replica's side of the replication log: it applies the entries that primaries send in AppendEntries requests (rule
+/// S2 of docs/replication.md).
 ///
-/// An entry is one write. A Store has a run, a batch of entries, for each of its shards.
+/// An entry is one write. An AppendEntries request has a batch of entries for each of its shards.
 final class ReplicationReceiver {
 
     private let loop: LoopContext
@@ -24,7 +24,7 @@ final class ReplicationReceiver {
         self.flushes = flushes
     }
 
-    /// Applies a Store, and answers with each shard's newest applied and flushed versions.
+    /// Applies an AppendEntries request, and answers with each shard's newest applied and flushed versions.
     func receive(_ store: AppendEntriesRequest.Borrowed, _ exchange: Exchange) -> Refusal? {
         let batches = store.batches
         guard loop.table.checkAndPrefetch(batches) else { return .malformed }

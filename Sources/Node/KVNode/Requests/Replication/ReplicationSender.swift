@@ -6,14 +6,14 @@ import KVWire
 import Synchronization
 
 /// Replicates all shards of which this node is the primary. In each pass of the event loop, it batches their new
-/// entries into Store requests to the other nodes. A Store has a run (a batch of entries and the marks) for each
-/// shard. An entry is one write, and the marks say how far the stream is delivered and committed.
+/// entries into AppendEntries requests to the other nodes. A request has a batch of entries and the watermarks for each
+/// shard. An entry is one write.
 ///
-/// It belongs to the first loop, and the completions of its Stores run there.
+/// It belongs to the first loop, and the completions of its AppendEntries requests run there.
 final class ReplicationSender: @unchecked Sendable {
-    /// The Stores to one node.
+    /// The AppendEntries requests to one node.
     private struct Channel {
-        /// The next Store: its bytes, and the runs among them.
+        /// The next AppendEntries request: its bytes, and the batches among them.
         var bytes: [UInt8] = []
         var batches: [EntryBatch] = []
         var inFlight = 0
@@ -25,7 +25,7 @@ final class ReplicationSender: @unchecked Sendable {
             batches.append(replica.appendBatch(for: index, maxBytes: maxBytes, to: &bytes))
         }
 
-        /// Removes the next Store, and counts it as in flight.
+        /// Removes the next AppendEntries request, and counts it as in flight.
         mutating func takeRequest() -> (bytes: [UInt8], batches: [EntryBatch]) {
             let store = (bytes: exchange(&bytes, with: []), batches: exchange(&batches, with: []))
             bytes.reserveCapacity(min(store.bytes.count, 64 << 10) + 256)
@@ -44,11 +44,11 @@ final class ReplicationSender: @unchecked Sendable {
         var viewBytes = 0
         /// The shards that have more to send to the peer than currently fits.
         var blocked: Set<Int> = []
-        /// For fairness among blocked shards: a count of the runs sent with entries, and its value at each shard's last
-        /// run.
+        /// For fairness among blocked shards: a count of the batches sent with entries, and its value at each shard's
+        /// last batch.
         var batchCount: UInt64 = 0
         var lastBatches: [Int: UInt64] = [:]
-        /// The shards that have an empty, non-urgent run to send to the peer, and when the first of them was queued.
+        /// The shards that have an empty, non-urgent batch to send to the peer, and when the first of them was queued.
         var queued: [Int] = []
         var queuedAt = MonotonicTime.max
         /// The exponential backoff after a failure, and the time of the next retry.
@@ -58,7 +58,7 @@ final class ReplicationSender: @unchecked Sendable {
         /// period.
         var failureCount = 0
         var failedAt = MonotonicTime.zero
-        /// Whether a Store has timed out, and no Store with entries has succeeded since.
+        /// Whether an AppendEntries request has timed out, and none with entries has succeeded since.
         var isOverdue = false
     }
 
@@ -72,14 +72,14 @@ final class ReplicationSender: @unchecked Sendable {
     private static let maxInFlight = 16
     private static let maxBytesInFlight = 4 << 20
     /// How long the announcement of a commit is delayed if no replica has asked for it, in milliseconds (rule S3 of
-    /// docs/replication.md). After the lower bound it is piggybacked on the next Store, and after the upper bound it is
-    /// sent in a Store of its own.
+    /// docs/replication.md). After the lower bound it is piggybacked on the next AppendEntries request, and after the
+    /// upper bound it is sent in a request of its own.
     static let commitDelay: ClosedRange<UInt64> = 20...100
     private static let maxPause: UInt64 = 100
     /// The number of consecutive failures after which a link is reported as down. Their backoffs add up to about a
     /// second.
     private static let maxFailures = 16
-    /// With more bytes than this in flight, a Store gets the longer timeout for bulk transfers.
+    /// With more bytes than this in flight, an AppendEntries request gets the longer timeout for bulk transfers.
     private static let bulkBytes = 1 << 20
 
     init(_ loop: LoopContext) {
@@ -87,7 +87,8 @@ final class ReplicationSender: @unchecked Sendable {
         node = loop.node
     }
 
-    /// Adds a shard's pending entries to the next Stores for its followers. The caller holds the shard's lock.
+    /// Adds a shard's pending entries to the next AppendEntries requests for its followers. The caller holds the
+    /// shard's lock.
     func collect(from replica: inout ShardReplica, now: MonotonicTime) {
         guard replica.role.isPrimary else { return }
         for index in replica.followers.indices {
@@ -144,7 +145,7 @@ final class ReplicationSender: @unchecked Sendable {
         return links.count - 1
     }
 
-    /// Sends the Stores that `collect` has filled.
+    /// Sends the AppendEntries requests that `collect` has filled.
     /// - Returns: the latest time at which this method must be called again.
     @inline(__always)
     func send(now: MonotonicTime) -> MonotonicTime {
@@ -161,7 +162,7 @@ final class ReplicationSender: @unchecked Sendable {
             }
             let wasFull = !links[index].entries.batches.isEmpty
             if wasFull { send(on: index, now: now) }
-            // Skip a link that has too much in flight. It is examined again when a Store completes.
+            // Skip a link that has too much in flight. It is examined again when an AppendEntries request completes.
             guard links[index].entries.hasWindow else { continue }
             if !links[index].queued.isEmpty { dueAt = min(dueAt, links[index].queuedAt + Self.commitDelay.upperBound) }
             guard !links[index].blocked.isEmpty else {
@@ -269,8 +270,8 @@ final class ReplicationSender: @unchecked Sendable {
             links[link].retryAt = now + links[link].pause
             links[link].pause = min(Self.maxPause, 2 * links[link].pause + 2)
         }
-        // Report a peer that keeps failing Stores, so that it is dropped from its shards even if it answers heartbeats
-        // (R8).
+        // Report a peer that keeps failing AppendEntries requests, so that it is dropped from its shards even if it
+        // answers heartbeats (R8).
         var isStuck = links[link].failureCount >= Self.maxFailures
         if case .failure(let error) = result, [.deadlineExceeded, .invalidArgument].contains(error.code) {
             isStuck = true

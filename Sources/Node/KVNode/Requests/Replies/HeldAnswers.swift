@@ -28,7 +28,7 @@ struct HeldAnswers: ~Copyable {
         var keyBytes: UInt16 = 0
         var frameBytes = 0
         var requestBytes = 0
-        /// The size of the entry that a write has added to the log.
+        /// The size of the entry that a write has added to the write-ahead log.
         var loggedBytes = 0
 
         var bytes: Int { MemoryLayout<Held>.size &+ frameBytes &+ requestBytes &+ Int(keyBytes) }
@@ -37,7 +37,7 @@ struct HeldAnswers: ~Copyable {
     /// A response that is being released. It points into its queue's memory, so it is valid only during the callback.
     struct Released {
         fileprivate let start: UnsafeRawPointer
-        /// How long the response waited for disks after its delivery, or nil if its shard is not durable.
+        /// How long the response waited for disks after its entry was replicated, or nil if its shard is not durable.
         let diskWaitMilliseconds: UInt64?
 
         @inline(__always) var held: Held { start.loadUnaligned(as: Held.self) }
@@ -65,7 +65,7 @@ struct HeldAnswers: ~Copyable {
         var assignedCount: UInt64 = 0
         var heldAssignedCount = 0
         var firstOpen: UInt64 = 0
-        /// Since when the first response has been delivered and waiting only for disks, or `.max` before that.
+        /// Since when the first response's entry has been replicated and waiting only for disks, or `.max` before that.
         var replicatedAt = MonotonicTime.max
     }
 

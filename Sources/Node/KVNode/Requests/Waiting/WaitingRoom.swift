@@ -45,7 +45,7 @@ final class WaitingRoom {
 
     /// The state from which a waiter chooses between this node's replica of a shard and another node's.
     struct Route: Equatable {
-        /// The generation of this node's replica if it is in sync and holds a read lease, and nil otherwise.
+        /// The id of this node's replica if it is in sync and holds a read lease, and nil otherwise.
         var leased: UInt64?
         var isPrimary = false
         var view: UInt64 = 0

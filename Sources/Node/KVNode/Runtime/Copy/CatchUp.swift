@@ -7,21 +7,21 @@ import Synchronization
 
 /// Updates a returning replica's old copy of a shard in place, from a member (an in-sync replica). A record is removed
 /// only when the member shows it to be wrong, so no correct record is lost (rule R9 of docs/replication.md). Until the
-/// update is complete, the copy is mixed: it matches no single version of the shard.
+/// update is complete, the copy is inconsistent: it matches no single version of the shard.
 ///
-/// 1. Copy the records that are newer than the mark, the version up to which the old copy is trusted.
-/// 2. Find the suspects: the old records that may be wrong. An exact mark lists these records, unless the member has
-///    removed a tombstone newer than the mark. Otherwise the suspects are the records of all buckets whose digests
-///    differ.
+/// 1. Copy the records that are newer than the catch-up point, the version up to which the old copy is trusted.
+/// 2. Find the suspects: the old records that may be wrong. An exact catch-up point lists these records, unless the
+///    member has removed a tombstone newer than the catch-up point. Otherwise the suspects are the records of all
+///    buckets whose digests differ.
 /// 3. Copy the buckets of the suspects. The member's record replaces a suspect, whatever its version.
-/// 4. Remove the suspects that the member lacks. The log gets a tombstone for each.
+/// 4. Remove the suspects that the member lacks. The write-ahead log gets a tombstone for each.
 ///
-/// The catch-up starts once the replica's opening entry is delivered, the first entry of a view (replica list) that
+/// The catch-up starts once the replica's no-op entry is replicated, the first entry of a view (replica list) that
 /// includes it. The source is a member of that view, so it already has the correct record for every suspect's key.
 final class CatchUp: Sendable {
     private let copier: ShardCopier
     private let catchUpPoint: CatchUpPoint
-    /// The view of the opening entry.
+    /// The view of the no-op entry.
     private let view: UInt64
     /// The suspects' keys and versions.
     private let suspects: ShardStore
@@ -30,7 +30,7 @@ final class CatchUp: Sendable {
     /// The version of the newest tombstone that the member has removed. The replica may lack tombstones up to this
     /// version.
     private let purgeVersion = Mutex(Version.none)
-    /// Whether the digests were compared. The replica may then also lack tombstones up to its mark.
+    /// Whether the digests were compared. The replica may then also lack tombstones up to its catch-up point.
     private let hasComparedDigests = Atomic(false)
     /// Whether the expiry times from the disk may be late, so that the member's replace them.
     private let hasWrongDeadlines: Bool
@@ -45,7 +45,7 @@ final class CatchUp: Sendable {
         suspects = ShardStore(pool: copier.handle.node.pool, stripeCount: 1, bucketCount: 16)
     }
 
-    /// Runs the catch-up. After a failure, another attempt can start from the same mark.
+    /// Runs the catch-up. After a failure, another attempt can start from the same catch-up point.
     func run(_ completion: @escaping ShardCopier.Completion) {
         for (key, version) in catchUpPoint.suspects where !node.ablations.contains(.tailSuspects) {
             suspect(key, version)

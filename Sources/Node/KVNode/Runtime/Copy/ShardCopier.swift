@@ -9,7 +9,7 @@ import KVWire
 /// those of docs/replication.md.
 ///
 /// A member is an in-sync replica, and a view is a numbered list of the shard's replicas. During the copy, new writes
-/// arrive separately, as entries of the primary's stream.
+/// arrive separately, as entries of the primary's replication log.
 struct ShardCopier: Sendable {
     typealias Completion = ReplicaHandle.Completion
     typealias Step = @Sendable (@escaping Completion) -> Void
@@ -19,7 +19,8 @@ struct ShardCopier: Sendable {
     /// The estimated work of one slice of a scan over local records, in nanoseconds.
     static let sliceBudget = 300_000
 
-    /// How long to delay a page while the disk is behind. Otherwise a fast network would overflow the log's buffer.
+    /// How long to delay a page while the disk is behind. Otherwise a fast network would overflow the write-ahead log's
+    /// buffer.
     private static let busyDiskMilliseconds: UInt64 = 5
 
     let handle: ReplicaHandle
@@ -53,9 +54,9 @@ struct ShardCopier: Sendable {
     /// Whether this is still the shard's latest copy. Another may replace it, for example if the source is dropped.
     private var isCurrent: Bool { copies.progress(of: shard)?.id == id }
 
-    /// Runs the whole copy (S8, S9). The replica first catches up with the primary's stream, and only then copies the
-    /// records and the call table (the results kept for retries). By then the source has every entry that the stream
-    /// did not deliver here.
+    /// Runs the whole copy (S8, S9). The replica first catches up with the primary's replication log, and only then
+    /// copies the records and the deduplication table. By then the source has every entry that the primary did not send
+    /// here.
     func fill(_ completion: @escaping Completion) {
         copies.begin(shard, id: id, from: source, now: node.environment.now)
         let fetch: [Step] = [
@@ -144,8 +145,8 @@ struct ShardCopier: Sendable {
         }
     }
 
-    /// Copies all records. The source's horizon (the version of its newest removed tombstone) is adopted only with the
-    /// last page, because a horizon implies that the replica is complete up to that version.
+    /// Copies all records. The source's tombstone purge version is adopted only with the
+    /// last page, because it implies that the replica is complete up to that version.
     func copyAll(view: UInt64, _ completion: @escaping Completion) {
         copy(
             ShardCopy(part: .records, view: view),
@@ -154,7 +155,7 @@ struct ShardCopier: Sendable {
         )
     }
 
-    /// Raises the replica's horizon, the version up to which tombstones may have been removed (R11).
+    /// Raises the replica's tombstone purge version (R11).
     func raisePurgeVersion(to version: Version) -> Result<Void, RPCError> {
         let isRaised: Void? = handle.change { replica, _ in replica.raisePurgeVersion(to: version) }
         return isRaised == nil ? .failure(.replicaEnded) : .success(())

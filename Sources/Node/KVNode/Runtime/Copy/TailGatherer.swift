@@ -7,7 +7,7 @@ import KVWire
 /// Fetches, for a new primary, the entries that one other replica has and the primary lacks (rule S7 of
 /// docs/replication.md).
 ///
-/// Entries are the writes in the shard's replication log, and a replica's tail consists of its undelivered entries,
+/// Entries are the writes in the shard's replication log, and a replica's tail consists of its unreplicated entries,
 /// which other replicas may lack. A view is a numbered list of the shard's replicas.
 struct TailGatherer: Sendable {
     private let handle: ReplicaHandle

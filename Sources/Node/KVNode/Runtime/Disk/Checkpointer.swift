@@ -33,7 +33,7 @@ final class Checkpointer: Sendable {
         /// The shard that is being written, or 0 before the first.
         var shard = 0
         /// That shard's store, or nil once it is written. If the shard gets a new store meanwhile, the checkpoint can
-        /// skip that store, because all of its records are in the log.
+        /// skip that store, because all of its records are in the write-ahead log.
         var store: ShardStore?
         var cursor = ScanCursor.start
     }
@@ -67,7 +67,7 @@ final class Checkpointer: Sendable {
     var blockedBytes: Int? { shortage.withLock { $0?.bytes } }
 
     /// Writes one slice, or starts a checkpoint if one is due. It blocks on the disk.
-    /// - Parameter isWanted: start a checkpoint however short the log is.
+    /// - Parameter isWanted: start a checkpoint however short the write-ahead log is.
     /// - Returns: whether there is more to do now.
     func advance(isWanted: Bool) -> Bool {
         current.withLock { run in
@@ -79,7 +79,7 @@ final class Checkpointer: Sendable {
             do throws(DiskError) {
                 if try !advance(&run!) { return true }
                 // The checkpoint may contain part of a multi-key write that is still being applied. Taking each shard's
-                // lock waits until all of that write is in the log.
+                // lock waits until all of that write is in the write-ahead log.
                 for shard in 1...node.shardCount { replicas.withReplica(shard) { _ in } }
                 try run!.files.finish()
                 log.clock.checkpointIsInstalled()
@@ -162,7 +162,7 @@ final class Checkpointer: Sendable {
         run.cursor = next ?? .start
         guard next == nil else { return false }
         run.store = nil
-        // Read the horizon (the version of the newest removed tombstone) after the scan, so that it covers removals
+        // Read the tombstone purge version after the scan, so that it covers removals
         // during the scan. The position (the copy's last version) may be read at any time, because a restart replays
         // every position logged since the checkpoint began.
         if let copy = membership.copy(of: run.shard) {

@@ -5,7 +5,8 @@ import KVMembership
 import KVStatus
 import Synchronization
 
-/// Runs the log's scrubber, and tells the operator about damaged files. The next checkpoint repairs them from memory.
+/// Runs the write-ahead log's scrubber, and tells the operator about damaged files. The next checkpoint repairs them
+/// from memory.
 final class DamageWatch: Sendable {
     /// For how long the status still mentions damage that is repaired.
     private static let noticeMilliseconds: UInt64 = 86_400_000

@@ -39,8 +39,8 @@ package struct FoundRecords: Sendable {
     /// The incarnation since which the node has always shut down cleanly, or nil if the last shutdown was not clean.
     let intactSince: UInt64?
     let registry: RegistryCopy
-    /// Whether the log was closed cleanly and is undamaged, and so contains every record that the last process had in
-    /// memory.
+    /// Whether the write-ahead log was closed cleanly and is undamaged, and so contains every record that the last
+    /// process had in memory.
     package let wasClosed: Bool
 
     /// The position of each shard's copy. A copy that damage can have touched is inconsistent, and has no version.
@@ -49,7 +49,7 @@ package struct FoundRecords: Sendable {
     /// Live records by shard.
     package var liveCounts: [Int: Int] { copies.mapValues { $0.store.statistics.liveCount } }
 
-    /// Rebuilds the shards' stores by replaying the log in order.
+    /// Rebuilds the shards' stores by replaying the write-ahead log in order.
     /// - Parameters:
     ///   - pool: the node's memory pool.
     ///   - bucketCount: the number of digest buckets per shard, which must match the node's.
@@ -139,7 +139,7 @@ package struct FoundRecords: Sendable {
 }
 
 extension FoundRecords {
-    /// The live records of a shard's copy. Their deadlines are still those of the log.
+    /// The live records of a shard's copy. Their deadlines are still those of the write-ahead log.
     package func observedValues(of shard: Int) -> [ObservedRecord] {
         copies[shard]?.store.observedValues(now: .zero) ?? []
     }

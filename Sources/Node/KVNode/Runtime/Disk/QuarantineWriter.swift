@@ -8,7 +8,7 @@ import KVStatus
 import KVStorage
 import Synchronization
 
-/// The folder in which a node sets aside (saves) a shard's old data if it contains writes that were lost in a recovery.
+/// The folder in which a node quarantines a shard's old data if it contains writes that were lost in a recovery.
 /// Each such copy is a directory in the format of a backup.
 package protocol QuarantineFolder: Sendable {
     /// The folder's path, for messages.
@@ -22,7 +22,7 @@ package protocol QuarantineFolder: Sendable {
     func rename(_ name: String, to newName: String) throws(DiskError)
 }
 
-/// The name of a directory with a copy that was set aside, such as `set-aside-3-1800-17`.
+/// The name of a directory with a copy that was quarantined, such as `set-aside-3-1800-17`.
 package struct QuarantineName: Sendable, Hashable {
     private static let prefix = "set-aside-"
     /// The temporary name of a directory while it is being written.

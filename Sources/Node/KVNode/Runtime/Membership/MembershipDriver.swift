@@ -15,7 +15,7 @@ import Synchronization
 /// in order, under the coordinator's lock. I/O starts after the lock is released, and its result is a later input.
 /// Rules such as R10 are those of docs/replication.md.
 ///
-/// A view is a numbered list of a shard's replicas, and a shard's stream is its log of writes (entries). A kept copy is
+/// A view is a numbered list of a shard's replicas. A kept copy is
 /// the data that remains after a replica is dropped; a copy's position is its last version.
 final class MembershipDriver: Sendable {
     /// The coordinator's response, if the input of a step was a request.
@@ -76,8 +76,8 @@ final class MembershipDriver: Sendable {
         coordinator.withLock { body(&$0) }
     }
 
-    /// The store of the shard's replica or kept copy, and the position that the log has for it. Read its records only
-    /// inside `LocalReplicas.withStores`, and only while it is not retired.
+    /// The store of the shard's replica or kept copy, and the position that the write-ahead log has for it. Read its
+    /// records only inside `LocalReplicas.withStores`, and only while it is not retired.
     func copy(of shard: Int) -> (store: ShardStore, loggedPosition: CopyPosition)? {
         coordinator.withLock { _ in
             replicas.keptCopy(of: shard).map { ($0.store, $0.position) }

@@ -20,7 +20,7 @@ package struct RegistryCopy: Sendable {
     var generation: UInt64?
     private var byKey: [String: RegistryEntry] = [:]
 
-    /// Decodes the copy from the notes of a node's log.
+    /// Decodes the copy from the notes of a node's write-ahead log.
     package init(notes: [String: [UInt8]] = [:]) {
         generation = NodeNote.numbers(notes[NodeNote.generation] ?? []).first
         for (name, bytes) in notes where name.hasPrefix(NodeNote.registryPrefix) {
@@ -50,7 +50,7 @@ package struct RegistryCopy: Sendable {
         return keptCount == byKey.count ? .sound : .stale
     }
 
-    /// Keeps the entry if it is newer than the known one, and then returns the note for the log.
+    /// Keeps the entry if it is newer than the known one, and then returns the note for the write-ahead log.
     mutating func take(_ entry: RegistryEntry) -> (name: String, bytes: [UInt8])? {
         guard entry.revision > byKey[entry.key]?.revision ?? 0 else { return nil }
         byKey[entry.key] = entry

@@ -8,8 +8,8 @@ import Synchronization
 
 /// Every entry of the registry passes this gate before the node acts on it (rule R19 of docs/replication.md).
 ///
-/// The gate adds the entry to the node's `RegistryCopy`, and to the log. So the flush that makes a write durable also
-/// covers the view in which it was made. The gate refuses a registry of any generation but the copy's.
+/// The gate adds the entry to the node's `RegistryCopy`, and to the write-ahead log. So the flush that makes a write
+/// durable also covers the view in which it was made. The gate refuses a registry of any generation but the copy's.
 final class RegistryGate: Sendable {
     private struct State {
         var copy: RegistryCopy
@@ -21,7 +21,7 @@ final class RegistryGate: Sendable {
     private let ablations: Ablations
     private let state: Mutex<State>
 
-    /// - Parameter copy: the copy that was recovered from the log.
+    /// - Parameter copy: the copy that was recovered from the write-ahead log.
     init(_ node: NodeContext, copy: RegistryCopy) {
         log = node.log
         ablations = node.ablations
@@ -69,7 +69,7 @@ final class RegistryGate: Sendable {
         }
     }
 
-    /// Rejects all earlier generations from now on. It is durable after the log's next flush.
+    /// Rejects all earlier generations from now on. It is durable after the write-ahead log's next flush.
     /// - Returns: the copy, which has all that was admitted before, or nil if the node is at a later generation.
     func promise(_ generation: UInt64) -> RegistryCopy? {
         state.withLock { state in

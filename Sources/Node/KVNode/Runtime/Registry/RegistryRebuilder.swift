@@ -132,7 +132,8 @@ final class RegistryRebuilder: Sendable {
                     case .failure(let error): failure = "\(answer.node): \(error.message)"
                     }
                 }
-                // Leave the thread that has brought the last answer, which may be an event loop or the log's.
+                // Leave the thread that has brought the last answer, which may be an event loop or the write-ahead
+                // log's.
                 self.node.environment.after(milliseconds: 0) { [reports, failure] in completion(reports, failure) }
             }
             if name == node.name {

@@ -10,7 +10,7 @@ import KVWire
 import Synchronization
 
 /// The shard data on this node. For each shard it has a replica, a copy that it has kept from an earlier replica, or
-/// nothing. A replica's stream (`ShardReplica`) is its replication state, and a view is the shard's list of replicas.
+/// nothing. A view is the shard's list of replicas.
 ///
 /// Only `MembershipDriver` creates, changes and drops replicas, and requests continue meanwhile. Event loops reach the
 /// replicas through their `LoopContext`; other threads use `withReplica` and `withStores`. Rules such as R15 are those
@@ -125,7 +125,7 @@ final class LocalReplicas: Sendable {
 
     // MARK: Timers
 
-    /// Runs the timers of all streams, and calls `step` when a shard needs a new view.
+    /// Runs the timers of all replicas, and calls `step` when a shard needs a new view.
     func tick(notifying step: (ReplicationInput) -> Void) {
         let context = node.replicaContext
         guard beginHousekeeping(now: context.now) else { return }

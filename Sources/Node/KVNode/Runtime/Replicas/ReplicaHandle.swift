@@ -58,7 +58,7 @@ struct ReplicaHandle: Sendable {
         }
     }
 
-    /// Polls the replica's stream until `isReached` holds. It fails if the replica is dropped, or after the timeout
+    /// Polls the replica until `isReached` holds. It fails if the replica is dropped, or after the timeout
     /// `ReplicationTimes.silence`.
     func wait(
         until isReached: @escaping @Sendable (borrowing ShardReplica) -> Bool,
@@ -71,7 +71,7 @@ struct ReplicaHandle: Sendable {
         case nil: completion(.failure(.replicaEnded))
         case true?: completion(.success(()))
         case false? where now > start + node.times.silence:
-            completion(.failure(RPCError(.unavailable, "the primary's stream does not arrive", reason: .notReady)))
+            completion(.failure(RPCError(.unavailable, "the primary's entries do not arrive", reason: .notReady)))
         case false?:
             node.environment.after(milliseconds: 2 + now.milliseconds(since: start) / 2) {
                 wait(until: isReached, since: start, completion)

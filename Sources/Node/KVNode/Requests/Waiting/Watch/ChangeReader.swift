@@ -241,7 +241,7 @@ struct ChangeReader {
         }
         if hasGap(found, for: interest) { return .lost }
         if interest.feed != nil { found.changes.sort(by: Feed.isPublishedEarlier) }
-        // Check the horizon (the newest removed tombstone's version) after the scan, so that it also covers tombstones
+        // Check the tombstone purge version after the scan, so that it also covers tombstones
         // removed during the scan. A watcher below it may have missed a deletion.
         if !since.isNone, since < plan.store.purgeVersion, !loop.node.ablations.contains(.watchPurge) { return .lost }
         found.dependency.include(plan.through)
