@@ -93,7 +93,7 @@ static void encode(Load *load, Connection *connection, uint32_t id) {
     const CallSeries *series = waiting->series;
     if (series != NULL) {
         uint64_t now = load->wall_time + series->clock_offset;
-        // A number for each series: with a wrong count of shards, two of them meet in one call table.
+        // A number for each series: with a wrong count of shards, two of them meet in one deduplication table.
         uint64_t client = connection->client ^ (uint64_t)(uintptr_t)series;
         request.call = (CallId){ .client = client, .number = waiting->call_number,
                                  .first_open = series->closed + 1, .lane = waiting->lane,

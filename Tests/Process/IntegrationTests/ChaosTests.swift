@@ -16,7 +16,7 @@ extension ProcessTests {
             #expect(result.text.contains("power-cut-of-all 2"), "\(result.text)")
         }
 
-        /// Such a node answers heartbeats and takes new connections, so only its Stores show the fault.
+        /// Such a node answers heartbeats and takes new connections, so only its AppendEntries requests show the fault.
         @Test(.enabled(if: isOn, "SHARDKV_CHAOS is not 1"))
         func aNodeThatSendsNoLargePacketsIsDropped() async throws {
             let fault = ["--fault", "sends-no-large-packets"]

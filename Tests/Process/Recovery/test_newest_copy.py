@@ -1,4 +1,4 @@
-"""When a shard has lost all its members, it goes on with the newest copy, and that is one moment of its stream."""
+"""When a shard has lost all its members, it goes on with the newest copy, and that is one moment of its history."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def test_a_cleanly_stopped_replica_loses_no_write(level: str) -> None:
 
 def test_a_late_copy_is_not_erased_in_silence(level: str) -> None:
     """A stopped replica has writes that the other two lost in a crash. If those go on, it returns only after their
-    tombstones have gone. Its writes must come back, be set aside, or be reported as lost."""
+    tombstones have gone. Its writes must come back, be quarantined, or be reported as lost."""
     with one_shard(level) as cluster:
         wait_settled(cluster)
         orders = keys_of("order", 100)

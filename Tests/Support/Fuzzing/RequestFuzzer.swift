@@ -218,7 +218,7 @@ package struct RequestFuzzer: Sendable {
 
     // MARK: Streams
 
-    /// A run of a Store. Its lengths are mostly right, and its entries follow each other.
+    /// A batch of an AppendEntries request. Its lengths are mostly right, and its entries follow each other.
     private mutating func run() -> [UInt8] {
         let view = view()
         var last = pick([view << 28, view << 28 | 1, version()])

@@ -41,7 +41,7 @@ package struct CallHistory: Sendable {
     package struct Doubt: Sendable {
         package var text: String
         package var span: Span
-        /// Only a mixed copy would explain it, and a prefix of the stream would not.
+        /// Only an inconsistent copy would explain it, and a prefix of the replication log would not.
         package var needsOlderRecords: Bool
 
         package init(_ text: String, _ span: Span, needsOlderRecords: Bool = false) {

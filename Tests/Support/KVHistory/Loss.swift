@@ -3,7 +3,7 @@ package struct Loss: Sendable, Hashable {
     /// The records with which the shard goes on.
     package enum Remains: Sendable, Hashable {
         case nothing
-        /// Each key has one of its earlier values, or none. This is for observers that cannot see the stream.
+        /// Each key has one of its earlier values, or none. This is for observers that cannot see the replication log.
         case older
         /// At the end of the span these keys have these values, or none. No write of another key is undone.
         case exactly([[UInt8]: [UInt8]?], isInconsistent: Bool)
@@ -25,7 +25,7 @@ package struct Loss: Sendable, Hashable {
     /// From when the memory may have been gone until the shard had a new view.
     package var span: Span
     package var remains: Remains
-    /// The servers' clocks were so wrong that the shard's new floor may be below calls that it had executed.
+    /// The servers' clocks were so wrong that the shard's new cutoff may be below calls that it had executed.
     package var repeatsCalls: Bool
 
     package init(shard: Int, span: Span, remains: Remains = .nothing, repeatsCalls: Bool = false) {

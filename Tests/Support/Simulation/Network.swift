@@ -42,7 +42,7 @@ package struct Network {
 
         package var method: Method { type(of: request).method }
 
-        /// It is a Store with entries, or a heartbeat with padding, or the answer to such a heartbeat.
+        /// It is an AppendEntries request with entries, or a heartbeat with padding, or the answer to such a heartbeat.
         package var isLarge: Bool {
             if let heartbeat = request as? HeartbeatRequest { return !heartbeat.padding.isEmpty }
             return !isAnswer && (request as? AppendEntriesRequest)?.batches.count ?? 0 > 64

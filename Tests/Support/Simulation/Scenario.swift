@@ -22,7 +22,7 @@ package struct Scenario: Sendable {
 
     /// A client that leaves everything to the servers.
     package struct SmallClient: Sendable {
-        /// How it names its writes.
+        /// How it assigns ids to its writes.
         package enum IDs: Sendable, CaseIterable {
             case withoutIDs, callIDs, requestIDs
         }
@@ -33,7 +33,7 @@ package struct Scenario: Sendable {
     }
 
     /// A time in which no fault begins and none ends, and few calls are made. Unless it follows an outage, it outlasts
-    /// tombstones and call tables.
+    /// tombstones and deduplication tables.
     package struct Standstill: Sendable {
         /// When it begins, from the begin of the faults.
         package var startMilliseconds: UInt64

@@ -86,7 +86,7 @@ package final class SimulatedCluster: @unchecked Sendable {
     package var maxCopyPageBytes: Int?
     /// How long a node waits for a page of a copy, or nil for the node's own timeout.
     package var copyTimeoutMilliseconds: UInt64?
-    /// The greatest floor that each shard has told a caller.
+    /// The greatest cutoff that each shard has told a caller.
     var toldCutoffs: [Int: UInt64] = [:]
     /// The latest time that a node's clock has shown before it was set, or before the node ended.
     private var latestClock: UInt64 = 0
@@ -205,7 +205,7 @@ package final class SimulatedCluster: @unchecked Sendable {
         log("the clock of \(name) is \(offset) ms ahead")
         noteClocks()
         clocks[name, default: MachineClock()].offset = offset
-        // A shard sets its floor a moment after its view was written.
+        // A shard sets its cutoff a moment after its view was written.
         for index in losses.indices where losses[index].span.end / 1000 + times.longestCall > now {
             if mayRepeatCalls(of: losses[index].shard) { losses[index].repeatsCalls = true }
         }
@@ -216,7 +216,7 @@ package final class SimulatedCluster: @unchecked Sendable {
     }
 
     /// A shard that has lost its memory takes the calls that began over 10 s after its primary's time. Before, it took
-    /// those that began up to 5 s after a primary's time, or just above its floor. Wrong clocks let the two overlap.
+    /// those that began up to 5 s after a primary's time, or just above its cutoff. Wrong clocks let the two overlap.
     private func mayRepeatCalls(of shard: Int) -> Bool {
         if checkers?.ledger.hasCorrectClocks == true { return false }
         noteClocks()
@@ -446,7 +446,7 @@ package final class SimulatedCluster: @unchecked Sendable {
         viewCount += 1
         log("shard \(shard): view \(view.number) of \(names(view.members)), joining \(names(view.joining))")
         if let old, view.logStart != old.logStart, !old.members.isEmpty {
-            log("shard \(shard) begins a new stream, and reports the loss of \(view.reportedLoss)")
+            log("shard \(shard) begins a new replication log, and reports the loss of \(view.reportedLoss)")
             let span = Span(old.members.compactMap { ends[$0.process] }.max() ?? 0, instant())
             losses.append(Loss(shard: shard, span: span, remains: .all, repeatsCalls: mayRepeatCalls(of: shard)))
             // R10 takes a node's new process for the end of its earlier one.
@@ -458,7 +458,7 @@ package final class SimulatedCluster: @unchecked Sendable {
         if let primary = view.primary { onMoment?(.viewChange, primary.node) }
     }
 
-    /// A primary has opened the stream of the shard's last recovery.
+    /// A primary has opened the replication log of the shard's last recovery.
     func noteRecovery(of shard: Int, remains: Loss.Remains, isInvisible: Bool) {
         guard let index = losses.lastIndex(where: { $0.shard == shard }) else { return }
         (losses[index].span.end, losses[index].remains) = (instant(), remains)

@@ -3,7 +3,7 @@ internal import KVDiskLog
 internal import KVNode
 internal import SimulatedDisk
 
-/// The directories in which one machine has set copies aside.
+/// The directories in which one machine has quarantined copies.
 final class SimulatedQuarantineFolder: QuarantineFolder, @unchecked Sendable {
     let path = "data"
     private var directories: [String: SimulatedDisk] = [:]
@@ -40,7 +40,7 @@ extension SimulatedCluster {
         return folder
     }
 
-    /// The keys of the values that a machine has set aside.
+    /// The keys of the values that a machine has quarantined.
     package func keysQuarantined(on name: String) throws -> Set<String> { try quarantineFolder(name).keys() }
 
     /// The machine's next process finds an empty directory in the place of its volume.

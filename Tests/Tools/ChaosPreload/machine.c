@@ -148,7 +148,7 @@ static void save_names(void) {
     int names = openat(journal, "names.new", O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
     require(directory && names >= 0, "list the names");
     for (struct dirent *entry; (entry = readdir(directory));) {
-        // A directory has a copy that was set aside. No check reads it, and a power cut drops it.
+        // A directory has a copy that was quarantined. No check reads it, and a power cut drops it.
         if (entry->d_name[0] == '.' || entry->d_type == DT_DIR) continue;
         int file = openat(dirfd(directory), entry->d_name, O_RDONLY | O_CLOEXEC);
         require(dprintf(names, "%ju %s\n", keep(file), entry->d_name) > 0, "save a name");

@@ -20,7 +20,7 @@ struct FakeStore {
     private var last = Version(view: View.Number.first, count: 0)
     /// By the shard, then by the client.
     private var calls: [Int: [UInt64: Calls]] = [:]
-    /// The floor of all shards.
+    /// The cutoff of all shards.
     private var cutoff: UInt64 = 0
 
     /// What a client may read at `clock`.
@@ -32,7 +32,7 @@ struct FakeStore {
         records[key] = value.map { Record(version: last, value: $0, expiresAt: expiresAt) }
     }
 
-    /// All nodes start anew from their disks, which have no call table.
+    /// All nodes start anew from their disks, which have no deduplication table.
     mutating func restart(clock: UInt64) { (calls, cutoff) = ([:], clock + 10_000) }
 
     func get(_ request: AskedRequest, clock: UInt64) -> GetResponse {

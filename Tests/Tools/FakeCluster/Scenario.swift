@@ -25,7 +25,7 @@ struct Scenario {
         case remap(shard: Int, members: [String])
         /// From now on all nodes have this view of the shard.
         case serve(View)
-        /// All nodes lose their call tables.
+        /// All nodes lose their deduplication tables.
         case restart
         /// Nothing happens for a while.
         case pause(milliseconds: UInt32)

@@ -32,7 +32,7 @@ import Testing
         #expect(cluster.network.sets.count == 3)
     }
 
-    /// Servers whose map has another number of shards may put both calls into one call table.
+    /// Servers whose map has another number of shards may put both calls into one deduplication table.
     @Test func theCallsOfTwoShardsHaveDifferentIDs() {
         let calls = CallIDs(time: TestWorld(), random: .greatest)
         let (first, second) = (calls.begin(1), calls.begin(2))

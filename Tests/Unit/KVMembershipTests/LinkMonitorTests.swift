@@ -69,8 +69,8 @@ import Testing
         return known.links.dueHeartbeats(roster, wall: wall).map(\.node).sorted()
     }
 
-    /// Small Stores succeed between those that time out, as when only large packets are lost.
-    @Test mutating func aStoreThatTimesOutDuringAPauseHasTheHeartbeatsPadded() {
+    /// Small AppendEntries requests succeed between those that time out, as when only large packets are lost.
+    @Test mutating func anAppendThatTimesOutDuringAPauseHasTheHeartbeatsPadded() {
         known.links.advance(to: known.now + 220)
         known.pass(300, heard: ["n2": [], "n3": []])
         known.links.appendTimedOut("n3")

@@ -98,7 +98,7 @@ import Testing
         #expect(view.flushQuorum == row[2])
     }
 
-    /// It must not answer reads of a stream that it has not opened, while a joining replica hangs.
+    /// It must not answer reads of a replication log that it has not opened, while a joining replica hangs.
     @Test func theWinnerOfARecoveryWaitsForNoTailEvenIfItSkipsItsView() {
         var view = ShardView.make(5, ["n2"]).restarted(by: .first("n1", joined: 6), at: .none, leavesGap: false)
         (view.number, view.joining) = (7, [.first("n2", joined: 7)])

@@ -15,7 +15,7 @@ extension ShardView.Replica {
 }
 
 extension ShardView {
-    /// A view of the stream that began in view 2, with a minimum of two members. The former replicas that left
+    /// A view of the replication log that began in view 2, with a minimum of two members. The former replicas that left
     /// after the last view with that minimum are holders.
     static func make(_ number: UInt64, _ members: [String], former: [String: UInt64] = [:], durable: Bool = true)
         -> Self

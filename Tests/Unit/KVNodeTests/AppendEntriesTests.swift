@@ -27,11 +27,11 @@ enum ReplicationBytes {
     private static func halves(_ low: Int, _ high: Int) -> [UInt8] { words(UInt64(low) | UInt64(high) << 32) }
 }
 
-/// Stores as no primary sends them.
+/// AppendEntries requests as no primary sends them.
 @Suite struct AppendEntriesTests {
     private static let entry = ReplicationBytes.entry(Version(view: 2, count: 2), key: [1], value: [2, 3])
 
-    @Test func aStoreIsAnsweredAtOnceWithViewAndLast() throws {
+    @Test func anAppendIsAnsweredAtOnceWithViewAndLast() throws {
         let n2 = Replicas().n2
         let runs = ReplicationBytes.run(view: 2, Self.entry) + ReplicationBytes.run(view: 3, [])
         let positions = try n2.call(AppendEntriesRequest(batches: runs, now: 0)).positions

@@ -126,7 +126,8 @@ extension DeduplicationTable {
         #expect(bytes == 0 && newestBegan == 0)
     }
 
-    /// A joining replica gets the stream from some moment on, and each part of the table at another later moment.
+    /// A joining replica gets the replication log from some moment on, and each part of the table at another later
+    /// moment.
     @Test(arguments: [1, 5, 2000], [100, 1 << 20])
     func aCopyInPartsKnowsAllThatItsSourceKnows(clientCount: Int, partBytes: Int) {
         var traffic = Traffic(random: SeededRandom(seed: 7), clientCount: clientCount)

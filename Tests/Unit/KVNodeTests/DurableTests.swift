@@ -46,7 +46,7 @@ import Testing
         #expect(NodeNote.numbers(hint) == [100])
     }
 
-    /// The log drops the third record, because too much waits for the disk.
+    /// The write-ahead log drops the third record, because too much waits for the disk.
     @Test func afterADroppedRecordNothingIsDurableBeforeACheckpoint() {
         #expect(server.exchange(set(1, bytes: 5000) + set(2, bytes: 5000) + set(3)).isEmpty)
         server.node.flushLog()

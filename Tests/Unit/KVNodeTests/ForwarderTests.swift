@@ -112,7 +112,7 @@ import Testing
         #expect(write.error?.code == .unknown)
     }
 
-    /// Only a caller that has named its call can repeat it.
+    /// Only a caller that has assigned an id to its call can repeat it.
     @Test(arguments: [false, true], [false, true])
     func atItsDeadlineTheCallerLearnsWhetherItIsInDoubt(hasID: Bool, isInDoubt: Bool) throws {
         let write = n2.submit(SetRequest(key: [1], value: [1], call: hasID ? replicas.call() : .none))
@@ -131,7 +131,7 @@ import Testing
         #expect(n2.world.takeSent().isEmpty)
     }
 
-    @Test func aPrimaryThatLeavesRepeatsTheWritesThatItHasNamed() throws {
+    @Test func aPrimaryThatLeavesRetriesTheWritesWhoseIDsItAssigned() throws {
         let absent = WriteCondition.absent
         let write = n1.submit(SetRequest(key: [1], value: [1], condition: absent))
         replicas.deliver(from: n1, to: [n2])

@@ -168,7 +168,7 @@ import Testing
         #expect(renewed.response?.wasFound == true && same.response != nil)
     }
 
-    /// The transactions are more than the log keeps in memory, so it drops frames.
+    /// The transactions are more than the write-ahead log keeps in memory, so it drops frames.
     @Test func aDiskHasAllOfATransactionOrNothing() throws {
         let replicas = Replicas(hasDisks: true)
         for first in stride(from: 0 as UInt8, to: 70, by: 7) {

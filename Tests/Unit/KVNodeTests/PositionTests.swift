@@ -21,7 +21,7 @@ import Testing
         )
     }
 
-    /// Flushes the log of a node, and reads its disk.
+    /// Flushes the write-ahead log of a node, and reads its disk.
     private func load(_ index: Int, of replicas: Replicas) throws -> FoundRecords {
         replicas.all[index].node.flushLog()
         return try load(replicas.disks[index])

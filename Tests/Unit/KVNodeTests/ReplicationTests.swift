@@ -26,7 +26,7 @@ import Testing
         replicas.deliver(from: n1, to: [n2])
         #expect(write.isWaiting && n2.record([1])?.value == [2] && n3.record([1]) == nil)
         replicas.deliver(from: n1, to: [n3])
-        // The opening entry is the view's first.
+        // The no-op entry is the view's first.
         #expect(write.response?.version == Version(view: 2, count: 2))
         #expect(n1.tailBytes == 0 && n2.tailBytes > 0)
         replicas.settleCommits()
@@ -121,7 +121,7 @@ import Testing
 
     // MARK: The tail
 
-    @Test(arguments: [false, true]) func aStoreThatFailsIsSentAgainAndAppliedOnce(hasArrived: Bool) {
+    @Test(arguments: [false, true]) func anAppendThatFailsIsSentAgainAndAppliedOnce(hasArrived: Bool) {
         let writes = (1...3).map { n1.submit(replicas.set([1], [$0])) }
         let appends = n1.world.takeSent(to: ["n2"])
         if hasArrived { _ = n2.submit(.appendEntries, appends[0].payload) }
@@ -211,7 +211,7 @@ import Testing
         #expect(n1.node.budget.calls.load(ordering: .relaxed) < 10_000)
     }
 
-    /// A large entry needs a Store of its own.
+    /// A large entry needs an AppendEntries request of its own.
     @Test func aBusyShardDoesNotKeepBackTheLargeEntryOfAnother() {
         let replicas = Replicas(shardCount: 2)
         let n1 = replicas.n1
@@ -306,7 +306,7 @@ import Testing
         var next = replicas.set([1], [2])
         next.call.began = cutoff + 1
         #expect(n1.submit(next).response != nil)
-        #expect(n1.submit(SetRequest(key: [1], value: [3])).response != nil, "the node names a call that will do")
+        #expect(n1.submit(SetRequest(key: [1], value: [3])).response != nil, "the node assigns an id that will do")
     }
 
     // MARK: Time to live

@@ -7,7 +7,7 @@ import Testing
 @testable import KVNode
 @testable import KVShard
 
-/// S5 for callers that name their writes by `request_id`.
+/// S5 for callers that identify their writes by `request_id`.
 struct RequestIDTests {
     private let replicas = Replicas()
     private var n1: Server { replicas.n1 }

@@ -34,7 +34,7 @@ import Testing
         _ = try write()
         keepHouse()
         let next = try write()
-        #expect(next == Version(view: first + 1, count: 2), "it follows the new view's opening entry")
+        #expect(next == Version(view: first + 1, count: 2), "it follows the new view's no-op entry")
         keepHouse()
         #expect(view(of: server) == first + 1, "one new view is enough")
     }

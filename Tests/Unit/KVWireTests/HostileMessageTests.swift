@@ -65,7 +65,7 @@ struct HostileMessageTests {
         }
     }
 
-    @Test func aStoreWithTheViewsOfThousandsOfShardsFits() {
+    @Test func anAppendWithTheViewsOfThousandsOfShardsFits() {
         let view = HeartbeatResponse.ViewEntry(key: "shard/1000", value: .init(repeating: 32, count: 80), revision: 1)
         let decoder = RequestDecoder()
         AppendEntriesRequest(batches: [1], now: 1, views: .init(repeating: view, count: 10_000)).encoded()

@@ -122,7 +122,7 @@ struct HostPartsTests {
         batches = erased.batches(try erased.read())
         #expect(try await batches.next()?.records.map { $0.key + $0.value + [UInt8($0.deadline)] } == [[1, 2, 7]])
 
-        // A data directory brings its set-aside copies, once.
+        // A data directory brings its quarantined copies, once.
         try write("n3", [(0, 2, .live)])
         try write("n3/set-aside-1-2-3", [(1, 1, .live), (2, 1, .live)])
         let survey = try RecordArchive(["\(folder)/n3/"]).read()

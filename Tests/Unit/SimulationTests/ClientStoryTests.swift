@@ -10,7 +10,7 @@ import Testing
     private let both = ["n1", "n2"]
 
     #if ABLATIONS
-        /// A Set is on all disks, but its answer is lost with the shard's call table.
+        /// A Set is on all disks, but its answer is lost with the shard's deduplication table.
         @Test(arguments: [false, true]) func aCallInDoubtIsNotBegunAnew(isRuleOff: Bool) throws {
             let story = try Story(both) { $0.hasDisks = true }
             let cluster = story.cluster

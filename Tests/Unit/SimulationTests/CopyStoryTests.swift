@@ -293,7 +293,7 @@ import Testing
         #expect(story.cluster.get("key", on: "n1") == (rule == nil ? "value" : "nothing"), story.log)
     }
 
-    /// R15, R16: n1 sets its copy aside, and then the shard's only member loses its disk.
+    /// R15, R16: n1 quarantines its copy, and then the shard's only member loses its disk.
     @Test func aCopyThatWasQuarantinedStaysUntilItHasCaughtUp() throws {
         let story = try startWithoutVolumes(without: nil)
         let cluster = story.cluster
@@ -328,7 +328,7 @@ import Testing
             #expect(problem(.copyQuarantined, on: name, story)?.shards == (rule == nil ? [1] : nil))
         }
         let count = story.cluster.reports.count { if case .quarantine = $0.event { true } else { false } }
-        #expect(count == (rule == nil ? 2 : 0), "a later start sets nothing aside")
+        #expect(count == (rule == nil ? 2 : 0), "a later start quarantines nothing")
     }
 
     /// All lose their power, and only n2 has its disk afterwards. It wins, and n1 has no page of it yet.

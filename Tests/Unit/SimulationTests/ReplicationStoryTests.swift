@@ -21,7 +21,7 @@ import Testing
         #expect((story.cluster.get("lock", on: "n2") == "nothing") == (rule == nil), story.log)
     }
 
-    /// One Store is lost, and the next one arrives.
+    /// One AppendEntries request is lost, and the next one arrives.
     @Test(arguments: [nil, Ablation.inOrder]) func aReplicaSkipsNoEntry(without rule: Ablation?) throws {
         let story = try Story(["n1", "n2"], without: rule)
         story.hold(.appendEntries)
@@ -31,8 +31,8 @@ import Testing
         #expect((story.cluster.get("a", on: "n2") == "1") == (rule == nil), story.log)
     }
 
-    /// The old primary's Store reaches n3 after the new primary has asked for n3's tail.
-    @Test(arguments: [nil, Ablation.oneView]) func aStoreOfAnOldViewIsRefused(without rule: Ablation?) throws {
+    /// The old primary's AppendEntries request reaches n3 after the new primary has asked for n3's tail.
+    @Test(arguments: [nil, Ablation.oneView]) func anAppendOfAnOldViewIsRefused(without rule: Ablation?) throws {
         let story = try Story(["n1", "n2", "n3"], without: rule, isLocal: true)
         story.hold(.appendEntries)
         story.ask(story.request("a", "1"), "n1")
@@ -118,7 +118,7 @@ import Testing
         #expect(seen == [rule == nil ? "held" : "nothing", "held"], story.log)
     }
 
-    /// The primary must keep its entries until n2 has them, the opening one too.
+    /// The primary must keep its entries until n2 has them, the no-op one too.
     @Test(arguments: [nil, Ablation.joiningCounts]) func theCommitWaitsForAJoiningReplica(without rule: Ablation?)
         throws
     {
@@ -134,7 +134,7 @@ import Testing
         #expect(isWhole == (rule == nil), story.log)
     }
 
-    /// n2 begins the stream of n4 at an old commit, and dies. Its successor has no entries that old.
+    /// n2 begins the replication log of n4 at an old commit, and dies. Its successor has no entries that old.
     @Test(arguments: [nil, Ablation.skipAhead]) func aJoiningReplicaSkipsToANewerCommit(without rule: Ablation?) throws
     {
         let story = try Story(["n1", "n2", "n3"], others: ["n4"], without: rule, isLocal: true)
@@ -165,7 +165,7 @@ import Testing
         #expect(cluster.run(atMost: 400) { story.members.contains("n3") } == (rule != nil), story.log)
     }
 
-    /// A page arrives minutes after the stream has brought the tombstone of one of its values.
+    /// A page arrives minutes after the replication log has brought the tombstone of one of its values.
     @Test(arguments: [nil, Ablation.joinerTombstones]) func anOldPageBringsNothingBack(without rule: Ablation?) throws {
         let story = try Story(["n1"], others: ["n2"], without: rule) { $0.copyTimeoutMilliseconds = 200_000 }
         let cluster = story.cluster

@@ -105,6 +105,6 @@ struct Story {
 extension Network.Packet {
     var isAppendEntries: Bool { method == .appendEntries && !isAnswer }
 
-    /// A Store of one shard with more than its view and its commit.
+    /// An AppendEntries request of one shard with more than its view and its commit.
     var hasEntries: Bool { isAppendEntries && (request as! AppendEntriesRequest).batches.count > 64 }
 }

@@ -13,7 +13,8 @@ final class CommitChecker {
         let since: UInt64
     }
 
-    /// A primary asks for a missing report after 100 ms. The rest is for stalls, and for a Store that times out.
+    /// A primary asks for a missing report after 100 ms. The rest is for stalls, and for an AppendEntries request that
+    /// times out.
     private static let longestWait: UInt64 = 1200
     private static let period: UInt64 = 50
 
@@ -38,7 +39,7 @@ final class CommitChecker {
         guard let view = cluster.views[shard], let primary = view.primary,
             let own = replica(of: shard, at: primary, in: view), own.mayCommit
         else { return }
-        // The entries of earlier views commit with this view's opening entry.
+        // The entries of earlier views commit with this view's no-op entry.
         let settled = max(own.commit, Version(view: view.number, count: 0))
         guard own.replicated > settled else { return }
         let wait =

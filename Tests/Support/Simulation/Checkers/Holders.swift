@@ -35,7 +35,7 @@ struct Holders {
     /// An operator has declared the node's copy lost.
     mutating func giveUp(_ node: String) { holders[node] = nil }
 
-    /// - Parameter isOpen: the view's stream has begun. Until then its member has only what it had before.
+    /// - Parameter isOpen: the view's replication log has begun. Until then its member has only what it had before.
     mutating func note(_ view: ShardView, of shard: Int, isOpen: Bool, in cluster: SimulatedCluster) {
         let (now, wanted) = (cluster.instant(), cluster.map?.members(of: shard) ?? [])
         released.formUnion(Set(view.replicas.map(\.node)).subtracting(wanted))

@@ -26,17 +26,17 @@ struct LogTree {
         }
     }
 
-    /// An entry, or the root with which a stream begins.
+    /// An entry, or the root with which a replication log begins.
     struct Entry {
         /// For a root, the entry whose state it has; none = there is no such entry.
         var previous: Version
-        /// The view in which its stream began.
+        /// The view in which its replication log began.
         var logStart: UInt64
         /// When it was appended.
         var time: UInt64 = 0
         var keys: [Int] = []
         var state: State
-        /// The floor to which the entries of its stream have raised the call table (S5).
+        /// The deduplication table's cutoff after the entries of its replication log (S5).
         var callCutoff: UInt64 = 0
         /// Only for a root without a previous entry: the newest version that may have removed each key by then.
         var removals = State()
@@ -45,7 +45,7 @@ struct LogTree {
     /// An entry and all before it.
     struct Branch {
         var versions: Set<Version> = []
-        /// The root at which it begins: an empty shard, or a mixed copy.
+        /// The root at which it begins: an empty shard, or an inconsistent copy.
         var first = Version.none
     }
 
@@ -107,7 +107,7 @@ struct LogTree {
         return nil
     }
 
-    /// A stream begins with the given state.
+    /// A replication log begins with the given state.
     mutating func addRoot(_ version: Version, logStart: UInt64, state: State, after previous: Version?) {
         let removals = previous == nil ? removals : State()
         add(Entry(previous: previous ?? .none, logStart: logStart, state: state, removals: removals), as: version)
@@ -150,7 +150,7 @@ struct LogTree {
         values[Record(key: key, version: state[key])]?.earliestEnd == .max ? state[key] : .none
     }
 
-    /// Whether a copy has the same value of a key as the stream. It may lack one that has expired.
+    /// Whether a copy has the same value of a key as the replication log. It may lack one that has expired.
     private func agrees(_ copy: State, with logStart: State, on key: Int, now: UInt64) -> Bool {
         if copy[key] == logStart[key] { return true }
         return copy[key].isNone
@@ -180,8 +180,8 @@ struct LogTree {
         return branch
     }
 
-    /// Whether a branch has an entry. If it begins with a mixed copy, that counts for the entries of whose keys it has
-    /// no older values.
+    /// Whether a branch has an entry. If it begins with an inconsistent copy, that counts for the entries of whose keys
+    /// it has no older values.
     func contains(_ version: Version, in branch: Branch) -> Bool {
         if branch.versions.contains(version) { return true }
         guard version < branch.first, let root = entries[branch.first], let entry = entries[version] else {

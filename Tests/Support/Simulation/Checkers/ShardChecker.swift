@@ -9,16 +9,16 @@ internal import KVWire
 
 /// Checks one shard against the entries that its primaries have appended, and the answers that they have given:
 /// - Whenever a primary opens a view, its copy is the shard after one entry, and no deadline has moved forward. After a
-///   recovery it may be a mixed copy instead, if the view reports that and no better copy is left.
+///   recovery it may be an inconsistent copy instead, if the view reports that and no better copy is left.
 /// - So is the copy of each new member, and each copy on a disk that claims an exact position.
-/// - A new member refuses the calls that its stream has forgotten.
+/// - A new member refuses the calls that its replication log has forgotten.
 /// - A durable shard loses a write that a caller has seen only if an operator has run `recover`.
 /// - Any shard loses such a write only in a recovery that reports it, and only if no copy is left that must have it.
 final class ShardChecker {
     /// A caller has been told of an entry: its writer, or a reader.
     private struct Acknowledgement {
         var version: Version
-        /// Each recovery after this stream must keep the entry.
+        /// Each recovery after this replication log must keep the entry.
         var logStart: UInt64
         var isRead: Bool
         var isDurable: Bool
@@ -57,7 +57,7 @@ final class ShardChecker {
     private var newestView: ShardView?
     /// When the level was lowered while disks may have been unable to write, if no view has claimed copies since.
     private var loweredAt: UInt64?
-    /// The newest stream that a primary has opened.
+    /// The newest replication log that a primary has opened.
     private var openStream: UInt64 = 0
     /// When the youngest process started that has ever been a member. Earlier values may have come from its disk.
     private var lastStart: UInt64 = 0
@@ -153,16 +153,16 @@ final class ShardChecker {
             let values = node.observedValues(of: shard)
         else { return }
         checkCopy(values, at: position, on: member.node)
-        // Each replica lowers a floor that only a wrong clock explains.
+        // Each replica lowers a cutoff that only a wrong clock explains.
         guard ledger.wrongClocks.isEmpty, !position.isInconsistent, let entry = tree.entries[position.version] else {
             return
         }
         let cutoff = node.observedReplica(of: shard).callCutoff
         guard cutoff < entry.callCutoff else { return }
-        fail(.lowCallCutoff, "has the call floor \(entry.callCutoff), but its new member \(member.node) has \(cutoff)")
+        fail(.lowCallCutoff, "has the call cutoff \(entry.callCutoff), but its new member \(member.node) has \(cutoff)")
     }
 
-    /// A copy that is not mixed is the shard after the entry at its position (R10).
+    /// A consistent copy is the shard after the entry at its position (R10).
     func checkCopy(_ values: [ObservedRecord], at position: CopyPosition, on place: String) {
         guard !position.isInconsistent, let entry = tree.entries[position.version] else { return }
         guard let copy = tree.state(of: values) else {
@@ -170,7 +170,7 @@ final class ShardChecker {
         }
         let keys = tree.differences(of: copy, from: entry.state, now: expiryTime)
         if keys.isEmpty { return }
-        fail(.wrongCopy, "differs on \(place) from its stream at \(position.version.place) in \(tree.names(of: keys))")
+        fail(.wrongCopy, "differs on \(place) from its history at \(position.version.place) in \(tree.names(of: keys))")
     }
 
     // MARK: Entries
@@ -207,7 +207,7 @@ final class ShardChecker {
         tree.addRoot(root, logStart: logStart, state: copy, after: prefix)
         guard logStart > openStream else { return }
         if !oldTip.isNone {
-            cluster.log("shard \(shard) goes on from \(prefix?.place ?? "a mixed copy"), of \(oldTip.place)")
+            cluster.log("shard \(shard) goes on from \(prefix?.place ?? "an inconsistent copy"), of \(oldTip.place)")
             if prefix == nil { checkInconsistentCopy(on: node, logStart: logStart) }
             recoveries.append(
                 Recovery(
@@ -227,7 +227,7 @@ final class ShardChecker {
     }
 
     private func checkInconsistentCopy(on node: String, logStart: UInt64) {
-        let subject = "is no prefix of its stream after the recovery of view \(logStart)"
+        let subject = "is no prefix of its replication log after the recovery of view \(logStart)"
         guard pending.reported >= .inconsistentCopy else {
             return fail(.unreportedLoss, "\(subject), and does not report it")
         }
@@ -310,8 +310,8 @@ final class ShardChecker {
         disks.check(tree.keys[key], at: version, isRead: isRead)
     }
 
-    /// The stream from which callers first learn of an entry. A recovery may leave out a write in doubt, and the next
-    /// one bring it back from another disk if nothing was committed between them. No caller can tell.
+    /// The replication log from which callers first learn of an entry. A recovery may leave out a write in doubt, and
+    /// the next one bring it back from another disk if nothing was committed between them. No caller can tell.
     private func streamThatShows(_ version: Version, writtenIn logStart: UInt64) -> UInt64 {
         logStart < openStream && tree.contains(version, in: tree.branch(to: tree.tip)) ? openStream : logStart
     }
@@ -341,7 +341,7 @@ final class ShardChecker {
             fail(.wrongCopy, "loses \(describe(lost)) without a recovery")
         }
         let keys = tree.keys.indices.filter { contents[tree.keys[$0]] ?? .none != tree.lasting($0, in: last.state) }
-        if !keys.isEmpty { fail(.wrongCopy, "differs in the end from its stream in \(tree.names(of: keys))") }
+        if !keys.isEmpty { fail(.wrongCopy, "differs in the end from its history in \(tree.names(of: keys))") }
     }
 
     private func objection(toLossOf write: Acknowledgement, _ circumstances: Circumstances) -> (

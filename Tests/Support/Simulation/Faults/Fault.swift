@@ -28,7 +28,7 @@ package enum Fault: String, Sendable, CaseIterable {
     case clientCut
     /// A node's connections lose packets, and each stands still until TCP has sent them again.
     case retransmissions
-    /// A node sends no large packets: no Stores with entries, and no heartbeats with padding.
+    /// A node sends no large packets: no AppendEntries requests with entries, and no heartbeats with padding.
     case wrongMTU
     case slowLinks, partition
     /// All links lose or delay messages throughout.
