@@ -97,7 +97,7 @@ static void encode(Load *load, Connection *connection, uint32_t id) {
         uint64_t client = connection->client ^ (uint64_t)(uintptr_t)series;
         request.call = (CallId){ .client = client, .number = waiting->call_number,
                                  .first_open = series->closed + 1, .lane = waiting->lane,
-                                 .began_milliseconds = now > series->floor ? now : series->floor + 1 };
+                                 .began_milliseconds = now > series->cutoff ? now : series->cutoff + 1 };
     }
     uint8_t *bytes = buffer_reserve(&connection->output, request.value_bytes + MAX_REQUEST_OVERHEAD);
     connection->output.end += load->protocol->encode(&load->context, &request, bytes);
@@ -226,7 +226,7 @@ static void take_reply(Load *load, Connection *connection, const Reply *reply, u
     if (reply->kind == REPLY_TOO_OLD && request->series != NULL) {
         // The shard has refused the call's only copy, so its number may begin anew.
         if (reply->server_milliseconds > 0) request->series->clock_offset = reply->server_milliseconds - load->wall_time;
-        request->series->floor = reply->floor_milliseconds;
+        request->series->cutoff = reply->floor_milliseconds;
         encode(load, connection, reply->id);
         return flush(load, connection);
     }

@@ -1,6 +1,6 @@
 internal import KVClient
-package import KVSharding
 package import KVConnections
+package import KVSharding
 package import KVWire
 
 extension NodeConnections: ClusterSender {

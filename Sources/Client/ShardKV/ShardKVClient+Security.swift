@@ -1,5 +1,5 @@
-internal import KVTLS
 package import KVConnections
+internal import KVTLS
 package import KVWire
 internal import Logging
 

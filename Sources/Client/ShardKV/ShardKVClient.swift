@@ -1,7 +1,7 @@
 package import KVClient
-internal import KVTLS
-package import KVSharding
 package import KVConnections
+package import KVSharding
+internal import KVTLS
 internal import KVWire
 public import Logging
 public import NIOCore

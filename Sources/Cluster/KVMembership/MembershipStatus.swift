@@ -1,6 +1,6 @@
 package import KVCluster
-package import KVPlanner
 import KVCore
+package import KVPlanner
 package import KVSharding
 import KVWire
 

@@ -1,6 +1,6 @@
 import KVCluster
-import KVPlanner
 import KVCore
+import KVPlanner
 import KVSharding
 
 /// Why a new node lacks its share of the shards.

@@ -1,6 +1,6 @@
 import KVCluster
-package import KVPlanner
 import KVCore
+package import KVPlanner
 import KVSharding
 
 /// One run of the planner, with a snapshot of its inputs.

@@ -1,6 +1,6 @@
-import KVPlanner
 import KVCluster
 import KVCore
+import KVPlanner
 import KVRegistry
 import KVSharding
 

@@ -1,7 +1,7 @@
-import KVShard
 import ArgumentParser
 import KVBackup
 import KVOperations
+import KVShard
 
 struct BackupCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(

@@ -1,7 +1,7 @@
 package import KVCluster
-package import KVServing
 package import KVCore
 package import KVRegistry
+package import KVServing
 import KVSharding
 import KVStatus
 import KVWire

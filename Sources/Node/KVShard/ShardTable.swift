@@ -1,6 +1,6 @@
-package import KVWire
 package import KVCore
 package import KVStorage
+package import KVWire
 import Synchronization
 
 /// The state of a shard that reads can check without taking the shard's lock.

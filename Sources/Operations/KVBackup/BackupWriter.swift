@@ -1,8 +1,8 @@
-import KVShard
 import KVCore
 import KVDiskLog
 import KVNode
 import KVOperations
+import KVShard
 import KVSharding
 import KVWire
 

@@ -1,7 +1,7 @@
-import KVCluster
 internal import Glibc
-internal import KVServing
+import KVCluster
 internal import KVCore
+internal import KVServing
 internal import KVWire
 
 /// A client's connection. One loop owns it and frees its raw memory, so requests need no reference counting.

@@ -1,5 +1,5 @@
-internal import KVServing
 internal import KVCore
+internal import KVServing
 internal import KVWire
 internal import Synchronization
 

@@ -1,8 +1,8 @@
 internal import CLinux
 internal import Glibc
 package import KVCluster
-package import KVServing
 internal import KVCore
+package import KVServing
 internal import KVWire
 package import Logging
 internal import Synchronization

@@ -1,6 +1,6 @@
 internal import KVCluster
-internal import KVServing
 internal import KVCore
+internal import KVServing
 internal import KVWire
 internal import Synchronization
 

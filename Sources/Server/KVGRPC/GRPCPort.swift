@@ -1,5 +1,5 @@
-package import KVServing
 package import KVEventLoop
+package import KVServing
 
 /// Standard gRPC over HTTP/2. Its requests are routed: any node answers them for the whole cluster.
 package struct GRPCPort: Port {

@@ -1,5 +1,5 @@
-internal import KVServing
 internal import KVRedis
+internal import KVServing
 internal import KVWire
 
 /// Tracks the *calls* of a Redis connection: the ShardKV requests that it sends to the local node to carry out

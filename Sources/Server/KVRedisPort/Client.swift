@@ -1,5 +1,5 @@
-internal import KVServing
 internal import KVRedis
+internal import KVServing
 internal import KVWire
 internal import Synchronization
 

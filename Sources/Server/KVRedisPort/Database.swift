@@ -1,7 +1,7 @@
-import KVServing
 internal import KVCluster
 internal import KVCore
 internal import KVRedis
+import KVServing
 internal import KVWire
 
 /// Executes one client command that `Pipeline` cannot batch, and hides whether its Redis database is sharded.

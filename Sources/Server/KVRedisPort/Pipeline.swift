@@ -1,7 +1,7 @@
 internal import CKeyValueProto
 internal import CProtobufC
-internal import KVServing
 internal import KVRedis
+internal import KVServing
 internal import KVWire
 
 /// The fast path: sends the data commands at the front of a client's queue to the node as one Run, the request that

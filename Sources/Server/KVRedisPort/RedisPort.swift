@@ -1,6 +1,6 @@
-package import KVServing
 package import KVEventLoop
 package import KVRedis
+package import KVServing
 
 /// What the port needs to know of its node, apart from the answers to requests. Any thread may ask.
 package protocol RedisHost: Sendable {

@@ -1,7 +1,7 @@
-internal import KVServing
 internal import KVCore
 internal import KVEventLoop
 internal import KVRedis
+internal import KVServing
 internal import KVWire
 internal import Synchronization
 

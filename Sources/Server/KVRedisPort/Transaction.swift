@@ -1,7 +1,7 @@
-import KVServing
 internal import KVCluster
 internal import KVCore
 internal import KVRedis
+import KVServing
 internal import KVWire
 
 /// The MULTI and WATCH state of one connection. The node keeps no such state: EXEC sends the commands and the versions

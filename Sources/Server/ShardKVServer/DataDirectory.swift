@@ -3,10 +3,10 @@ import Glibc
 import KVCluster
 import KVCore
 import KVDiskLog
+import KVEventLoop
 import KVNode
 import KVSharding
 import KVStorage
-import KVEventLoop
 import Logging
 import NIOPosix
 import Synchronization

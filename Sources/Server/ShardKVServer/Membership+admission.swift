@@ -1,10 +1,10 @@
 import KVAdmin
 import KVCluster
+import KVConnections
+import KVNode
 import KVRegistries
 import KVRegistry
-import KVNode
 import KVSharding
-import KVConnections
 import KVWire
 import NIOPosix
 import Synchronization

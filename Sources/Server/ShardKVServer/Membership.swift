@@ -1,9 +1,9 @@
 import KVAdmin
 import KVCluster
 import KVDiskLog
+import KVEventLoop
 import KVRegistries
 import KVRegistry
-import KVEventLoop
 import KVSharding
 
 /// A server's access to its cluster's registry, through which it learns the cluster's identity and registers as a node.

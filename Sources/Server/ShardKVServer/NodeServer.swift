@@ -1,17 +1,17 @@
-import KVShard
 import Glibc
 import KVAdmin
 package import KVCluster
-import KVServing
 import KVCore
 import KVDiskLog
+package import KVEventLoop
 package import KVMembership
+package import KVNode
 package import KVRegistries
 package import KVRegistry
-package import KVNode
-package import KVSharding
-package import KVEventLoop
 import KVScripting
+import KVServing
+import KVShard
+package import KVSharding
 import KVWire
 package import Logging
 import Synchronization

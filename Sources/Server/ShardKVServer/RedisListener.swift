@@ -1,9 +1,9 @@
-import KVShard
 import KVCluster
 import KVEventLoop
 import KVNode
 import KVRedis
 import KVRedisPort
+import KVShard
 package import KVSharding
 import KVStorage
 

@@ -1,10 +1,10 @@
 import KVCluster
 import KVCore
+import KVEventLoop
 import KVNode
 import KVRegistries
-import KVTLS
-import KVEventLoop
 import KVStatus
+import KVTLS
 import Logging
 import Synchronization
 

@@ -1,7 +1,7 @@
 import KVCluster
+import KVEventLoop
 package import KVSharding
 package import KVTLS
-import KVEventLoop
 
 /// A server's TLS credentials and ACLs, and the listeners that follow from them.
 package struct ServerSecurity: Sendable {

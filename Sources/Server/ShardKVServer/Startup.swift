@@ -1,4 +1,3 @@
-import KVShard
 import KVAdmin
 import KVCluster
 import KVConnections
@@ -11,10 +10,11 @@ import KVRedis
 import KVRegistries
 import KVRegistry
 import KVScripting
-import KVTLS
+import KVShard
 import KVSharding
 import KVStatus
 import KVStorage
+import KVTLS
 import KVWire
 import Logging
 import NIOPosix

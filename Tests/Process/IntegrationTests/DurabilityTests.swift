@@ -1,6 +1,6 @@
 import Foundation
-import ShardKV
 import KVWire
+import ShardKV
 import TestCluster
 import Testing
 

@@ -1,5 +1,5 @@
-package import KVMembership
 package import KVHistory
+package import KVMembership
 import KVNode
 package import KVSharding
 

@@ -1,5 +1,5 @@
-internal import KVHistory
 internal import KVDiskLog
+internal import KVHistory
 internal import KVNode
 internal import KVSharding
 internal import SimulatedDisk

@@ -1,7 +1,7 @@
-import KVMembership
 internal import KVCluster
-package import KVRegistry
+import KVMembership
 internal import KVNode
+package import KVRegistry
 internal import KVSharding
 internal import KVWire
 

@@ -1,6 +1,6 @@
-import KVPlanner
 package import KVCluster
 internal import KVMembership
+import KVPlanner
 internal import KVRegistry
 internal import KVSharding
 

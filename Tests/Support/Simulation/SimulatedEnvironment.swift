@@ -1,8 +1,8 @@
-import KVShard
 internal import KVCore
 internal import KVHistory
-internal import KVRegistry
 internal import KVNode
+internal import KVRegistry
+import KVShard
 internal import KVWire
 
 /// What one simulated process sees of the world; nothing once it has ended.

@@ -1,11 +1,12 @@
+import KVShard
 package import KVCluster
-import KVServing
 internal import KVCore
 internal import KVDiskLog
 internal import KVMembership
-internal import KVRegistry
-internal import KVRedis
 package import KVNode
+internal import KVRedis
+internal import KVRegistry
+import KVServing
 internal import KVSharding
 internal import KVStorage
 package import KVWire

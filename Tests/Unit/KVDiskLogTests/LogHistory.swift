@@ -1,6 +1,6 @@
 import KVCore
-import KVHistory
 import KVDiskLog
+import KVHistory
 import KVSharding
 import SimulatedDisk
 

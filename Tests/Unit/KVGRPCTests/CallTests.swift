@@ -1,6 +1,6 @@
-import KVServing
 import KVCore
 import KVEventLoop
+import KVServing
 import KVWire
 import Synchronization
 import Testing

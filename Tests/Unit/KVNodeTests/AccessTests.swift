@@ -1,7 +1,7 @@
 import KVCluster
-import KVServing
 import KVCore
 import KVHistory
+import KVServing
 import KVSharding
 import KVWire
 import Testing

@@ -16,7 +16,7 @@ enum ReplicationBytes {
             + record
     }
 
-    static func run(shard: Int = 1, view: UInt64, commit: Version = .none, _ entries: [UInt8]) -> [UInt8] {
+    static func batch(shard: Int = 1, view: UInt64, commit: Version = .none, _ entries: [UInt8]) -> [UInt8] {
         halves(shard, entries.count) + words(view, commit.rawValue, commit.rawValue, 0, 0) + entries
     }
 
@@ -33,7 +33,7 @@ enum ReplicationBytes {
 
     @Test func anAppendIsAnsweredAtOnceWithViewAndLast() throws {
         let n2 = Replicas().n2
-        let runs = ReplicationBytes.run(view: 2, Self.entry) + ReplicationBytes.run(view: 3, [])
+        let runs = ReplicationBytes.batch(view: 2, Self.entry) + ReplicationBytes.batch(view: 3, [])
         let positions = try n2.call(AppendEntriesRequest(batches: runs, now: 0)).positions
         #expect(positions == ReplicationBytes.words(2, 2 << 28 | 2, 0, 0, 0, 0))
         #expect(n2.record([1])?.value == [2, 3])
@@ -44,7 +44,7 @@ enum ReplicationBytes {
         let gap = ReplicationBytes.entry(Version(view: 2, count: 3), key: [1], value: [])
         _ = n2.submit(
             AppendEntriesRequest(
-                batches: ReplicationBytes.run(view: 2, commit: Version(view: 2, count: 3), gap),
+                batches: ReplicationBytes.batch(view: 2, commit: Version(view: 2, count: 3), gap),
                 now: 0
             )
         )
@@ -53,13 +53,13 @@ enum ReplicationBytes {
 
     @Test func aMalformedStoreIsRefusedAsAWhole() {
         let n2 = Replicas().n2
-        let whole = ReplicationBytes.run(view: 2, Self.entry)
+        let whole = ReplicationBytes.batch(view: 2, Self.entry)
         let withoutKey = ReplicationBytes.entry(Version(view: 2, count: 3), key: [], value: [1])
         let faulty =
             (1..<whole.count).map { Array(whole[..<$0]) }
-            + (1..<Self.entry.count).map { ReplicationBytes.run(view: 2, Array(Self.entry[..<$0])) }
-            + [0, 2, 1 << 32 - 1].map { ReplicationBytes.run(shard: $0, view: 2, []) }
-            + [ReplicationBytes.run(view: 2, withoutKey)]
+            + (1..<Self.entry.count).map { ReplicationBytes.batch(view: 2, Array(Self.entry[..<$0])) }
+            + [0, 2, 1 << 32 - 1].map { ReplicationBytes.batch(shard: $0, view: 2, []) }
+            + [ReplicationBytes.batch(view: 2, withoutKey)]
         for run in faulty {
             #expect(n2.submit(AppendEntriesRequest(batches: whole + run, now: 0)).error?.code == .invalidArgument)
         }
@@ -78,7 +78,7 @@ enum ReplicationBytes {
         for _ in 0..<300 {
             let (last, next) = (n3.last, Version(rawValue: max(1, n3.last.rawValue &+ 1)))
             let entry = ReplicationBytes.entry(next, key: [UInt8(random.number(1...9))], value: [1])
-            var run = ReplicationBytes.run(view: replicas.view, commit: random.chance(0.2) ? last : .none, entry)
+            var run = ReplicationBytes.batch(view: replicas.view, commit: random.chance(0.2) ? last : .none, entry)
             for _ in 0..<random.number(1...2) {
                 let (start, count) = (4 * random.number(0...run.count / 4 - 2), random.chance(0.5) ? 4 : 8)
                 let byte: UInt8 = [0, 1, 0x7F, 0xFF, 0xFF].randomElement(using: &random)!

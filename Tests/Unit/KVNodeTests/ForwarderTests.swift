@@ -1,7 +1,7 @@
 import KVCluster
-import KVServing
 import KVCore
 import KVMembership
+import KVServing
 import KVWire
 import Testing
 

@@ -1,5 +1,5 @@
-import KVMembership
 import KVCore
+import KVMembership
 import KVWire
 import Testing
 

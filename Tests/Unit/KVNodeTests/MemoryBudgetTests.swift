@@ -1,6 +1,6 @@
 import KVCluster
-import KVStatus
 import KVCore
+import KVStatus
 import KVStorage
 import KVWire
 import Synchronization

@@ -1,6 +1,6 @@
 import KVCluster
-import KVServing
 import KVCore
+import KVServing
 import KVStorage
 import KVWire
 import Synchronization
@@ -239,7 +239,7 @@ import Testing
         let value = [UInt8](repeating: 1, count: 100_000)
         for number in 0..<60 as Range<UInt8> {
             let entry = ReplicationBytes.entry(Version(view: 2, count: UInt32(number) + 2), key: [number], value: value)
-            _ = replicas.n2.submit(AppendEntriesRequest(batches: ReplicationBytes.run(view: 2, entry), now: 0))
+            _ = replicas.n2.submit(AppendEntriesRequest(batches: ReplicationBytes.batch(view: 2, entry), now: 0))
         }
         guard rule == nil else { return #expect(replicas.n2.record([0]) != nil && replicas.n2.record([59]) == nil) }
         #expect(replicas.n2.record([59])?.value == value && replicas.n2.node.pool.allocatedBytes > 4 << 20)

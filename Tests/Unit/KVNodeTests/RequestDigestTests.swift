@@ -1,6 +1,6 @@
 import CProtobufC
-import KVServing
 import KVCore
+import KVServing
 import KVWire
 import Testing
 

@@ -1,5 +1,5 @@
-import KVMembership
 import Foundation
+import KVMembership
 import KVNode
 import Testing
 

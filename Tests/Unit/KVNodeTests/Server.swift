@@ -1,9 +1,9 @@
-import KVMembership
 import KVCluster
-import KVServing
 import KVCore
 import KVDiskLog
+import KVMembership
 import KVRegistry
+import KVServing
 import KVSharding
 import KVStorage
 import KVWire

@@ -1,7 +1,7 @@
-import KVMembership
 import KVCluster
 import KVCore
 import KVDiskLog
+import KVMembership
 import KVSharding
 import KVStorage
 import KVWire

@@ -1,6 +1,6 @@
 import ConformanceVectors
-import KVServing
 import KVCore
+import KVServing
 import Testing
 
 @testable import KVWire

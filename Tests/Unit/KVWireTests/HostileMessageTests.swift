@@ -1,8 +1,8 @@
 import CClusterProto
 import CKeyValueProto
 import KVCluster
-import KVServing
 import KVCore
+import KVServing
 import Testing
 
 @testable import KVWire

@@ -1,6 +1,6 @@
 import KVCluster
-import KVServing
 import KVCore
+import KVServing
 import Testing
 
 @testable import KVWire

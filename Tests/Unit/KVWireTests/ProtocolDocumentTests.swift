@@ -1,7 +1,7 @@
 import CKeyValueProto
 import Foundation
-import KVServing
 import KVCore
+import KVServing
 import TestCluster
 import Testing
 

@@ -4,8 +4,8 @@ import KVSharding
 import KVWire
 import Logging
 import ServiceLifecycle
-import ShardKVLifecycle
 import ShardKV
+import ShardKVLifecycle
 import Testing
 
 @Suite(.timeLimit(.minutes(1))) struct ShardKVClientTests {

@@ -1,5 +1,5 @@
-import KVMembership
 import KVCluster
+import KVMembership
 import KVNode
 import KVSharding
 import Simulation

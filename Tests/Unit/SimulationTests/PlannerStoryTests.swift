@@ -1,9 +1,9 @@
 import KVCluster
-import KVStatus
 import KVCore
 import KVMembership
 import KVNode
 import KVSharding
+import KVStatus
 import KVWire
 import Simulation
 import Testing

@@ -1,6 +1,6 @@
-import KVMembership
 import KVCluster
 import KVCore
+import KVMembership
 import KVNode
 import KVRegistry
 import KVSharding

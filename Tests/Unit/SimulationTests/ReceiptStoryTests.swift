@@ -1,6 +1,6 @@
-import KVMembership
 import KVClient
 import KVCore
+import KVMembership
 import KVNode
 import KVSharding
 import KVWire

@@ -1,6 +1,6 @@
-import KVMembership
 import KVCore
 import KVHistory
+import KVMembership
 import KVNode
 import KVWire
 import Simulation

@@ -1,8 +1,8 @@
 import KVCluster
-import KVStatus
 import KVCore
 import KVNode
 import KVSharding
+import KVStatus
 import KVWire
 import Simulation
 import Testing

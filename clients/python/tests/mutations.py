@@ -218,7 +218,7 @@ MUTATIONS = [
         "None",
     ),
     Mutation(
-        "the shard's floor is ignored",
+        "the shard's cutoff is ignored",
         "too-old",
         "asked n1 set 2:",
         "call_ids.py",

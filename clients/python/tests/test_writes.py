@@ -147,19 +147,19 @@ async def test_an_exhausted_budget_is_an_error_of_its_own(cluster: FakeCluster) 
     assert len(cluster.requests(Method.SET)) == 1
 
 
-@pytest.mark.parametrize("ahead_ms, floor_ahead_ms", [(3_600_000, -60_000), (-3_600_000, -60_000), (0, 3_600_000)])
+@pytest.mark.parametrize("ahead_ms, cutoff_ahead_ms", [(3_600_000, -60_000), (-3_600_000, -60_000), (0, 3_600_000)])
 async def test_a_call_that_is_too_old_begins_anew_by_the_shards_clock(
-    cluster: FakeCluster, ahead_ms: int, floor_ahead_ms: int
+    cluster: FakeCluster, ahead_ms: int, cutoff_ahead_ms: int
 ) -> None:
     clock = int(time.time() * 1000) + ahead_ms
-    floor = clock + floor_ahead_ms
+    cutoff = clock + cutoff_ahead_ms
     async with cluster, cluster.client(options=NO_BUDGET) as client:
-        then_store(cluster["n1"], dataclasses.replace(TOO_OLD, server_time_ms=clock, call_floor_ms=floor))
+        then_store(cluster["n1"], dataclasses.replace(TOO_OLD, server_time_ms=clock, call_floor_ms=cutoff))
         await client.set("key", "value")
         await client.set("key", "later")
     calls = [request.message.call for request in cluster.requests(Method.SET)]
     assert [(call.number, call.first_open) for call in calls] == [(1, 1), (2, 2), (3, 3)]
-    assert all(0 <= call.began_ms - max(clock, floor + 1) < 60_000 for call in calls[1:])
+    assert all(0 <= call.began_ms - max(clock, cutoff + 1) < 60_000 for call in calls[1:])
 
 
 @pytest.mark.parametrize("refusal", [TOO_OLD, Refusal(StatusCode.RESOURCE_EXHAUSTED, Reason.MEMORY_FULL)])

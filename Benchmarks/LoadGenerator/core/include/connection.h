@@ -19,8 +19,8 @@ uint8_t *buffer_reserve(Buffer *buffer, size_t count);
 typedef struct {
     /// How many calls have begun, and how many of the first ones have all ended.
     uint64_t begun, closed;
-    /// What the last refusal said: how far the server's clock is ahead, modulo 2^64, and the shard's floor.
-    uint64_t clock_offset, floor;
+    /// What the last refusal said: how far the server's clock is ahead, modulo 2^64, and the shard's cutoff.
+    uint64_t clock_offset, cutoff;
 } CallSeries;
 
 typedef struct {

@@ -1,5 +1,5 @@
-import KVPlanner
 package import KVCluster
+import KVPlanner
 package import KVSharding
 package import KVStatus
 import KVWire

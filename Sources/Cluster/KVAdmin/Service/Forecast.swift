@@ -1,6 +1,6 @@
 import KVCluster
-import KVPlanner
 import KVCore
+import KVPlanner
 import KVSharding
 import KVStatus
 import KVWire

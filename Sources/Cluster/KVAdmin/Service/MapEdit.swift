@@ -1,5 +1,5 @@
-import KVPlanner
 import KVCluster
+import KVPlanner
 import KVRegistry
 import KVSharding
 import KVWire

@@ -3,7 +3,7 @@ internal import KVCluster
 internal import KVRegistry
 
 /// A path that may hold the directory of a registry, or a symbolic link to one. This type inspects, copies and removes
-/// that directory as a whole. Whoever changes it must hold the lock of `RegistryLocation`.
+/// that directory as a whole. A process that changes it must hold the lock of `RegistryLocation`.
 struct LocalRegistry {
     struct Contents {
         /// The cluster's id, or nil if no server has written one yet.

@@ -1,5 +1,5 @@
-import KVShard
 import KVCluster
+import KVShard
 import KVStorage
 import KVWire
 

@@ -1,8 +1,8 @@
-import KVShard
 import KVCluster
-import KVServing
 import KVCore
 import KVMembership
+import KVServing
+import KVShard
 import KVSharding
 import KVStorage
 import KVWire

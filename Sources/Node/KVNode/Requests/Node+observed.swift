@@ -1,6 +1,6 @@
-package import KVShard
 package import KVCore
 import KVMembership
+package import KVShard
 import KVStorage
 
 extension Node {

@@ -1,10 +1,10 @@
-package import KVShard
 package import KVCluster
-package import KVServing
 package import KVCore
 package import KVDiskLog
 package import KVMembership
 package import KVRegistry
+package import KVServing
+package import KVShard
 package import KVSharding
 package import KVStatus
 package import KVStorage

@@ -1,9 +1,9 @@
-import KVShard
 import KVCluster
-package import KVServing
 package import KVCore
 import KVDiskLog
 import KVMembership
+package import KVServing
+import KVShard
 import KVSharding
 package import KVWire
 
@@ -147,7 +147,7 @@ package final class NodeHandler: RequestHandler {
             gate.serveReceipt(for: mutation, of: shard, exchange)
             refusal = nil
         case .run: refusal = runs.run(exchange)
-        case .appendEntries(let store): refusal = receiver.receive(store, exchange)
+        case .appendEntries(let request): refusal = receiver.receive(request, exchange)
         case .refused(let found): refusal = found
         case .elsewhere(_, let shard): refusal = .notHosted(shard: shard)
         case .denied:

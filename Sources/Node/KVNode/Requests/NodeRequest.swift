@@ -1,6 +1,6 @@
-import KVShard
-import KVServing
 import KVCore
+import KVServing
+import KVShard
 import KVWire
 
 /// A request together with its caller, as `AccessControl` makes it from a frame. The caller stays the same while the

@@ -1,9 +1,9 @@
-import KVShard
 import KVCluster
 import KVCore
 import KVMembership
 import KVRedis
 import KVServing
+import KVShard
 import KVStorage
 import KVWire
 

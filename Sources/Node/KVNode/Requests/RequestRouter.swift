@@ -1,7 +1,7 @@
-import KVShard
-import KVServing
 import KVCore
 import KVMembership
+import KVServing
+import KVShard
 import KVSharding
 import KVWire
 import Synchronization

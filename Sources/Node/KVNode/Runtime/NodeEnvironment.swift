@@ -1,7 +1,7 @@
-package import KVShard
 package import KVAdmin
 package import KVCore
 package import KVRegistry
+package import KVShard
 package import KVWire
 
 /// The node's external dependencies: other nodes, the registry, and the clocks. Tests simulate them.

@@ -1,6 +1,6 @@
-import KVServing
 import KVCore
 package import KVRedis
+import KVServing
 import KVSharding
 import KVStorage
 import KVWire

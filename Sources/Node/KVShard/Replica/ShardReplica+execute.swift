@@ -1,8 +1,8 @@
-import KVDiskLog
 import KVCluster
-import KVServing
 package import KVCore
+import KVDiskLog
 import KVMembership
+import KVServing
 import KVStorage
 import KVWire
 

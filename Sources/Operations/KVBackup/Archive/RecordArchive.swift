@@ -1,8 +1,8 @@
-import KVShard
 import KVCore
 import KVDiskLog
 import KVNode
 import KVOperations
+import KVShard
 import KVSharding
 
 /// Reads the records of a set of data directories and backups, for `shardkv restore` and `export`.

@@ -1,7 +1,7 @@
 import Glibc
 package import KVCluster
-import KVTLS
 import KVSharding
+import KVTLS
 
 /// Edits the servers' tokens file (their ACL), and preserves the lines that it does not change.
 package struct TokenFile {

@@ -1,7 +1,7 @@
-import KVServing
 internal import CLinux
 internal import Glibc
 internal import KVCluster
+import KVServing
 internal import KVTLS
 internal import KVWire
 

@@ -1,7 +1,7 @@
-import KVServing
 internal import CLinux
 internal import KVCluster
 internal import KVCore
+import KVServing
 internal import KVWire
 
 /// Enforces the timeouts of the requests and of the connection itself.

@@ -1,8 +1,8 @@
 internal import CLinux
 internal import Glibc
 internal import KVCluster
-internal import KVServing
 internal import KVCore
+internal import KVServing
 internal import KVSharding
 internal import KVWire
 

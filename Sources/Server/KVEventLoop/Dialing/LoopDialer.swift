@@ -1,7 +1,7 @@
-import KVCluster
 internal import Glibc
-internal import KVServing
+import KVCluster
 internal import KVCore
+internal import KVServing
 internal import KVSharding
 internal import KVWire
 internal import Synchronization

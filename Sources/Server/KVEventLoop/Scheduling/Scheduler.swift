@@ -1,6 +1,6 @@
 import KVCluster
-import KVServing
 import KVCore
+import KVServing
 import KVWire
 
 /// A connection's standing with its loop's `Scheduler`.

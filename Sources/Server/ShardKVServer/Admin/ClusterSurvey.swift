@@ -1,9 +1,9 @@
-import KVShard
 import Dispatch
 import Glibc
 import KVCluster
 import KVCore
 import KVNode
+import KVShard
 import KVSharding
 import KVStatus
 import KVWire

@@ -2,9 +2,9 @@ import KVCluster
 import KVDiskLog
 import KVNode
 import KVScripting
-import KVTLS
 import KVSharding
 import KVStatus
+import KVTLS
 import KVWire
 
 /// A snapshot of one node's status and counters, for the admin port.

@@ -1,10 +1,10 @@
-import KVShard
 import KVAdmin
 import KVCluster
 import KVCore
 import KVDiskLog
 import KVNode
 import KVRegistry
+import KVShard
 import KVSharding
 import Logging
 import Synchronization

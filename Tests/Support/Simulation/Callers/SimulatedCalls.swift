@@ -1,3 +1,4 @@
+import KVShard
 internal import KVCore
 internal import KVHistory
 internal import KVNode

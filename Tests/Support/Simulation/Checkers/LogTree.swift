@@ -1,7 +1,7 @@
-import KVShard
 internal import KVCore
 internal import KVHistory
 internal import KVNode
+import KVShard
 
 /// Every entry that any primary of one shard has appended, committed or not, with the shard's contents after it.
 ///

@@ -1,9 +1,9 @@
-import KVShard
 internal import KVCluster
 internal import KVCore
 internal import KVHistory
 internal import KVMembership
 internal import KVNode
+import KVShard
 internal import KVSharding
 internal import KVWire
 

@@ -1,5 +1,5 @@
-import KVCore
 import KVConnections
+import KVCore
 import KVSharding
 import KVWire
 import NIOPosix

@@ -1,6 +1,6 @@
-import KVServing
-import KVCore
 import KVConnections
+import KVCore
+import KVServing
 import KVSharding
 import KVWire
 import NIOCore

@@ -1,7 +1,7 @@
 import Glibc
 import KVCluster
-import KVServing
 import KVCore
+import KVServing
 import KVSharding
 import KVTLS
 import KVWire

@@ -1,5 +1,5 @@
-import KVServing
 import KVCore
+import KVServing
 import KVWire
 import Testing
 

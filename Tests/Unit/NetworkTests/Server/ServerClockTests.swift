@@ -1,6 +1,6 @@
 import Glibc
-import KVServing
 import KVCore
+import KVServing
 import KVWire
 import Logging
 import Synchronization

@@ -1,7 +1,7 @@
-import KVServing
 import Glibc
 import KVCluster
 import KVCore
+import KVServing
 import KVWire
 import Synchronization
 import Testing

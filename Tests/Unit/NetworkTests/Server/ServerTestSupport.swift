@@ -1,7 +1,7 @@
-import KVCluster
 import Glibc
-import KVServing
+import KVCluster
 import KVCore
+import KVServing
 import KVWire
 import Logging
 import Synchronization

@@ -1,8 +1,8 @@
-import KVShard
 import KVCluster
-import KVServing
 import KVCore
 import KVRedis
+import KVServing
+import KVShard
 import KVWire
 import Synchronization
 

@@ -1,6 +1,6 @@
 import KVCluster
-import KVServing
 import KVCore
+import KVServing
 import KVWire
 
 /// The credentials that the client of a connection has presented, and the permissions that the ACL gives it.

@@ -1,5 +1,5 @@
-import KVShard
 import KVCore
+import KVShard
 package import KVWire
 
 /// The payload of a request that a node sends on behalf of a caller. Only members of the cluster may send one.

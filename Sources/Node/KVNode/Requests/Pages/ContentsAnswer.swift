@@ -1,6 +1,6 @@
-import KVShard
-import KVServing
 import KVCore
+import KVServing
+import KVShard
 import KVStorage
 import KVWire
 import Synchronization

@@ -1,7 +1,7 @@
-import KVShard
-import KVServing
 import KVCore
 import KVMembership
+import KVServing
+import KVShard
 import KVStorage
 import KVWire
 

@@ -1,8 +1,8 @@
-import KVShard
 import KVCluster
-import KVServing
 import KVCore
 import KVMembership
+import KVServing
+import KVShard
 import KVWire
 
 /// Follows the node's disk for one event loop (rule R14 of docs/replication.md). It requests the flushes that durable

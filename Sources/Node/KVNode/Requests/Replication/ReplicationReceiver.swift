@@ -1,8 +1,8 @@
-import KVShard
 import KVCluster
-import KVServing
 import KVCore
 import KVMembership
+import KVServing
+import KVShard
 import KVStorage
 import KVWire
 
@@ -25,11 +25,11 @@ final class ReplicationReceiver {
     }
 
     /// Applies an AppendEntries request, and answers with each shard's newest applied and flushed versions.
-    func receive(_ store: AppendEntriesRequest.Borrowed, _ exchange: Exchange) -> Refusal? {
-        let batches = store.batches
+    func receive(_ request: AppendEntriesRequest.Borrowed, _ exchange: Exchange) -> Refusal? {
+        let batches = request.batches
         guard loop.table.checkAndPrefetch(batches) else { return .malformed }
-        if !store.views.isEmpty { node.membership.take(views: store.views.map { $0.copied() }) }
-        let shift = ClockShift(theirs: store.now, ours: exchange.now)
+        if !request.views.isEmpty { node.membership.take(views: request.views.map { $0.copied() }) }
+        let shift = ClockShift(theirs: request.now, ours: exchange.now)
         let context = ReplicaContext(now: exchange.now)
         var response = AppendEntriesResponse(positions: Swift.exchange(&spareBytes, with: []))
         var flush: UInt64 = 0

@@ -1,7 +1,7 @@
-import KVShard
 import KVCluster
 import KVCore
 import KVMembership
+import KVShard
 import KVWire
 import Synchronization
 
@@ -27,12 +27,12 @@ final class ReplicationSender: @unchecked Sendable {
 
         /// Removes the next AppendEntries request, and counts it as in flight.
         mutating func takeRequest() -> (bytes: [UInt8], batches: [EntryBatch]) {
-            let store = (bytes: exchange(&bytes, with: []), batches: exchange(&batches, with: []))
-            bytes.reserveCapacity(min(store.bytes.count, 64 << 10) + 256)
+            let request = (bytes: exchange(&bytes, with: []), batches: exchange(&batches, with: []))
+            bytes.reserveCapacity(min(request.bytes.count, 64 << 10) + 256)
             batches.reserveCapacity(8)
             inFlight += 1
-            bytesInFlight += store.bytes.count
-            return store
+            bytesInFlight += request.bytes.count
+            return request
         }
     }
 

@@ -1,7 +1,7 @@
-import KVShard
 import KVCore
 import KVMembership
 import KVServing
+import KVShard
 import KVWire
 
 /// The only way by which a reply leaves a shard, for one event loop. It holds each reply until the version on which it

@@ -1,7 +1,7 @@
-import KVShard
 import KVCluster
 import KVCore
 import KVMembership
+import KVShard
 import KVWire
 
 /// Asks primaries whether the versions that one event loop's reads and watchers wait for are committed (rule S3 of

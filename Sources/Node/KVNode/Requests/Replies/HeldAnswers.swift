@@ -1,5 +1,5 @@
-import KVShard
 import KVCore
+import KVShard
 import KVWire
 import Synchronization
 

@@ -1,6 +1,6 @@
-import KVShard
 import KVCore
 import KVServing
+import KVShard
 import KVWire
 
 /// Produces a response in steps of a fraction of a millisecond. Between them, the event loop serves other requests.

@@ -1,7 +1,7 @@
-import KVShard
-import KVServing
 import KVCore
 import KVMembership
+import KVServing
+import KVShard
 import KVWire
 
 /// Answers the copies of writes that replicating clients send to a shard's followers, which are its members other than

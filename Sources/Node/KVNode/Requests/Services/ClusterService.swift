@@ -1,8 +1,8 @@
-import KVShard
-import KVServing
 import KVCluster
 import KVCore
 import KVMembership
+import KVServing
+import KVShard
 import KVSharding
 import KVWire
 

@@ -1,8 +1,8 @@
 import KVAdmin
 import KVCluster
-import KVServing
 import KVCore
 import KVMembership
+import KVServing
 import KVStatus
 import KVWire
 

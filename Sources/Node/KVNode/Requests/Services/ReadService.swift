@@ -1,5 +1,5 @@
-import KVShard
 import KVCore
+import KVShard
 import KVWire
 
 /// Answers the requests for one key that need no entry, on a member with a lease (rule S6 of docs/replication.md).

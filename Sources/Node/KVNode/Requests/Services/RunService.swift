@@ -1,8 +1,8 @@
-import KVShard
-import KVMembership
 import KVCluster
-import KVServing
 import KVCore
+import KVMembership
+import KVServing
+import KVShard
 import KVWire
 
 /// Answers Run, a batch of Redis commands. A Run is executed like any other write, unless it only reads (rule S6 of

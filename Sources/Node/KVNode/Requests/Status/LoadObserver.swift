@@ -1,6 +1,6 @@
-import KVShard
 import KVCore
 import KVMembership
+import KVShard
 import KVWire
 
 /// Samples one event loop's client requests, and records the slow ones, for `shardkv top`.

@@ -1,7 +1,7 @@
-import KVShard
 import KVCluster
-import KVServing
 import KVCore
+import KVServing
+import KVShard
 import KVStorage
 import KVWire
 import Synchronization

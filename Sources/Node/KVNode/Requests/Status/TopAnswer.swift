@@ -1,10 +1,10 @@
-import KVShard
 import KVCluster
-import KVPlanner
-import KVServing
 import KVCore
 import KVMembership
+import KVPlanner
 import KVRedis
+import KVServing
+import KVShard
 import KVSharding
 import KVStorage
 import KVWire

@@ -1,5 +1,5 @@
-import KVShard
 import KVCore
+import KVShard
 
 /// The waiters that are ready to run. Callers take turns, and each caller's waiters run in their order.
 struct RunQueue {

@@ -1,5 +1,5 @@
-import KVShard
 import KVCore
+import KVShard
 
 /// The base class for a waiting Watch or Lock request, and for a watch's state between requests. One event loop owns
 /// it.

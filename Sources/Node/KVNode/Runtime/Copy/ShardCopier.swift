@@ -1,7 +1,7 @@
-import KVShard
 import KVCore
 import KVDiskLog
 import KVMembership
+import KVShard
 import KVStorage
 import KVWire
 

@@ -1,7 +1,7 @@
-import KVShard
 import KVCluster
 import KVCore
 import KVMembership
+import KVShard
 import KVWire
 
 /// Fetches, for a new primary, the entries that one other replica has and the primary lacks (rule S7 of

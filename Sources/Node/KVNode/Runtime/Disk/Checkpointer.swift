@@ -1,6 +1,6 @@
-import KVShard
 import KVCore
 import KVDiskLog
+import KVShard
 import KVSharding
 import KVStorage
 import Synchronization

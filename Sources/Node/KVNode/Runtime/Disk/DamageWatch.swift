@@ -1,7 +1,7 @@
-import KVShard
 import KVCore
 import KVDiskLog
 import KVMembership
+import KVShard
 import KVStatus
 import Synchronization
 

@@ -1,7 +1,7 @@
-package import KVShard
 package import KVCluster
 import KVCore
 package import KVDiskLog
+package import KVShard
 package import KVSharding
 package import KVStorage
 import KVWire

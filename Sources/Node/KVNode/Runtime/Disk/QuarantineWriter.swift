@@ -1,8 +1,8 @@
-import KVShard
 import KVCluster
 import KVCore
 package import KVDiskLog
 import KVMembership
+import KVShard
 import KVSharding
 import KVStatus
 import KVStorage

@@ -1,9 +1,9 @@
-import KVShard
 import KVCluster
 import KVCore
 import KVDiskLog
 import KVMembership
 import KVRegistry
+import KVShard
 import KVSharding
 import KVStorage
 import KVWire

@@ -1,8 +1,8 @@
-import KVShard
 package import KVCluster
-package import KVPlanner
 import KVMembership
+package import KVPlanner
 import KVRegistry
+import KVShard
 import KVSharding
 import KVWire
 import Synchronization

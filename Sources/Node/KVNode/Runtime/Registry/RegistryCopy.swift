@@ -1,6 +1,6 @@
-import KVShard
 import KVCluster
 package import KVRegistry
+import KVShard
 import KVWire
 
 /// The newest entry of each key of the registry that a node has seen, and the generation that it follows. A node keeps

@@ -1,8 +1,8 @@
-import KVShard
-import KVMembership
 import KVCluster
 import KVDiskLog
+import KVMembership
 import KVRegistry
+import KVShard
 import KVWire
 import Synchronization
 

@@ -1,6 +1,6 @@
-import KVShard
 import KVCore
 import KVMembership
+import KVShard
 import KVSharding
 import KVStatus
 import KVStorage

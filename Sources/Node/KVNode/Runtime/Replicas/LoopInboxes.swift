@@ -1,5 +1,5 @@
-import KVShard
 import KVServing
+import KVShard
 import KVWire
 import Synchronization
 

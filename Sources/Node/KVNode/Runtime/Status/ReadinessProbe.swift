@@ -1,7 +1,7 @@
-import KVShard
 import KVCluster
 import KVCore
 import KVMembership
+import KVShard
 import KVSharding
 import KVStatus
 import Synchronization

@@ -1,8 +1,8 @@
-import KVShard
 import KVCluster
-import KVPlanner
 import KVCore
 import KVMembership
+import KVPlanner
+import KVShard
 import KVSharding
 import KVStatus
 import KVStorage

@@ -1,8 +1,8 @@
-import KVShard
-import KVServing
 import KVCluster
 import KVCore
 import KVMembership
+import KVServing
+import KVShard
 import KVWire
 
 /// Answers Lock, which is a conditional write that may first wait in its key's queue (rule L1 of docs/replication.md).

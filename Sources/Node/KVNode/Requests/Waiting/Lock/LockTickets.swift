@@ -1,6 +1,6 @@
-import KVShard
 import KVCluster
 import KVCore
+import KVShard
 
 /// Converts between the time at which a caller first asked for a lock, in microseconds, and the ticket that proves it.
 ///

@@ -1,7 +1,7 @@
-import KVShard
 import KVCore
 import KVMembership
 import KVRedis
+import KVShard
 import KVStorage
 import KVWire
 

@@ -1,5 +1,5 @@
-import KVShard
 import KVCore
+import KVShard
 import KVStorage
 
 /// A watcher's position in one shard.

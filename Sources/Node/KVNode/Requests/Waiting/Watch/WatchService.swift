@@ -1,6 +1,6 @@
-import KVShard
 import KVCore
 import KVRedis
+import KVShard
 import KVSharding
 import KVWire
 

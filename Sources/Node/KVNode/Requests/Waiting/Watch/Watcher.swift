@@ -1,8 +1,8 @@
-import KVShard
-import KVServing
 import KVCore
 import KVMembership
 import KVRedis
+import KVServing
+import KVShard
 import KVWire
 
 /// Collects the changes of a watch from all its shards, and answers its requests (rules W1 to W4 of

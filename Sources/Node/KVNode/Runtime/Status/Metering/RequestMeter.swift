@@ -1,6 +1,6 @@
-import KVServing
 package import KVCore
 import KVMembership
+import KVServing
 package import KVWire
 import Synchronization
 
