@@ -78,7 +78,7 @@ private final class Host {
     private static let key = Array("counter".utf8)
     private let number: Int
     private let clocks = StoppedClocks()
-    private let pool = MemoryPool(limitBytes: 0)
+    private let pool = MemoryPool(limitBytes: 0, hashSeed: 1)
     private let log: NodeLog
     private let table: ShardTable
 
@@ -103,7 +103,7 @@ private final class Host {
             ablations: [],
             seed: 1,
             routing: routing,
-            cluster: NodeSettings(ClusterSettings()),
+            cluster: NodeSettings(ClusterSettings(durability: .durable)),
             clock: ClusterClock(node: "n\(number)", times: ReplicationTimes(), passed: nil, host: clocks)
         )
         table = ShardTable(shardCount: 1, settings: settings)
@@ -136,7 +136,7 @@ private final class Host {
 
     /// Executes an Increment, and returns what its reply waits for.
     func increment(call: UInt64) throws -> Dependency {
-        var request = IncrementRequest(key: Self.key, by: 1)
+        var request = IncrementRequest(key: Self.key, amount: 1)
         request.call = CallID(client: 7, number: call, firstOpen: 1, began: clocks.wall.milliseconds)
         let decoder = RequestDecoder()
         let frames = ResponseFrames()
@@ -146,7 +146,7 @@ private final class Host {
             decoder.reset(firstPayloadBytes: payload.count)
             let mutation = try #require(Mutation.decode(.increment, payload, decoder))
             let write = Write(mutation, owner: .unrestricted)
-            let reply = Reply(frames: frames, output: output, requestID: 1)
+            let reply = Reply(frames: .passUnretained(frames), output: .passUnretained(output), requestID: 1)
             return withReplica {
                 $0.execute(mutation, at: KeyPlace(mutation.key, pool), as: write, context, reply: reply)
             }

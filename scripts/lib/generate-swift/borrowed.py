@@ -102,7 +102,7 @@ def borrowed(statement, calls, types):
         unpack = f"{c_function(statement.path, 'unpack')}(decoder.allocator, payload.count, payload.start)"
         lines += member(
             "Returns nil if the payload is malformed, or the decoder is full.",
-            "@inline(__always) package init?(_ payload: UnsafeRawBufferPointer, _ decoder: RequestDecoder)",
+            "@inline(__always) package init?(_ payload: UnsafeRawBufferPointer, _ decoder: borrowing RequestDecoder)",
             [f"guard let message = {unpack} else {{ return nil }}", "self.init(message)"],
         )
     lines += ["", *(line for m in members for line in borrowed_property(m))]

@@ -18,7 +18,7 @@ extension GetRequest {
         @inline(__always) package init(_ pointer: UnsafePointer<Kv__GetRequest>) { self.pointer = pointer }
 
         /// Returns nil if the payload is malformed, or the decoder is full.
-        @inline(__always) package init?(_ payload: UnsafeRawBufferPointer, _ decoder: RequestDecoder) {
+        @inline(__always) package init?(_ payload: UnsafeRawBufferPointer, _ decoder: borrowing RequestDecoder) {
             guard let message = kv__get_request__unpack(decoder.allocator, payload.count, payload.start) else { return nil }
             self.init(message)
         }
@@ -95,7 +95,7 @@ extension SetRequest {
         @inline(__always) package init(_ pointer: UnsafePointer<Kv__SetRequest>) { self.pointer = pointer }
 
         /// Returns nil if the payload is malformed, or the decoder is full.
-        @inline(__always) package init?(_ payload: UnsafeRawBufferPointer, _ decoder: RequestDecoder) {
+        @inline(__always) package init?(_ payload: UnsafeRawBufferPointer, _ decoder: borrowing RequestDecoder) {
             guard let message = kv__set_request__unpack(decoder.allocator, payload.count, payload.start) else { return nil }
             self.init(message)
         }
@@ -145,7 +145,7 @@ extension ReplicateRequest {
         @inline(__always) package init(_ pointer: UnsafePointer<Kv__ReplicateRequest>) { self.pointer = pointer }
 
         /// Returns nil if the payload is malformed, or the decoder is full.
-        @inline(__always) package init?(_ payload: UnsafeRawBufferPointer, _ decoder: RequestDecoder) {
+        @inline(__always) package init?(_ payload: UnsafeRawBufferPointer, _ decoder: borrowing RequestDecoder) {
             guard let message = kv__replicate_request__unpack(decoder.allocator, payload.count, payload.start) else { return nil }
             self.init(message)
         }
@@ -166,7 +166,7 @@ extension DeleteRequest {
         @inline(__always) package init(_ pointer: UnsafePointer<Kv__DeleteRequest>) { self.pointer = pointer }
 
         /// Returns nil if the payload is malformed, or the decoder is full.
-        @inline(__always) package init?(_ payload: UnsafeRawBufferPointer, _ decoder: RequestDecoder) {
+        @inline(__always) package init?(_ payload: UnsafeRawBufferPointer, _ decoder: borrowing RequestDecoder) {
             guard let message = kv__delete_request__unpack(decoder.allocator, payload.count, payload.start) else { return nil }
             self.init(message)
         }
@@ -208,7 +208,7 @@ extension IncrementRequest {
         @inline(__always) package init(_ pointer: UnsafePointer<Kv__IncrementRequest>) { self.pointer = pointer }
 
         /// Returns nil if the payload is malformed, or the decoder is full.
-        @inline(__always) package init?(_ payload: UnsafeRawBufferPointer, _ decoder: RequestDecoder) {
+        @inline(__always) package init?(_ payload: UnsafeRawBufferPointer, _ decoder: borrowing RequestDecoder) {
             guard let message = kv__increment_request__unpack(decoder.allocator, payload.count, payload.start) else { return nil }
             self.init(message)
         }
@@ -262,7 +262,7 @@ extension TouchRequest {
         @inline(__always) package init(_ pointer: UnsafePointer<Kv__TouchRequest>) { self.pointer = pointer }
 
         /// Returns nil if the payload is malformed, or the decoder is full.
-        @inline(__always) package init?(_ payload: UnsafeRawBufferPointer, _ decoder: RequestDecoder) {
+        @inline(__always) package init?(_ payload: UnsafeRawBufferPointer, _ decoder: borrowing RequestDecoder) {
             guard let message = kv__touch_request__unpack(decoder.allocator, payload.count, payload.start) else { return nil }
             self.init(message)
         }
@@ -310,7 +310,7 @@ extension TransactRequest {
         @inline(__always) package init(_ pointer: UnsafePointer<Kv__TransactRequest>) { self.pointer = pointer }
 
         /// Returns nil if the payload is malformed, or the decoder is full.
-        @inline(__always) package init?(_ payload: UnsafeRawBufferPointer, _ decoder: RequestDecoder) {
+        @inline(__always) package init?(_ payload: UnsafeRawBufferPointer, _ decoder: borrowing RequestDecoder) {
             guard let message = kv__transact_request__unpack(decoder.allocator, payload.count, payload.start) else { return nil }
             self.init(message)
         }
@@ -433,7 +433,7 @@ extension LockRequest {
         @inline(__always) package init(_ pointer: UnsafePointer<Kv__LockRequest>) { self.pointer = pointer }
 
         /// Returns nil if the payload is malformed, or the decoder is full.
-        @inline(__always) package init?(_ payload: UnsafeRawBufferPointer, _ decoder: RequestDecoder) {
+        @inline(__always) package init?(_ payload: UnsafeRawBufferPointer, _ decoder: borrowing RequestDecoder) {
             guard let message = kv__lock_request__unpack(decoder.allocator, payload.count, payload.start) else { return nil }
             self.init(message)
         }
@@ -476,7 +476,7 @@ extension RunRequest {
         @inline(__always) package init(_ pointer: UnsafePointer<Kv__RunRequest>) { self.pointer = pointer }
 
         /// Returns nil if the payload is malformed, or the decoder is full.
-        @inline(__always) package init?(_ payload: UnsafeRawBufferPointer, _ decoder: RequestDecoder) {
+        @inline(__always) package init?(_ payload: UnsafeRawBufferPointer, _ decoder: borrowing RequestDecoder) {
             guard let message = kv__run_request__unpack(decoder.allocator, payload.count, payload.start) else { return nil }
             self.init(message)
         }
@@ -569,7 +569,7 @@ extension AppendEntriesRequest {
         @inline(__always) package init(_ pointer: UnsafePointer<Kv__StoreRequest>) { self.pointer = pointer }
 
         /// Returns nil if the payload is malformed, or the decoder is full.
-        @inline(__always) package init?(_ payload: UnsafeRawBufferPointer, _ decoder: RequestDecoder) {
+        @inline(__always) package init?(_ payload: UnsafeRawBufferPointer, _ decoder: borrowing RequestDecoder) {
             guard let message = kv__store_request__unpack(decoder.allocator, payload.count, payload.start) else { return nil }
             self.init(message)
         }

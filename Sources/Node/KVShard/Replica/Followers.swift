@@ -112,7 +112,7 @@ package struct Followers {
     package var indices: Range<Int> { all.indices }
 
     package subscript(index: Int) -> Follower {
-        _read { yield all[index] }
+        get { all[index] }
         _modify { yield &all[index] }
     }
 

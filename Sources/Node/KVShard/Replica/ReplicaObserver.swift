@@ -60,12 +60,12 @@ extension ShardReplica {
             callCutoff: header.call.isNone ? header.call.began : 0,
             records: records
         )
-        settings.observer?.didAppend(observed, shard: shard)
+        observer?.didAppend(observed, shard: shard)
     }
 
     /// Reports all live records to the observer, if there is one, before the primary's first entry in a view.
     func showCopy(logStart: UInt64, now: MonotonicTime) {
-        guard let observer = settings.observer, let store else { return }
+        guard let observer, let store else { return }
         observer.willBeginView(shard: shard, logStart: logStart, after: last, values: store.observedValues(now: now))
     }
 }

@@ -16,41 +16,57 @@ package enum Outcome {
 /// Takes the response to one request. Writing it sends nothing: the node's `CommitGate` lends it out under the shard's
 /// lock, and then sends, holds or discards the bytes, according to the `Outcome`.
 package struct Reply: ~Copyable {
-    private unowned(unsafe) let frames: ResponseFrames
-    private unowned(unsafe) let output: OutputBuffer
+    private let frames: Unmanaged<ResponseFrames>
+    private let output: Unmanaged<OutputBuffer>
     private let requestID: UInt32
 
-    package init(frames: ResponseFrames, output: OutputBuffer, requestID: UInt32) {
+    package init(frames: Unmanaged<ResponseFrames>, output: Unmanaged<OutputBuffer>, requestID: UInt32) {
         self.frames = frames
         self.output = output
         self.requestID = requestID
     }
 
-    package func write(_ response: some Message) { frames.response(requestID, response, to: output) }
+    package func write(_ response: some Message) {
+        withOutput { frames, output in frames.response(requestID, response, to: output) }
+    }
 
-    func write(encoded: UnsafeRawBufferPointer) { frames.response(requestID, encoded: encoded, to: output) }
+    func write(encoded: UnsafeRawBufferPointer) {
+        withOutput { frames, output in frames.response(requestID, encoded: encoded, to: output) }
+    }
 
     func write(_ response: Draft.Response, maxBytes: Int) {
-        let start = output.count
-        frames.beginFrame(in: output)
-        output.commit(response.pack(to: output.reserve(maxBytes)))
-        frames.endFrame(requestID, from: start, in: output)
+        withOutput { frames, output in
+            let start = output.count
+            frames.beginFrame(in: output)
+            output.commit(response.pack(to: output.reserve(maxBytes)))
+            frames.endFrame(requestID, from: start, in: output)
+        }
     }
 
     @inline(__always)
     func write(_ record: RecordView?, for get: GetRequest.Borrowed, now: MonotonicTime) {
         guard let record, record.kind == .live, !record.isExpired(at: now) else {
-            return frames.get(requestID, value: nil, wasFound: false, to: output)
+            return withOutput { frames, output in frames.get(requestID, value: nil, wasFound: false, to: output) }
         }
         let withMetadata = get.withMetadata || get.metadataOnly
-        frames.get(
-            requestID,
-            value: get.metadataOnly ? nil : record.value,
-            wasFound: true,
-            ttlMillisecondsRemaining: withMetadata
-                ? TimeToLive.remainingMilliseconds(deadline: record.expiresAt, now: now.milliseconds) : 0,
-            version: withMetadata ? record.version : .none,
-            to: output
-        )
+        let value = get.metadataOnly ? nil : record.value
+        let ttl = withMetadata ? TimeToLive.remainingMilliseconds(deadline: record.expiresAt, now: now.milliseconds) : 0
+        let version = withMetadata ? record.version : .none
+        withOutput { frames, output in
+            frames.get(
+                requestID,
+                value: value,
+                wasFound: true,
+                ttlMillisecondsRemaining: ttl,
+                version: version,
+                to: output
+            )
+        }
+    }
+
+    /// Both objects outlive the reply, so a request need not retain them.
+    @inline(__always)
+    private func withOutput(_ body: (ResponseFrames, OutputBuffer) -> Void) {
+        frames._withUnsafeGuaranteedRef { frames in output._withUnsafeGuaranteedRef { body(frames, $0) } }
     }
 }

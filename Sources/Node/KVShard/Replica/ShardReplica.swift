@@ -60,7 +60,7 @@ package final class ReplicaSettings: Sendable {
 
     /// The size of the largest entry that fits into a message. It is large enough to resend any stored value, as a
     /// Touch may have to.
-    package var maxEntryBytes: Int { cluster.maxResponseBytes - 512 }
+    @inline(__always) package var maxEntryBytes: Int { cluster.maxResponseBytes - 512 }
 
     /// The size limit of a message between nodes. A message with a single entry may exceed it.
     package var messageBytes: Int { min(256 << 10, maxEntryBytes) }
@@ -110,6 +110,9 @@ package struct ShardReplica: ~Copyable {
     package let store: ShardStore?
     /// The shard's access to the write-ahead log, or nil if the node has no disk.
     let log: ShardLog?
+    /// A copy of the settings' observer. An existential also makes Swift pass this large struct by its address, instead
+    /// of copying it for each call of a method.
+    let observer: (any ReplicaObserver)?
 
     /// The number of the view in force, or 0 if there is none.
     package private(set) var view: UInt64 = 0
@@ -170,6 +173,7 @@ package struct ShardReplica: ~Copyable {
         self.gate = gate
         self.replicaID = replicaID
         self.store = store
+        observer = settings.observer
         startPosition = position
         log = settings.log.map { ShardLog($0, shard: shard) }
         calls = DeduplicationTable(seed: settings.seed)

@@ -36,7 +36,7 @@ final class CommitGate {
 
     // Copied from the parts above, to save each request an indirection.
     private let table: ShardTable
-    private let frames: ResponseFrames
+    private let answers: any LateAnswers
     private let longestCall: UInt64
 
     init(_ loop: LoopContext, router: RequestRouter, channel: ReplyChannel) {
@@ -46,7 +46,7 @@ final class CommitGate {
         self.channel = channel
         receipts = ReceiptQueue(loop, channel: channel)
         table = loop.table
-        frames = channel.frames
+        answers = channel.answers
         longestCall = node.times.longestCall
         let client = node.context.secretNumber(for: "calls of loop \(loop.index)")
         held.initialize(to: HeldAnswers(shardCount: node.shardCount, client: client, budget: node.budget))
@@ -59,7 +59,7 @@ final class CommitGate {
     /// Answers a Get without the shard's lock, if its record is committed. Returns whether it did.
     @inline(__always)
     func serveIfCommitted(_ get: GetRequest.Borrowed, at target: Target, _ exchange: Exchange) -> Bool {
-        table.readCommitted(get, at: target, now: exchange.now, reply: reply(to: exchange))
+        table.readCommitted(get, at: target, now: exchange.now, reply: channel.reply(to: exchange))
     }
 
     /// Runs `body` under the shard's lock, and then sends, holds or forwards the request, as its outcome demands.
@@ -113,7 +113,7 @@ final class CommitGate {
         var notes = Notes(key: call.key)
         var mustWait = false
         let outcome = loop.withReplica(call.shard) { replica in
-            let outcome = body(&replica, reply(to: exchange), &notes)
+            let outcome = body(&replica, channel.reply(to: exchange), &notes)
             guard case .reply(let dependency) = outcome else { return outcome }
             mustWait = replica.mustWait(for: dependency, notifying: loop.loopBit)
             if mustWait, call.needsID, let need = dependency.need {
@@ -137,11 +137,6 @@ final class CommitGate {
         }
     }
 
-    @inline(__always)
-    private func reply(to exchange: Exchange) -> Reply {
-        Reply(frames: frames, output: channel.output(of: exchange), requestID: exchange.id)
-    }
-
     @inline(never)
     private func refuse(_ refusal: Refusal, after dependency: Dependency?, of shard: Int, _ exchange: Exchange)
         -> Refusal?
@@ -163,7 +158,7 @@ final class CommitGate {
     /// Answers with a response that is too large to encode under the shard's lock.
     func send(_ response: some Message, after dependency: Dependency, _ exchange: Exchange) {
         let start = channel.output(of: exchange).count
-        reply(to: exchange).write(response)
+        channel.reply(to: exchange).write(response)
         finish(from: start, after: dependency, exchange)
     }
 
@@ -272,7 +267,7 @@ final class CommitGate {
             let answer = released.held
             guard case .ready = ending else { return fail(answer, of: shard, released.request, now: now) }
             if answer.start != .zero { loop.meter.time(Method(rawValue: answer.method), since: answer.start) }
-            channel.answers.sendFromLoop(released.frame, to: answer.connection)
+            answers.sendFromLoop(released.frame, to: answer.connection)
         }
     }
 
@@ -308,7 +303,7 @@ final class CommitGate {
         now: MonotonicTime
     ) {
         let method = Method(rawValue: answer.method)
-        var address = ReplyAddress(answers: channel.answers, connection: answer.connection, requestID: answer.requestID)
+        var address = ReplyAddress(answers: answers, connection: answer.connection, requestID: answer.requestID)
         address.observer = (loop.meter, method, answer.start)
         let cause = node.directory.notReady(shard)
         guard let writeType = method.writeRequest else { return address.send(cause) }

@@ -1,3 +1,4 @@
+import KVShard
 import KVCore
 import KVServing
 import KVWire
@@ -7,12 +8,12 @@ struct Exchange {
     let request: UnsafePointer<NodeRequest>
     /// The time of the event loop's current pass.
     let now: MonotonicTime
-    fileprivate unowned(unsafe) let output: OutputBuffer
+    fileprivate let output: Unmanaged<OutputBuffer>
 
     init(request: UnsafePointer<NodeRequest>, now: MonotonicTime, output: OutputBuffer) {
         self.request = request
         self.now = now
-        self.output = output
+        self.output = .passUnretained(output)
     }
 
     var id: UInt32 { request.pointee.requestID }
@@ -46,7 +47,12 @@ final class ReplyChannel {
 
     /// The buffer that takes the response, unless that is deferred.
     @inline(__always)
-    func output(of exchange: Exchange) -> OutputBuffer { exchange.output }
+    func output(of exchange: Exchange) -> OutputBuffer { exchange.output.takeUnretainedValue() }
+
+    @inline(__always)
+    func reply(to exchange: Exchange) -> Reply {
+        Reply(frames: .passUnretained(frames), output: exchange.output, requestID: exchange.id)
+    }
 
     /// Defers the answer to a request, and returns where to send it. Call it at most once for each request.
     func address(of request: NodeRequest) -> ReplyAddress {
