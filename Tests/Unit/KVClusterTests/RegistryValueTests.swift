@@ -54,4 +54,10 @@ import Testing
         let versions: [(UInt64, UInt32)] = [(3, 9), (3, 10), (4, 1), (5, 1), (7, 1)]
         #expect(versions.map { view.hasAbandoned(Version(view: $0, count: $1)) } == [false, true, true, false, false])
     }
+
+    @Test func theKindsOfLossKeepTheirReleasedNames() {
+        #expect(
+            ShardView.Loss.Kind.allCases.map(\.rawValue) == ["recentWrites", "olderCopy", "mixedCopy", "everything"]
+        )
+    }
 }

@@ -79,14 +79,14 @@ package struct ShardView: Sendable, Hashable {
 
     /// A recovery that may have lost acknowledged writes (R10).
     package struct Loss: Sendable, Hashable {
-        /// The extent of the loss, from the mildest to the worst.
+        /// The extent of the loss, from the mildest to the worst. The registry stores the raw values.
         package enum Kind: String, Sendable, CaseIterable {
             /// The shard's level was below `durable`, and its most recent writes may be missing.
             case recentWrites
             /// The shard was rolled back to a consistent but older copy.
             case olderCopy
             /// The shard continued with a copy that was damaged or catching up, so transactions may be torn.
-            case inconsistentCopy
+            case inconsistentCopy = "mixedCopy"
             /// The shard began empty.
             case everything
         }
