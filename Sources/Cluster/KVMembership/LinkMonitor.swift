@@ -130,7 +130,7 @@ struct LinkMonitor: Sendable {
     init(times: ReplicationTimes, disabled: Ablations = [], now: MonotonicTime) {
         self.times = times
         self.disabled = disabled
-        clock = RunningClock(horizon: 2 * times.lease, now: now)
+        clock = RunningClock(retention: 2 * times.lease, now: now)
     }
 
     private subscript(node: String) -> Link? { indices[node].map { links[$0] } }

@@ -6,14 +6,14 @@ struct RunningClock: Sendable {
     private static let maxStep = 3 * ReplicationTimes.tick / 2
 
     /// Running times up to this one are exact. A longer one may include pauses.
-    private let horizon: UInt64
+    private let retention: UInt64
     private(set) var now: MonotonicTime
     private var tickedAt: MonotonicTime
     /// The periods in which a tick was overdue, oldest first.
     private var pauses: [Range<MonotonicTime>] = []
 
-    init(horizon: UInt64, now: MonotonicTime) {
-        self.horizon = horizon
+    init(retention: UInt64, now: MonotonicTime) {
+        self.retention = retention
         self.now = now
         tickedAt = now
     }
@@ -23,7 +23,7 @@ struct RunningClock: Sendable {
     mutating func tick() {
         if now > tickedAt + Self.maxStep { pauses.append(tickedAt + Self.maxStep..<now) }
         tickedAt = now
-        while let oldest = pauses.first, running(since: oldest.upperBound) > horizon { pauses.removeFirst() }
+        while let oldest = pauses.first, running(since: oldest.upperBound) > retention { pauses.removeFirst() }
     }
 
     /// The milliseconds for which this process has run since a time of the monotonic clock.

@@ -12,6 +12,9 @@ package final class ResponseFrames {
 
     package init() {}
 
+    /// Restarts the count in `load`. Setting it from another module would cost a check of exclusivity.
+    package func beginPass() { load = 0 }
+
     /// Returns the load figure for the next response's header, and counts that response.
     package func takeLoad() -> UInt16 {
         defer { if load != .max { load += 1 } }

@@ -127,24 +127,14 @@ package struct ShardTable: @unchecked Sendable {
         var isValid = true
         var count = 0
         let capacity = Self.prefetchedCount
-        typealias Found = (stripe: Stripe, hash: UInt64, shard: Int, client: UInt64)
         return withUnsafeTemporaryAllocation(of: Found.self, capacity: capacity) { found in
-            func prefetchRecords() {
-                for index in 0..<count {
-                    found[index].stripe.lock()
-                    found[index].stripe.prefetchRecord(found[index].hash)
-                    found[index].stripe.unlock()
-                    prefetchCall(.outcomes, of: found[index].client, in: found[index].shard)
-                }
-                count = 0
-            }
             let isWhole = EntryBatch.forEach(in: batches) { batch, entries in
                 guard batch.shard >= 1, batch.shard <= shardCount else {
                     isValid = false
                     return
                 }
                 let store = batches.count > 4 * ReplicationEntry.headerBytes ? self.store(Int(batch.shard)) : nil
-                // Prefetch only for the first entry's client: with many shards, most runs have just one entry.
+                // Prefetch only for the first entry's client: with many shards, most batches have just one entry.
                 var client =
                     entries.count < ReplicationEntry.headerBytes
                     ? 0 : ReplicationEntry(start: entries.baseAddress!).header.call.client
@@ -159,15 +149,26 @@ package struct ShardTable: @unchecked Sendable {
                     prefetchCall(.slot, of: client, in: Int(batch.shard))
                     found.initializeElement(
                         at: count,
-                        to: (stripe, hash, Int(batch.shard), Swift.exchange(&client, with: 0))
+                        to: (stripe, hash, Int(batch.shard), exchange(&client, with: 0))
                     )
                     count += 1
-                    if count == capacity { prefetchRecords() }
+                    if count == capacity { prefetchRecords(found, count: exchange(&count, with: 0)) }
                 }
                 if !isWhole { isValid = false }
             }
-            prefetchRecords()
+            prefetchRecords(found, count: count)
             return isWhole && isValid
+        }
+    }
+
+    private typealias Found = (stripe: Stripe, hash: UInt64, shard: Int, client: UInt64)
+
+    private func prefetchRecords(_ found: UnsafeMutableBufferPointer<Found>, count: Int) {
+        for index in 0..<count {
+            found[index].stripe.lock()
+            found[index].stripe.prefetchRecord(found[index].hash)
+            found[index].stripe.unlock()
+            prefetchCall(.outcomes, of: found[index].client, in: found[index].shard)
         }
     }
 

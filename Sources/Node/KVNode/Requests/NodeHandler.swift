@@ -197,7 +197,7 @@ package final class NodeHandler: RequestHandler {
     // MARK: Passes of the event loop
 
     package func beginPass(now: MonotonicTime) {
-        channel.frames.load = 0
+        channel.frames.beginPass()
         // After a pause of the process, requests may come before the timers, and must not go by a time that has
         // drifted.
         if now > lastPassAt + lease { node.membership.updateClock() }
