@@ -52,7 +52,7 @@ package final class KeyLocator {
     }
 
     @inline(__always)
-    private func locate(key: UnsafeRawBufferPointer) -> Location {
+    package func locate(key: UnsafeRawBufferPointer) -> Location {
         if key.isEmpty { return .refused(.emptyKey) }
         if key.count > settings.storedLimits.maxKeyBytes { return .refused(.longKey(bytes: key.count)) }
         let place = KeyPlace(key, pool)

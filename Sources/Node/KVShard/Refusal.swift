@@ -62,11 +62,15 @@ package enum Refusal: Error {
     /// Watchers and lock waiters have reached their memory limit.
     case tooManyWaiters
 
-    /// Whether the refusal says something about stored values, and so must wait for their commit like a read (S4).
-    var dependsOnRecords: Bool {
+    /// Whether a replica's refusal may say something about stored values, and so must wait for their commit like a read
+    /// (S4). Only those that concern the call's id or the state of the node are known not to.
+    package var dependsOnRecords: Bool {
         switch self {
-        case .notACounter, .overflow, .longResult, .longEntry, .redisLimit: true
-        default: false
+        case .tooOld, .forgotten, .clockAhead, .idReused: false
+        case .notHosted, .notReady, .wrongView, .memoryFull, .replicaFull, .noDisk, .diskFails, .overloaded: false
+        // The first reaches no caller, and the second rests on a committed record.
+        case .lockIsHeld, .shardedDatabase: false
+        default: true
         }
     }
 

@@ -1,4 +1,3 @@
-import KVShard
 package import KVCluster
 internal import KVCore
 internal import KVDiskLog
@@ -7,6 +6,7 @@ package import KVNode
 internal import KVRedis
 internal import KVRegistry
 import KVServing
+import KVShard
 internal import KVSharding
 internal import KVStorage
 package import KVWire

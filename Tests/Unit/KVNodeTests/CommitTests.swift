@@ -1,3 +1,4 @@
+import KVHistory
 import KVCore
 import KVMembership
 import KVWire
@@ -39,6 +40,18 @@ import Testing
         replicas.flush([replicas.all[order[1]]])
         #expect(writes.allSatisfy { $0.response != nil } && reads.allSatisfy { $0.response?.value == [1] })
         #expect(page.response?.values.count == 1 && refused.error?.code == .failedPrecondition)
+    }
+
+    /// Any failure during the execution may follow from a record that the call has read.
+    @Test(arguments: [false, true]) func aFailedExecutionWaitsForTheCommit(readOnly: Bool) {
+        _ = n1.submit(replicas.set(Array("{db0}:a".utf8), [49]))
+        replicas.settle()
+        var run = RunRequest([["GET", "a"]], readOnly: readOnly)
+        run.commands += "*1\r\n$x".utf8
+        let refused = n1.submit(run)
+        #expect(refused.isWaiting)
+        replicas.flush(replicas.all)
+        #expect(refused.error?.code == .invalidArgument)
     }
 
     @Test func twoDisksDoNotMakeUpForAMissingMemory() {

@@ -77,10 +77,25 @@ struct ModuleTests {
         let means: Set = ["ReplyChannel", "ResponseFrames", "ReplyAddress", "LateAnswers", "LongAnswer", "HeldAnswers"]
         let wiring = ["Node", "NodeHandler", "LoopContext", "LoopInboxes", "Forwarder", "LoadObserver"]
         for (path, text) in try Self.sources(in: "Sources/Node/KVNode") where !path.contains("/Replies/") {
-            let exempted = try Repository.matches(of: #"^extension (\S+):.*UngatedResponse"#, in: text)
+            let exempted = try Repository.matches(
+                of: #"^(?:\w+ )*(?:extension|protocol) (\S+):.*UngatedResponse"#,
+                in: text
+            )
             #expect(exempted == [], "\(path): only UngatedResponse.swift lists the responses that wait for no commit")
             if wiring.contains(where: { path.hasSuffix("/\($0).swift") }) { continue }
             #expect(means.intersection(try Self.typeNames(in: text)) == [], "\(path): answer through CommitGate")
+        }
+    }
+
+    /// Pages and watches scan a table themselves, and so must count its records in their dependency. Any other reply
+    /// gets its dependency from the replica.
+    @Test func noServiceReadsRecordsBehindItsReplica() throws {
+        let scanners = ["/Pages/", "/Waiting/", "/Maintenance/", "/Status/", "/BatchDecoder", "/Node"]
+        let access = #"\.store\b(?!\([\w.]+\) [!=]= nil|\(.*ordering:)|\.stripe\b|dependencyOfEmptyPage"#
+        let folder = "Sources/Node/KVNode/Requests"
+        for (path, text) in try Self.sources(in: folder) {
+            if scanners.contains(where: { path.hasPrefix(folder + $0) }) { continue }
+            #expect(try Repository.matches(of: access, in: text) == [], "\(path): use ReadService.read")
         }
     }
 

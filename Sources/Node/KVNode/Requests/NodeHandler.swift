@@ -18,12 +18,12 @@ package final class NodeHandler: RequestHandler {
     let loop: LoopContext
     let access: AccessControl
     let gate: CommitGate
+    let reads: ReadService
     let router: RequestRouter
     let waiting: LazyWaitingRoom
 
     private let channel: ReplyChannel
     private let decoder: BatchDecoder
-    private let reads: ReadService
     private let locks: LockService
     private let runs: RunService
     /// Nil on a node without a disk.
@@ -58,7 +58,7 @@ package final class NodeHandler: RequestHandler {
         decoder = BatchDecoder(loop)
         commands = decoder.decoded
         decodedRequests = decoder.decodedRequests
-        reads = ReadService(gate: gate)
+        reads = ReadService(gate: gate, locator: KeyLocator(loop.table))
         locks = LockService(loop, gate: gate, router: router, waiting: waiting)
         let runExecutor = RunExecutor(node.redis, node.table)
         runs = RunService(loop, executor: runExecutor, gate: gate)

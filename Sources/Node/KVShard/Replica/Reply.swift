@@ -1,14 +1,14 @@
-import KVCore
+package import KVCore
 package import KVServing
-import KVStorage
+package import KVStorage
 package import KVWire
 
 /// What becomes of a request that a replica has examined.
 package enum Outcome {
     /// The `Reply` is written, and may be sent once its dependency is met.
     case reply(after: Dependency)
-    /// The request fails. A refusal that says something about stored values has a dependency too.
-    case refuse(Refusal, after: Dependency? = nil)
+    /// The request fails. If the refusal `dependsOnRecords`, it waits for the commit of all of them.
+    case refuse(Refusal)
     /// Only the primary can answer. `answerBytes` estimates the size of its response.
     case needsPrimary(answerBytes: Int = 0)
 }
@@ -44,7 +44,7 @@ package struct Reply: ~Copyable {
     }
 
     @inline(__always)
-    func write(_ record: RecordView?, for get: GetRequest.Borrowed, now: MonotonicTime) {
+    package func write(_ record: RecordView?, for get: GetRequest.Borrowed, now: MonotonicTime) {
         guard let record, record.kind == .live, !record.isExpired(at: now) else {
             return withOutput { frames, output in frames.get(requestID, value: nil, wasFound: false, to: output) }
         }

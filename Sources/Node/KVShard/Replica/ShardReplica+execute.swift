@@ -86,17 +86,17 @@ extension ShardReplica {
                 store: store,
                 firstPlace: place,
                 steps: steps,
-                scratch: scratch.baseAddress.unsafelyUnwrapped,
+                scratch: scratch,
                 now: context.now
             )
             let response = draft.makeResponse()
             do throws(Refusal) {
                 try mutation.run(in: &draft, response)
                 try append(draft, header, response, as: write, context, reply)
-                return .reply(after: dependency(on: last, keeps(.holdWrite) ? .write : nil))
+                return .reply(after: dependency(on: last, .write, rule: .holdWrite))
             } catch {
                 if case .run(let run) = mutation { run.executor.takeUnretainedValue().note(error) }
-                return refuse(error)
+                return .refuse(error)
             }
         }
     }
@@ -162,18 +162,13 @@ extension ShardReplica {
                 return .refuse(.overloaded)
             }
             response.withUnsafeBytes { reply.write(encoded: $0) }
-            return .reply(after: dependency(on: version, keeps(.holdRetry) ? .write : nil))
+            return .reply(after: dependency(on: version, .write, rule: .holdRetry))
         case .tooOld: return .refuse(tooOld(write))
         case .reused: return .refuse(.idReused)
         case .new: break
         }
         guard let refusal = refusal(of: write, context) ?? diskRefusal(of: write) else { return nil }
         return .refuse(refusal)
-    }
-
-    @inline(never)
-    func refuse(_ refusal: Refusal) -> Outcome {
-        .refuse(refusal, after: refusal.dependsOnRecords ? dependency(on: lastChange, .read) : nil)
     }
 
     /// Why the disks cannot take a write now, or nil if they can. One disk that lags refuses nothing.
@@ -252,17 +247,12 @@ extension ShardReplica {
     /// The refusal of a read that needs an entry although `mayAppend` is false.
     var refusalToAppend: Refusal { isBlocked ? .notReady(shard: shard) : .overloaded }
 
-    /// Returns the version of the key's value, which is `.none` if the value is absent or has expired, and whether it
-    /// has expired.
-    func value(of key: UnsafeRawBufferPointer, _ place: KeyPlace, now: MonotonicTime) -> (
-        version: Version, isExpired: Bool
-    ) {
-        guard let stripe = store?.stripe(place.hash) else { return (.none, false) }
+    /// Whether the key has a value that has expired.
+    func hasExpired(_ key: UnsafeRawBufferPointer, _ place: KeyPlace, now: MonotonicTime) -> Bool {
+        guard let stripe = store?.stripe(place.hash) else { return false }
         stripe.lock()
         defer { stripe.unlock() }
-        guard let record = stripe.find(key, hash: place.hash), record.kind == .live else { return (.none, false) }
-        return TimeToLive.isExpired(deadline: record.expiresAt, now: now.milliseconds)
-            ? (.none, true) : (record.version, false)
+        return stripe.find(key, hash: place.hash).map { $0.kind == .live && $0.isExpired(at: now) } ?? false
     }
 
     // MARK: Entries without a call
@@ -287,7 +277,7 @@ extension ShardReplica {
         var records: [UInt8] = []
         for key in keys where mayAppend {
             key.withUnsafeBytes { key in
-                guard value(of: key, KeyPlace(key, settings.pool), now: context.now).isExpired else { return }
+                guard hasExpired(key, KeyPlace(key, settings.pool), now: context.now) else { return }
                 let tombstone = ReplicationEntry.Record(key: key)
                 if !records.isEmpty, records.count + tombstone.bytes > settings.messageBytes {
                     append(records: exchange(&records, with: []), context)

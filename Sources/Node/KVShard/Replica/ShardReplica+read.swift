@@ -1,37 +1,41 @@
 import KVCore
 import KVMembership
-import KVStorage
+package import KVStorage
 package import KVWire
 
 /// A member with a lease answers reads from its own records (S6), and a follower answers the copies of a replicating
 /// client's writes from its deduplication table (S10).
 extension ShardReplica {
-    /// Answers a Get that `ShardTable.readCommitted` could not answer.
+    /// Reads one key, and takes care of the lease, of expiry and of the dependency.
+    /// - Parameters:
+    ///   - returnsValue: whether the response has the whole value, for which forwarding must reserve memory.
+    ///   - respond: writes the reply from the key's record, which is nil if it has no value.
     package mutating func read(
-        _ get: GetRequest.Borrowed,
+        key: UnsafeRawBufferPointer,
         at place: KeyPlace,
+        returnsValue: Bool,
         _ context: ReplicaContext,
-        reply: borrowing Reply
+        respond: (RecordView?) -> Void
     ) -> Outcome {
         guard let stripe = store?.stripe(place.hash) else { return .refuse(.notHosted(shard: shard)) }
         let hasLease = hasLease(at: context.now)
-        let isExpired = value(of: get.key, place, now: context.now).isExpired && keeps(.primaryExpires)
+        let isExpired = hasExpired(key, place, now: context.now) && keeps(.primaryExpires)
         var needed = Version.none
         if role.isPrimary, isExpired || !hasLease && keeps(.emptyEntry) {
             guard mayAppend else { return .refuse(refusalToAppend) }
             // Append an entry: a tombstone if the value has expired, and otherwise an empty one. Its commit proves that
             // this replica is still the primary.
-            if isExpired { expire([Array(get.key)], context) } else { append(context) }
+            if isExpired { expire([Array(key)], context) } else { append(context) }
             needed = last
         }
         stripe.lock()
         defer { stripe.unlock() }
-        let record = stripe.find(get.key, hash: place.hash)
+        let record = stripe.find(key, hash: place.hash)
         guard role.isPrimary || hasLease && !isExpired else {
-            return .needsPrimary(answerBytes: get.metadataOnly ? 0 : record?.value.count ?? 0)
+            return .needsPrimary(answerBytes: returnsValue ? record?.value.count ?? 0 : 0)
         }
-        reply.write(record, for: get, now: context.now)
-        return .reply(after: dependency(on: max(needed, record?.version ?? .none)))
+        respond(record?.hasValue(at: context.now) == true ? record : nil)
+        return .reply(after: dependency(on: max(needed, record?.version ?? .none), .read))
     }
 
     /// Answers a Touch with slack without an entry, if the key lives long enough. Otherwise the outcome is
@@ -53,14 +57,14 @@ extension ShardReplica {
                 store: store,
                 firstPlace: place,
                 steps: 1,
-                scratch: scratch.baseAddress.unsafelyUnwrapped,
+                scratch: scratch,
                 now: context.now
             )
             let response = draft.makeResponse()
             let view = keeps(.ownDeadline) ? view : nil
             guard let version = touch.read(in: &draft, at: place, view: view, response) else { return .needsPrimary() }
             reply.write(response, maxBytes: draft.maxBytes(of: response))
-            return .reply(after: dependency(on: version))
+            return .reply(after: dependency(on: version, .read))
         }
     }
 
@@ -76,7 +80,7 @@ extension ShardReplica {
                 store: store,
                 firstPlace: .unknown,
                 steps: 0,
-                scratch: scratch.baseAddress.unsafelyUnwrapped,
+                scratch: scratch,
                 now: context.now
             )
             let response = draft.makeResponse()
@@ -86,10 +90,10 @@ extension ShardReplica {
                     return .needsPrimary()
                 }
                 reply.write(response, maxBytes: draft.maxBytes(of: response))
-                return .reply(after: dependency(on: version))
+                return .reply(after: dependency(on: version, .read))
             } catch {
                 runs.note(error)
-                return refuse(error)
+                return .refuse(error)
             }
         }
     }

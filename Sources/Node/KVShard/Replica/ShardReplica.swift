@@ -542,25 +542,25 @@ package struct ShardReplica: ~Copyable {
     /// Whether the replica may answer reads without asking the other replicas (R7).
     func hasLease(at now: MonotonicTime) -> Bool { now < gate.pointee.readsUntil.load(ordering: .relaxed) }
 
-    /// The dependency of a client's read (S4).
-    /// - Parameters:
-    ///   - version: that of the newest record or tombstone that the read has examined, or `.none` if it found neither.
-    ///     `lastChange` covers all records.
-    ///   - rule: the switch by which a mutation test disables this wait.
-    package func dependency(on version: Version, rule: Ablation = .holdRead) -> Dependency {
-        dependency(on: version, keeps(rule) ? .read : nil)
+    /// The dependency that is safe for any reply, because it covers all records (S4).
+    package var dependencyOnAllRecords: Dependency { dependency(on: lastChange, .read) }
+
+    /// The dependency of a page that is still empty. It must `include` each record and tombstone that it examines.
+    /// - Parameter rule: the switch by which a mutation test disables this wait.
+    package func dependencyOfEmptyPage(rule: Ablation) -> Dependency { dependency(on: .none, .read, rule: rule) }
+
+    /// The same for GetShardContents. A joining replica's page need not be flushed, and a stale one need not wait.
+    package func dependencyOfEmptyPage(for request: GetShardContentsRequest) -> Dependency {
+        if request.copy != nil { return dependency(on: .none, .replication, rule: .holdPage) }
+        guard request.staleAllowed else { return dependencyOfEmptyPage(rule: .holdPage) }
+        return Dependency(shard: shard, replicaID: replicaID, version: .none, need: nil)
     }
 
-    /// The dependency of a page of the shard. That of a joining replica need not be flushed, and a stale one need not
-    /// wait at all.
-    package func dependency(on version: Version, for request: GetShardContentsRequest) -> Dependency {
-        let need: Dependency.Need? = request.copy != nil ? .replication : request.staleAllowed ? nil : .read
-        return dependency(on: version, keeps(.holdPage) ? need : nil)
-    }
-
+    /// - Parameter version: that of the newest record or tombstone that was examined, or `.none` if there was neither.
     @inline(__always)
-    func dependency(on version: Version, _ need: Dependency.Need?) -> Dependency {
-        Dependency(shard: shard, replicaID: replicaID, version: version.isNone ? start : version, need: need)
+    func dependency(on version: Version, _ need: Dependency.Need, rule: Ablation = .holdRead) -> Dependency {
+        let version = version.isNone ? start : version
+        return Dependency(shard: shard, replicaID: replicaID, version: version, need: keeps(rule) ? need : nil)
     }
 
     /// Whether a reply must still wait. If so, the event loop with this bit is notified of the shard's progress.

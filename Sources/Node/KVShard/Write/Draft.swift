@@ -78,6 +78,7 @@ package struct Draft {
     private var returnedBytes = 0
     /// The rest of the scratch memory.
     private var spare: UnsafeMutableRawPointer
+    private let scratchEnd: UnsafeMutableRawPointer
     /// Which result is being filled in: 0 for the response itself, or n for that of a transaction's nth operation.
     private var resultPlace = 0
 
@@ -87,14 +88,15 @@ package struct Draft {
         store: ShardStore,
         firstPlace: KeyPlace,
         steps: Int,
-        scratch: UnsafeMutableRawPointer,
+        scratch: UnsafeMutableRawBufferPointer,
         now: MonotonicTime
     ) {
         self.version = version
         self.store = store
         self.firstPlace = firstPlace
         self.now = now
-        items = scratch.bindMemory(to: ItemState.self, capacity: steps)
+        scratchEnd = scratch.baseAddress.unsafelyUnwrapped + scratch.count
+        items = scratch.baseAddress.unsafelyUnwrapped.bindMemory(to: ItemState.self, capacity: steps)
         returned = UnsafeMutableRawPointer(items + steps).bindMemory(to: Returned.self, capacity: steps)
         spare = UnsafeMutableRawPointer(returned + steps)
     }
@@ -102,8 +104,10 @@ package struct Draft {
     /// Allocates from the scratch memory, which has room for a response, a pointer and a counter's digits per
     /// operation.
     mutating func allocate<Element>(_: Element.Type, count: Int) -> UnsafeMutablePointer<Element> {
-        defer { spare += (count * MemoryLayout<Element>.stride + 7) & ~7 }
-        return spare.bindMemory(to: Element.self, capacity: count)
+        let start = spare
+        spare += (count * MemoryLayout<Element>.stride + 7) & ~7
+        precondition(spare <= scratchEnd, "a larger value needs memory of its own, as in DraftKeyspace")
+        return start.bindMemory(to: Element.self, capacity: count)
     }
 
     /// Allocates an empty response.

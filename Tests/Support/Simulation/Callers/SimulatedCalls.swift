@@ -1,7 +1,7 @@
-import KVShard
 internal import KVCore
 internal import KVHistory
 internal import KVNode
+import KVShard
 internal import KVSharding
 internal import KVWire
 

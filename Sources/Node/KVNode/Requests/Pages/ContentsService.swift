@@ -35,7 +35,7 @@ struct ContentsService {
             throw loop.access.denial(ofNonMember: frame.connection, "\(frame.method.name) with the field copy")
         }
         let (store, dependency, view, isMember) = loop.withReplica(shard) {
-            ($0.store, $0.dependency(on: .none, for: request), $0.view, $0.role.isMember)
+            ($0.store, $0.dependencyOfEmptyPage(for: request), $0.view, $0.role.isMember)
         }
         if let copy = request.copy {
             // The source of a copy must be in sync, and must already know the view (replica list) that added the
@@ -111,7 +111,9 @@ struct ContentsService {
                 response.nextPageToken = next.bytes
             }
             if snapshot.hasOverflowed { return .failure(overflowed(request.shard)) }
-            return .success(replica.dependency(on: snapshot.version, for: request))
+            var dependency = replica.dependencyOfEmptyPage(for: request)
+            dependency.include(snapshot.version)
+            return .success(dependency)
         }.get()
         gate.send(response, after: dependency, exchange)
     }

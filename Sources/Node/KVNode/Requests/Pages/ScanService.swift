@@ -57,7 +57,7 @@ struct ScanService {
             let isOwn = token.isOfTable(process: node.process, replicaID: replica.replicaID)
             guard isOwn || replica.role.isPrimary else { return nil }
             let cursor = isOwn ? token.page?.cursor : nil
-            let dependency = replica.dependency(on: .none, rule: .holdPage)
+            let dependency = replica.dependencyOfEmptyPage(rule: .holdPage)
             return .init(shard: token.shard, store: store, dependency: dependency, cursor: cursor ?? .start)
         }
     }

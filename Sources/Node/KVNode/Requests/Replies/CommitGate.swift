@@ -112,8 +112,12 @@ final class CommitGate {
         let start = channel.output(of: exchange).count
         var notes = Notes(key: call.key)
         var mustWait = false
+        var ofRefusal: Dependency?
         let outcome = loop.withReplica(call.shard) { replica in
             let outcome = body(&replica, channel.reply(to: exchange), &notes)
+            if case .refuse(let refusal) = outcome, refusal.dependsOnRecords {
+                ofRefusal = replica.dependencyOnAllRecords
+            }
             guard case .reply(let dependency) = outcome else { return outcome }
             mustWait = replica.mustWait(for: dependency, notifying: loop.loopBit)
             if mustWait, call.needsID, let need = dependency.need {
@@ -127,9 +131,9 @@ final class CommitGate {
         }
         switch outcome {
         case .reply(let dependency): return mustWait ? hold(from: start, until: dependency, notes, exchange) : nil
-        case .refuse(let refusal, let dependency):
+        case .refuse(let refusal):
             channel.output(of: exchange).truncate(to: start)
-            return refuse(refusal, after: dependency, of: call.shard, exchange)
+            return refuse(refusal, after: ofRefusal, of: call.shard, exchange)
         case .needsPrimary(let answerBytes):
             channel.output(of: exchange).truncate(to: start)
             guard call.mayForward else { return .wrongView(shard: call.shard) }

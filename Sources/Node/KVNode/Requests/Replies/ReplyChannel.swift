@@ -1,6 +1,6 @@
-import KVShard
 import KVCore
 import KVServing
+import KVShard
 import KVWire
 
 /// A request that is being answered.

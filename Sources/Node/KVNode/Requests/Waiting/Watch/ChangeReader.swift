@@ -23,7 +23,7 @@ struct ShardChanges {
 
     init(next: WatchPosition, of replica: borrowing ShardReplica) {
         self.next = next
-        dependency = replica.dependency(on: .none, rule: .holdWatch)
+        dependency = replica.dependencyOfEmptyPage(rule: .holdWatch)
     }
 
     mutating func add(_ change: WatchResponse.Change) {
