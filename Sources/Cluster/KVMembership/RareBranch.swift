@@ -1,7 +1,7 @@
 import Synchronization
 
-/// The branches of replication and recovery that only faults lead to. The simulation prints how often its histories
-/// have reached each one, and names those that they have not: its checkers say nothing about those.
+/// The branches of replication and recovery that only faults or much data lead to. The simulation prints how often its
+/// histories have reached each one, and names those that they have not: its checkers say nothing about those.
 package enum RareBranch: Int, Sendable, CaseIterable {
     // The replication log.
     case batchOfOtherView, joinerSkipsAhead, followerAskedAgain, entriesGathered, gatherTimesOut
@@ -16,6 +16,9 @@ package enum RareBranch: Int, Sendable, CaseIterable {
     // Recovery.
     case recoveryWithoutSilentNode, formerReplicaWins, runningHolderWins, winnerPauses, lossNeedsOperator
     case recoveryFromOlderCopy, recoveryFromInconsistentCopy, damagedHolder, holderBelowMinPosition, copyAheadOfRegistry
+
+    // Memory.
+    case recordsCompacted, journalTrimmed
 
     private final class Counter: Sendable { let value = Atomic(0) }
 

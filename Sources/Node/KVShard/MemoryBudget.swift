@@ -35,6 +35,9 @@ package final class MemoryBudget: Sendable {
     package let connections = Atomic(0)
     package let log = Atomic(0)
 
+    /// The most that the watchers' journals take, however much memory is free. Only the simulation lowers it.
+    package let journalLimitBytes = Atomic(16 << 20)
+
     /// Whether another node was short of memory for its deduplication tables at the last timer tick.
     package let peerHasCrowdedCalls = Atomic(false)
 
@@ -115,7 +118,7 @@ package final class MemoryBudget: Sendable {
 
     /// The size of a shard that GetShardContents returns without pages.
     package var maxWholeShardBytes: Int { totalBytes == 0 ? 64 << 20 : min(64 << 20, totalBytes / 24) }
-    var maxJournalBytes: Int { min(16 << 20, workingBytes / 16) }
+    var maxJournalBytes: Int { min(journalLimitBytes.load(ordering: .relaxed), workingBytes / 16) }
     var maxSnapshotBytes: Int { min(256 << 20, workingBytes / 4) }
     package var maxForwardedBytes: Int { min(256 << 20, workingBytes / 8) }
 

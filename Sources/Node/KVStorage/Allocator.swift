@@ -25,6 +25,8 @@ struct AllocatorState: ~Copyable {
     let smallSlabs = SlabSource(slabBytes: SlabSource.smallSlabBytes)
     let largeSlabs = SlabSource(slabBytes: SlabSource.largeSlabBytes)
     let lists: UnsafeMutablePointer<SlabList>
+    let shape: StorageShape
+    let splitCount = Atomic<Int>(0)
 }
 
 /// Allocates small blocks from slabs of fixed size classes, and large blocks as whole pages. Thread-safe, with a lock
@@ -32,13 +34,15 @@ struct AllocatorState: ~Copyable {
 struct Allocator {
     let state: UnsafeMutablePointer<AllocatorState>
 
-    init(keyHash: KeyHash, limitBytes: Int) {
+    init(keyHash: KeyHash, limitBytes: Int, shape: StorageShape) {
         let lists = UnsafeMutablePointer<SlabList>.allocate(capacity: SizeClass.count)
         for index in 0..<SizeClass.count {
-            (lists + index).initialize(to: SlabList(SizeClass(index: index)))
+            (lists + index).initialize(to: SlabList(SizeClass(index: index), shape: shape))
         }
         state = .allocate(capacity: 1)
-        state.initialize(to: AllocatorState(keyHash: keyHash, limitBytes: Atomic(limitBytes), lists: lists))
+        state.initialize(
+            to: AllocatorState(keyHash: keyHash, limitBytes: Atomic(limitBytes), lists: lists, shape: shape)
+        )
     }
 
     /// Frees all slabs and the allocator itself.
@@ -103,7 +107,7 @@ struct Allocator {
     }
 
     private func takeSlab(_ sizeClass: SizeClass, _ headroom: Headroom) -> UnsafeMutablePointer<Slab>? {
-        let bytes = slabBytes(sizeClass)
+        let bytes = state.pointee.shape.usedSlabBytes(sizeClass)
         guard reserve(bytes, headroom) else { return nil }
         let slab = sizeClass.usesLargeSlabs ? state.pointee.largeSlabs.take() : state.pointee.smallSlabs.take()
         guard let slab else {
@@ -116,7 +120,7 @@ struct Allocator {
 
     private func giveSlab(_ slab: UnsafeMutablePointer<Slab>, _ sizeClass: SizeClass) {
         if sizeClass.usesLargeSlabs { state.pointee.largeSlabs.give(slab) } else { state.pointee.smallSlabs.give(slab) }
-        state.pointee.allocatedBytes.subtract(slabBytes(sizeClass), ordering: .relaxed)
+        state.pointee.allocatedBytes.subtract(state.pointee.shape.usedSlabBytes(sizeClass), ordering: .relaxed)
     }
 
     /// Charges `bytes` against the limit, releasing cached empty slabs if necessary. Returns false if they do not fit.
@@ -147,15 +151,11 @@ struct Allocator {
     }
 
     func slab(of block: UnsafeMutableRawPointer, _ sizeClass: SizeClass) -> UnsafeMutablePointer<Slab> {
-        let address = UInt(bitPattern: block) & ~UInt(bitPattern: slabBytes(sizeClass) - 1)
+        let address = UInt(bitPattern: block) & ~UInt(bitPattern: sizeClass.slabBytes - 1)
         return unsafe UnsafeMutablePointer(bitPattern: address).unsafelyUnwrapped
     }
 
     func list(_ sizeClass: SizeClass) -> UnsafeMutablePointer<SlabList> {
         state.pointee.lists + sizeClass.index
-    }
-
-    private func slabBytes(_ sizeClass: SizeClass) -> Int {
-        sizeClass.usesLargeSlabs ? SlabSource.largeSlabBytes : SlabSource.smallSlabBytes
     }
 }

@@ -7,18 +7,23 @@ public final class MemoryPool: Sendable {
 
     /// A pool that takes at most about `limitBytes` from the system (0 means no limit). `hashSeed` should be random, so
     /// that nobody can choose keys that collide.
-    package convenience init(limitBytes: Int = 0, hashSeed: UInt64) {
-        self.init(limitBytes: limitBytes, keyHash: KeyHash(seed: hashSeed))
+    package convenience init(limitBytes: Int = 0, hashSeed: UInt64, shape: StorageShape = StorageShape()) {
+        self.init(limitBytes: limitBytes, keyHash: KeyHash(seed: hashSeed), shape: shape)
     }
 
-    init(limitBytes: Int, keyHash: KeyHash) {
+    init(limitBytes: Int, keyHash: KeyHash, shape: StorageShape = StorageShape()) {
         self.keyHash = keyHash
-        allocator = Allocator(keyHash: keyHash, limitBytes: limitBytes)
+        allocator = Allocator(keyHash: keyHash, limitBytes: limitBytes, shape: shape)
     }
 
     deinit {
         allocator.destroy()
     }
+
+    package var shape: StorageShape { allocator.state.pointee.shape }
+
+    /// How many segments the pool's tables have split.
+    package var splitCount: Int { allocator.state.pointee.splitCount.load(ordering: .relaxed) }
 
     /// The bytes that the pool has taken from the system, counting whole slabs and pages even if partly unused.
     package var allocatedBytes: Int { allocator.allocatedBytes }

@@ -28,6 +28,9 @@ struct SizeClass {
 
     var usesLargeSlabs: Bool { index >= Self.firstLarge }
 
+    /// The size and alignment of the class's slabs.
+    var slabBytes: Int { usesLargeSlabs ? SlabSource.largeSlabBytes : SlabSource.smallSlabBytes }
+
     /// The largest request of this class.
     var requestBytes: Int {
         if index < Self.firstEighth { return (index + 4) << 3 }

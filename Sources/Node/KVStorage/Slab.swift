@@ -35,9 +35,8 @@ struct SlabList: ~Copyable {
     private(set) var evacuatingCount = 0
     private var spare: UnsafeMutablePointer<Slab>?
 
-    init(_ sizeClass: SizeClass) {
-        let slabBytes = sizeClass.usesLargeSlabs ? SlabSource.largeSlabBytes : SlabSource.smallSlabBytes
-        let usable = slabBytes - Slab.headerBytes
+    init(_ sizeClass: SizeClass, shape: StorageShape) {
+        let usable = shape.usedSlabBytes(sizeClass) - Slab.headerBytes
         let count = usable / sizeClass.requestBytes
         lock = SpinLock()
         // Blocks are stretched to share out what would be left over at the slab's end.

@@ -1,5 +1,6 @@
 import CLinux
 import Glibc
+import Synchronization
 
 /// How the hash table grows and shrinks. Its directory is an array that maps the leading bits of a hash to a segment,
 /// which is a small table of records. A depth is a number of such bits. Segments are resized up to a fixed size, then
@@ -7,6 +8,8 @@ import Glibc
 extension Stripe {
     var allocator: Allocator { state.pointee.allocator }
     var keyHash: KeyHash { state.pointee.allocator.state.pointee.keyHash }
+    private var largestSizeCode: Int { allocator.state.pointee.shape.largestSegmentSizeCode }
+    private var largestCount: Int { Segment.maxCount(capacity: SegmentReference.capacity(sizeCode: largestSizeCode)) }
 
     /// The segment of `hash` with room for one more entry, or nil when there is no memory.
     func segmentWithRoom(_ hash: UInt64, headroom: Headroom) -> Segment? {
@@ -22,7 +25,7 @@ extension Stripe {
             }
             if !segment.isFull { return segment }
             let grown =
-                reference.sizeCode >= Segment.largestSizeCode && maySplit(reference)
+                reference.sizeCode >= largestSizeCode && maySplit(reference)
                 ? split(segment, near: hash, headroom: headroom)
                 : resize(segment, sizeCode: reference.sizeCode + 1, near: hash, headroom: headroom)
             if !grown { return nil }
@@ -34,8 +37,8 @@ extension Stripe {
     func expect(_ count: Int) {
         precondition(state.pointee.directoryDepth == 0 && reference(0).slots == nil, "the table is new")
         var depth = 0
-        while count >> depth > Segment.largestCount, doubleDirectory(.unlimited) { depth += 1 }
-        let sizeCode = Segment.sizeCode(holding: min(count >> depth, Segment.largestCount))
+        while count >> depth > largestCount, doubleDirectory(.unlimited) { depth += 1 }
+        let sizeCode = Segment.sizeCode(holding: min(count >> depth, largestCount))
         let planned = SegmentReference(slots: nil, sizeCode: sizeCode, depth: depth)
         state.pointee.directory.update(repeating: planned, count: 1 << depth)
     }
@@ -134,6 +137,7 @@ extension Stripe {
         }
         replace(segment.reference, near: hash & ~halfBit, with: lower.reference, depth: depth + 1)
         replace(segment.reference, near: hash | halfBit, with: upper.reference, depth: depth + 1)
+        allocator.state.pointee.splitCount.add(1, ordering: .relaxed)
         segment.free(allocator)
         return true
     }
@@ -147,7 +151,7 @@ extension Stripe {
     /// always true.
     private func maySplit(_ reference: SegmentReference) -> Bool {
         let segments = 1 << reference.depth
-        let fewest = Segment.largestCount >> 4
+        let fewest = largestCount >> 4
         return segments * fewest <= Int(state.pointee.liveCount) + Int(state.pointee.tombstoneCount)
     }
 

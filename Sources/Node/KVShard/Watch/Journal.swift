@@ -1,4 +1,5 @@
 package import KVCore
+import KVMembership
 package import KVRedis
 
 /// The recently written keys of one shard that match a watched prefix, in version order. It lets a watcher find changes
@@ -55,6 +56,7 @@ package struct Journal {
     /// Drops the older half of the entries. Returns the change in size, in bytes.
     mutating func halve() -> Int {
         if entries.isEmpty { return 0 }
+        RareBranch.journalTrimmed.reach()
         from = entries[(entries.count - 1) / 2].version
         return keep(Array(entries(after: from)))
     }

@@ -80,6 +80,7 @@ final class LoopMaintenance {
                 return true
             }
             if !keys.isEmpty { replica.expire(swept: keys, ReplicaContext(now: now)) }
+            if let result, result.moved > 0 { RareBranch.recordsCompacted.reach() }
             if result?.finishedPass == true { trees.notice(replica, now: now) }
             return result
         }

@@ -151,8 +151,8 @@ extension ShardStore {
     /// Chooses enough lock stripes to make contention rare, but few enough to keep thousands of empty shards small.
     /// The store counts the keys of each Redis database.
     convenience init(pool: MemoryPool, shardCount: Int, bucketCount: Int) {
-        var stripeCount = 8
-        while stripeCount < 64 && stripeCount * shardCount < 512 { stripeCount *= 2 }
+        var stripeCount = min(8, pool.shape.maxStripeCount)
+        while stripeCount < pool.shape.maxStripeCount && stripeCount * shardCount < 512 { stripeCount *= 2 }
         let databases = KeyGroups(count: RedisPartition.databaseCount, group: RecordSpace.database(ofKey:))
         self.init(pool: pool, stripeCount: stripeCount, bucketCount: bucketCount, counting: databases)
     }
