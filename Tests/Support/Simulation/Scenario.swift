@@ -96,7 +96,11 @@ package struct Scenario: Sendable {
     package var hashTags = false
     /// The keys belong to a Redis database, and Runs read and write them beside the other calls.
     package var usesRedis = false
+    /// The longest pause between two rounds of each kind of `work`.
+    var workPauseMilliseconds = 200
     package var work: [Work] = []
+    /// The load stops when the faults do, so that no later write makes up for a change that a watcher has missed.
+    var loadEndsWithFaults = false
     package var ablations: Set<Ablation> = []
 
     /// Two of three seeds give the reference cluster: planned, durable, with tokens and three replicas of each shard.

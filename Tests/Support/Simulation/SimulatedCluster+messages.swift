@@ -66,6 +66,8 @@ extension SimulatedCluster {
             connected.whenAwake { [self] in
                 guard lives(connected) else { return }
                 if Request.method == .appendEntries { onMoment?(.delivery, name) }
+                let locks = token == .application ? checkers?.locks : nil
+                let lock = locks?.noteArrival(of: request, at: connected, timeoutMilliseconds: timeoutMilliseconds)
                 connected.answer(
                     request,
                     connection: (asker?.number ?? (token == .hostile ? 1 << 20 : 0)) << 32 | connected.number,
@@ -77,6 +79,7 @@ extension SimulatedCluster {
                 ) { [self] result in
                     guard isFirst else { return }
                     observe(request, result)
+                    if let lock { locks?.noteAnswer(to: lock, result) }
                     switch result {
                     case .success(let response) where Request.method == .get || Self.writes.contains(Request.method):
                         checkers?.note(response, to: request, by: connected)

@@ -28,7 +28,10 @@ final class SimulatedEnvironment: NodeEnvironment, ReplicaObserver, @unchecked S
         cluster.checkers?[shard].willBeginView(logStart: logStart, after: last, values: values, on: name)
     }
 
-    func didAppend(_ entry: ObservedEntry, shard: Int) { cluster.checkers?[shard].didAppend(entry, by: process) }
+    func didAppend(_ entry: ObservedEntry, shard: Int) {
+        cluster.checkers?[shard].didAppend(entry, by: process)
+        cluster.checkers?.locks.didAppend(entry, of: shard, by: process)
+    }
 
     /// Runs `body` when the process is awake, if it still lives.
     private func then(_ body: @escaping () -> Void) {

@@ -95,6 +95,7 @@ struct SimulateCommand: AsyncParsableCommand {
     /// Random histories often need these. Tests/Unit/SimulationTests has a story for each other rule.
     private static let commonRules: [Ablation] = [
         .membership, .holdWrite, .holdRead, .deduplication, .gather, .inOrder, .flushed, .holders, .receiptFlush,
+        .lockQueue,
     ]
 
     /// The checker is checked: it has to notice servers that break a rule.

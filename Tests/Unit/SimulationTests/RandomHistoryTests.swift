@@ -32,6 +32,14 @@ import Testing
         #expect(isRepeated)
     }
 
+    @Test func mostHistoriesHaveLocksWatchesCountersAndRedis() {
+        let scenarios = (1...3000).map { Scenario(seed: $0) }
+        for work in [Scenario.Work.lock, .watch, .counter] {
+            #expect(scenarios.count { $0.work.contains(work) } > scenarios.count / 2, "\(work)")
+        }
+        #expect(scenarios.count(where: \.usesRedis) > scenarios.count / 2)
+    }
+
     @Test func faultsCombineFreelyAndMostHistoriesAreOfTheReferenceCluster() {
         let scenarios = (1...3000).map { Scenario(seed: $0) }
         let reference = scenarios.filter { $0.planning != nil && $0.hasDisks && $0.isDurable }

@@ -18,6 +18,12 @@ extension Scenario {
         if random.chance(0.35) { work = Work.allCases.filter { _ in random.chance(0.5) } }
         if hasDisks, !work.contains(.transactions), random.chance(0.4) { work.append(.transactions) }
         usesRedis = hashTags && random.chance(0.4)
+        // Most histories have these, and most of those at a slower pace, which costs less.
+        if random.chance(0.75) { workPauseMilliseconds = 700 }
+        for kind in [Work.counter, .lock, .watch] where random.chance(0.5) && !work.contains(kind) { work.append(kind) }
+        if random.chance(0.42) { usesRedis = true }
+        if usesRedis { hashTags = true }
+        loadEndsWithFaults = work.contains(.watch) && random.chance(0.5)
     }
 
     /// A key of the load.
@@ -39,7 +45,7 @@ final class SimulatedCalls {
 
     private let scenario: Scenario
     private let cluster: SimulatedCluster
-    private let watchers: [SimulatedWatcher]
+    let watchers: [SimulatedWatcher]
     private let startedAt: UInt64
     private var random: SeededRandom
     private lazy var replicating = LibraryClient(
@@ -91,7 +97,7 @@ final class SimulatedCalls {
             case .sessions:
                 loop(session)
                 for _ in 1...3 { loop(slide) }
-            case .lock: for _ in 1...3 { loop { self.lock(ticket: 0, $0) } }
+            case .lock: for _ in 1...4 { loop(pause: 300) { self.lock(ticket: 0, $0) } }
             case .scan: loop(scan)
             case .watch: break
             }
@@ -138,9 +144,12 @@ final class SimulatedCalls {
         return own + watchers.flatMap { $0.reads(of: load, losses: losses) }
     }
 
-    private func loop(_ work: @escaping (@escaping () -> Void) -> Void) {
+    /// - Parameter pause: the longest time before each round, in milliseconds, or nil for that of the scenario.
+    private func loop(pause: Int? = nil, _ work: @escaping (@escaping () -> Void) -> Void) {
         let rest = scenario.rest(after: cluster.awake - startedAt)
-        cluster.after(rest + UInt64(random.number(0...200))) { [self] in if !isStopped { work { self.loop(work) } } }
+        cluster.after(rest + UInt64(random.number(0...(pause ?? scenario.workPauseMilliseconds)))) { [self] in
+            if !isStopped { work { self.loop(pause: pause, work) } }
+        }
     }
 
     private func newName(_ kind: String) -> [UInt8] {
@@ -403,7 +412,7 @@ final class SimulatedCalls {
     }
 
     private func lock(ticket: UInt64, _ done: @escaping () -> Void) {
-        let (key, owner, life) = (Array("{n}lock".utf8), newName("owner"), random.number(50...1000))
+        let (key, owner, life) = (LockOrderChecker.key, newName("owner"), random.number(50...1000))
         let wait = random.chance(0.2) ? 0 : random.number(1...1500)
         let request = LockRequest(
             key: key,

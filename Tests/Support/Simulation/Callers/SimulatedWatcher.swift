@@ -88,6 +88,25 @@ final class SimulatedWatcher {
         }
     }
 
+    private func isWatched(_ key: [UInt8]) -> Bool {
+        request.isPrefix ? key.starts(with: request.key) : key == request.key
+    }
+
+    /// Checks that each key reaches its newest state without another write, also if its value has a time to live.
+    func checkCopy(_ checkers: Checkers) {
+        func differences() -> [String] {
+            let versions = copy.filter { !$1.deleted }.mapValues(\.version)
+            return checkers.shards.flatMap { $0.differences(of: versions, where: isWatched) }
+        }
+        checkers.verdict.count(.watches)
+        var keys = Set(differences())
+        for _ in 1...60 where !keys.isEmpty {
+            cluster.run(milliseconds: 250)
+            keys.formIntersection(differences())
+        }
+        if !keys.isEmpty { checkers.verdict.report(.missedChange, "a watcher's copy differs in \(keys.sorted())") }
+    }
+
     /// The copy comes to equal the store.
     func finish(_ map: ShardMap) -> [String] {
         var (stored, copied) = ([[UInt8]: Version](), [[UInt8]: Version]())
@@ -98,11 +117,7 @@ final class SimulatedWatcher {
             stored = [:]
             for shard in map.shards {
                 let values = cluster.contents(of: shard, on: map.members(of: shard)[0])
-                stored.merge(
-                    values.filter { request.isPrefix ? $0.key.starts(with: request.key) : $0.key == request.key }
-                ) {
-                    $1
-                }
+                stored.merge(values.filter { isWatched($0.key) }) { $1 }
             }
             copied = copy.filter { !$1.deleted && $1.ttlMillisecondsRemaining == 0 }.mapValues(\.version)
             if copied == stored { return faults }

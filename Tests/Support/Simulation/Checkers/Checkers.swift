@@ -14,6 +14,7 @@ final class Checkers {
     let verdict: Verdict
     let progress: ProgressChecker
     let commits: CommitChecker
+    let locks: LockOrderChecker
     let shards: [ShardChecker]
     private unowned let cluster: SimulatedCluster
     private let hasDefaultMinimum: Bool
@@ -29,6 +30,7 @@ final class Checkers {
         hasDefaultMinimum = scenario.minMembers == nil
         progress = ProgressChecker(scenario, cluster, ledger, verdict)
         commits = CommitChecker(cluster, ledger, verdict)
+        locks = LockOrderChecker(cluster, ledger, verdict)
         shards = (1...scenario.shardCount).map { ShardChecker(shard: $0, cluster, ledger, verdict, disks) }
         cluster.checkers = self
     }

@@ -24,7 +24,7 @@ struct ConvergenceChecker {
         // R8 drops a replica unless two heartbeats in a row are answered within half a lease.
         cluster.network.conditions.delayMilliseconds = cluster.network.conditions.delayMilliseconds
             .clamped(to: 0...lease / 16)
-        cluster.after(4 * lease, load.stop)
+        cluster.after(scenario.loadEndsWithFaults ? 0 : 4 * lease, load.stop)
         if cluster.lostHost != nil { checkRecoveryWithoutHost() }
         // A node tries a full disk every 5 s, whatever the lease is.
         _ = cluster.run(atMost: 5500) { cluster.processes.values.allSatisfy { $0.log?.state.reason == nil } }
@@ -36,7 +36,10 @@ struct ConvergenceChecker {
         }
         // A call that began under faults may still fail.
         _ = cluster.run(atMost: 10_000) { load.underWay == 0 }
-        var failures = probe(clients)
+        var failures = probe(clients, mayWrite: false)
+        // A write would hide a change that a watcher has missed.
+        for watcher in calls.watchers { watcher.checkCopy(checkers) }
+        failures += probe(clients, mayWrite: true)
         defer { checkers.verdict.report(.unhealed, failures) }
         if scenario.planning != nil { failures += cluster.bringPlannerToRest() }
         let map = cluster.map ?? scenario.lastMap
@@ -69,17 +72,16 @@ struct ConvergenceChecker {
         exchange(&cluster.lostHost, with: nil).map(cluster.start)
     }
 
-    /// A Set and a Get of every key by every client.
-    private func probe(_ clients: [any StoreClient]) -> [String] {
+    /// A Get of every key by every client, after a Set if it `mayWrite`.
+    private func probe(_ clients: [any StoreClient], mayWrite: Bool) -> [String] {
         let before = load.counts
         // A request id depends on its caller's clock, and on the time since a recovery. `ProgressChecker` sends those.
         for client in clients {
-            let writes = scenario.smallestClients[client.name]?.ids != .requestIDs
+            let writes = mayWrite && scenario.smallestClients[client.name]?.ids != .requestIDs
             for number in 0..<scenario.load.contents.keyCount {
                 let (key, name) = (scenario.key(number), "\(client.name).probe")
-                load.read(client, name, key) { _ in
-                    if writes { load.write(client, name, key) { load.read(client, name, key) { _ in } } }
-                }
+                let read = { load.read(client, name, key) { _ in } }
+                if writes { load.write(client, name, key) { read() } } else { read() }
             }
         }
         _ = cluster.run(atMost: 10_000) { load.underWay == 0 }

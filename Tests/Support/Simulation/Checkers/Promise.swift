@@ -2,6 +2,8 @@
 package enum Promise: String, Sendable, CaseIterable {
     case linearizability, durability, recovery, clocks, progress, membership, isolation, convergence
     case noSilentLoss = "no silent loss"
+    case watches
+    case lockOrder = "order of waiters"
 }
 
 /// A broken promise.
@@ -16,6 +18,7 @@ package struct Finding: Sendable, CustomStringConvertible {
         case exceededPermissions, stolenCallID
         case unhealed
         case unaskedLoss, unreportedLoss, avoidableLoss
+        case missedChange, overtakenWaiter
 
         package var promise: Promise {
             switch self {
@@ -28,6 +31,8 @@ package struct Finding: Sendable, CustomStringConvertible {
             case .exceededPermissions, .stolenCallID: .isolation
             case .unhealed: .convergence
             case .unaskedLoss, .unreportedLoss, .avoidableLoss: .noSilentLoss
+            case .missedChange: .watches
+            case .overtakenWaiter: .lockOrder
             }
         }
     }

@@ -173,6 +173,14 @@ final class ShardChecker {
         fail(.wrongCopy, "differs on \(place) from its history at \(position.version.place) in \(tree.names(of: keys))")
     }
 
+    /// The watched keys in which a watcher's copy differs from the shard after its newest entry.
+    func differences(of copy: [[UInt8]: Version], where isWatched: ([UInt8]) -> Bool) -> [String] {
+        guard let tip = tree.entries[tree.tip] else { return [] }
+        var state = tip.state
+        for (index, key) in tree.keys.enumerated() where isWatched(key) { state[index] = copy[key] ?? .none }
+        return tree.names(of: tree.differences(of: state, from: tip.state, now: expiryTime))
+    }
+
     // MARK: Entries
 
     func willBeginView(logStart: UInt64, after last: Version, values: [ObservedRecord], on node: String) {
