@@ -101,6 +101,8 @@ package struct Scenario: Sendable {
     package var work: [Work] = []
     /// The load stops when the faults do, so that no later write makes up for a change that a watcher has missed.
     var loadEndsWithFaults = false
+    var thresholds = Thresholds()
+    var population: Population?
     package var ablations: Set<Ablation> = []
 
     /// Two of three seeds give the reference cluster: planned, durable, with tokens and three replicas of each shard.
@@ -156,6 +158,7 @@ package struct Scenario: Sendable {
         }
         drawFaults(isReference: isReference)
         drawWork()
+        drawSizes()
     }
 
     private mutating func drawFaults(isReference: Bool) {
@@ -224,6 +227,7 @@ package struct Scenario: Sendable {
             "replicating clients \(replicatingClients.sorted())", "\(network)",
             "\(hasLastingFaults ? "lasting " : "")faults \(faults.map(\.rawValue)), reach \(reach), victim \(victim)",
             (standstill.map { "\($0)" } ?? "no standstill") + (hasSmallPages ? ", small pages" : ""),
+            "\(thresholds)", population.map { "\($0)" } ?? "no population",
             "\(loopCount) loops, a flush every \(flushMilliseconds) ms",
             "clocks \(clocks.sorted { $0.key < $1.key })",
         ]

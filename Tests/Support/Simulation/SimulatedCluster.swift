@@ -4,6 +4,7 @@ package import KVHistory
 package import KVMembership
 import KVNode
 internal import KVRegistry
+import KVShard
 package import KVSharding
 internal import KVStatus
 internal import KVStorage
@@ -41,6 +42,7 @@ package final class SimulatedCluster: @unchecked Sendable {
     package var clocks: [String: MachineClock] = [:]
     private(set) var darkMachines: Set<String> = []
     package var memoryLimits: [String: Int] = [:]
+    var thresholds = Scenario.Thresholds()
     /// The zones that nodes name when they register.
     package var zones: [String: String] = [:]
     /// Each machine has a disk.
@@ -297,7 +299,7 @@ package final class SimulatedCluster: @unchecked Sendable {
         let number = lastProcess
         let clock = ProcessClock(clocks[name] ?? MachineClock(), now: now)
         let environment = SimulatedEnvironment(cluster: self, name: name, process: number, clock: clock)
-        let pool = MemoryPool(limitBytes: memoryLimits[name] ?? 0, hashSeed: random.next())
+        let pool = MemoryPool(limitBytes: memoryLimits[name] ?? 0, hashSeed: random.next(), shape: thresholds.storage)
         var data: StoredData?
         if hasDisks {
             let disk = disk(name)
@@ -308,6 +310,7 @@ package final class SimulatedCluster: @unchecked Sendable {
                     cluster: identity,
                     node: name,
                     pool: pool,
+                    fileBytes: thresholds.logFileBytes,
                     bufferBytes: slowDisks[name]?.bufferBytes,
                     now: environment.now
                 )
@@ -340,6 +343,9 @@ package final class SimulatedCluster: @unchecked Sendable {
                 log("\(name): \(event)")
             }
         )
+        if let bytes = thresholds.journalBytes {
+            process.node.budget.journalLimitBytes.store(bytes, ordering: .relaxed)
+        }
         if hasDisks { process.node.onWaitingForDisk { [unowned self] in flushSoon(name, number) } }
         processes[name] = process
         starts[number] = now

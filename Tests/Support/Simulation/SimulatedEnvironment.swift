@@ -1,3 +1,4 @@
+internal import KVCluster
 internal import KVCore
 internal import KVHistory
 internal import KVNode
@@ -59,7 +60,8 @@ final class SimulatedEnvironment: NodeEnvironment, ReplicaObserver, @unchecked S
                 }
                 if Request.method == .getShardContents { self.cluster.onMoment?(.page, self.name) }
                 if Request.method == .getPositions { self.cluster.onMoment?(.recoveryReport, node) }
-                if Request.method == .heartbeat, case .success = result {
+                if Request.method == .heartbeat, case .success(let answer) = result {
+                    self.cluster.checkers?.memory?.note(answer as! HeartbeatResponse, of: node, at: self.process)
                     self.cluster.checkers?.clocks.noteAnswer(of: node, to: self.process, after: self.cluster.now - sent)
                 }
                 completion(result)

@@ -3,6 +3,7 @@ internal import KVHistory
 internal import KVMembership
 internal import KVNode
 internal import KVSharding
+internal import KVStorage
 internal import KVWire
 
 /// One history from a seed: a cluster under load and faults, mended, and checked.
@@ -22,6 +23,11 @@ package struct SimulatedHistory: Sendable {
         /// How often each promise was checked.
         package var checks: [Promise: Int] = [:]
         package var findings: [Finding] = []
+        package var knownFailures: [KnownFailure: Finding] = [:]
+        /// How many segments the processes that run in the end have split.
+        package var splits = 0
+        /// How much of its limit the fullest node used when the faults began, if a population sets the limit.
+        package var memoryPercent: Int?
         package var milliseconds: UInt64 = 0
         /// The longest times in which no Get, and no Set, succeeded.
         package var readGap: UInt64 = 0
@@ -58,6 +64,8 @@ package struct SimulatedHistory: Sendable {
         (cluster.hasTokens, cluster.loopCount) = (scenario.hasTokens, scenario.loopCount)
         cluster.flushMilliseconds = scenario.flushMilliseconds
         cluster.maxCopyPageBytes = scenario.hasSmallPages ? 1 : nil
+        cluster.thresholds = scenario.thresholds
+        for name in scenario.nodes { cluster.memoryLimits[name] = scenario.population?.limitBytes }
         if isLogging { for line in scenario.lines { cluster.log(line) } }
         return run(cluster)
     }
@@ -68,6 +76,9 @@ package struct SimulatedHistory: Sendable {
         faults.person.startCluster()
         // The promises of progress begin when the nodes have forgotten that they missed each other at their start.
         cluster.run(milliseconds: (scenario.reach == .oneNode ? 4 : 2) * scenario.leaseMilliseconds)
+        let population = SimulatedPopulation(scenario, cluster)
+        population?.start()
+        let usedBytes = cluster.processes.values.map(\.node.pool.allocatedBytes).max() ?? 0
         if scenario.reach > .oneNode { faults.schedule.hold([.cluster], for: 0) {} }
         let clients = scenario.clients.map { client($0, of: cluster) }
         let (load, calls) = (SimulatedLoad(scenario, cluster, clients), SimulatedCalls(scenario, cluster))
@@ -79,6 +90,7 @@ package struct SimulatedHistory: Sendable {
         if let standstill = scenario.standstill { run(through: standstill, cluster, load, faults) }
         cluster.run(milliseconds: UInt64(scenario.milliseconds) - (scenario.standstill?.startMilliseconds ?? 0))
         checkers.progress.stop()
+        population?.stop()
         if scenario.pauses[.lostHost] != nil { faults.inject(.lostHost) }
         faults.heal()
 
@@ -106,6 +118,9 @@ package struct SimulatedHistory: Sendable {
         report.replicasAfter = settledAfter ?? 0
         (report.faults, report.isTolerated) = (checkers.ledger.counts, checkers.ledger.isTolerated)
         (report.checks, report.findings) = (checkers.verdict.checks, checkers.verdict.findings)
+        report.knownFailures = checkers.verdict.knownFailures
+        report.splits = cluster.processes.values.reduce(0) { $0 + $1.node.pool.splitCount }
+        report.memoryPercent = scenario.population?.limitBytes.map { 100 * usedBytes / $0 }
         report.recoveries = checkers.recoveries
         report.operations = load.counts.reads + load.counts.writes
         report.unknownWrites = load.counts.unknownWrites

@@ -12,6 +12,7 @@ struct StoredData {
     let found: FoundRecords
 
     /// - Parameters:
+    ///   - fileBytes: the room for records in each file of the log.
     ///   - bufferBytes: how many bytes may wait for the disk in memory, or nil for a server's default.
     ///   - now: the process's steady clock.
     init(
@@ -19,12 +20,13 @@ struct StoredData {
         cluster: ClusterIdentity,
         node: String,
         pool: MemoryPool,
+        fileBytes: Int,
         bufferBytes: Int?,
         now: MonotonicTime
     ) throws {
         var configuration = RecordLog.Configuration()
         // A history fills several. Each begins with the node's copy of the registry.
-        configuration.segmentBytes = 16 << 10 + (2 + cluster.shardCount) * 768
+        configuration.segmentBytes = fileBytes + (2 + cluster.shardCount) * 768
         configuration.frameBytes = 1 << 10
         if let bufferBytes { configuration.maxBufferedBytes = bufferBytes }
         let logReplay = try LogReplay(

@@ -89,7 +89,9 @@ final class SimulatedCalls {
         }
         for work in scenario.work {
             switch work {
-            case .counter: for _ in 1...2 { loop { self.increment(by: Int64(self.random.number(1...9)), $0) } }
+            case .counter:
+                for _ in 1...2 { loop { self.increment(by: Int64(self.random.number(1...9)), $0) } }
+                loop { done in self.incrementNearLimit { self.cluster.after(1000, done) } }
             case .transactions:
                 loop(transfer)
                 loop { self.random.chance(0.3) ? self.audit($0) : self.transfer($0) }
@@ -176,6 +178,28 @@ final class SimulatedCalls {
                     ? .refused(counter: counter) : .added(counter: counter, version: response.version.rawValue)
             }
             history.increments.append(.init(amount: amount, limit: limit, outcome, span))
+        }
+    }
+
+    /// A new counter begins near an end of its 64 bits. It must reach that end, and refuse to pass it.
+    private func incrementNearLimit(_ done: @escaping () -> Void) {
+        let key = newName("counter")
+        let sign: Int64 = random.chance(0.5) ? 1 : -1
+        let start = (sign > 0 ? Int64.max : .min) - sign * Int64(random.number(0...3))
+        let amount = sign * Int64(random.number(1...3))
+        let (sum, overflows) = start.addingReportingOverflow(amount)
+        write(SetRequest(key: key, value: Array("\(start)".utf8))) { [self] end, span in
+            guard case .done = end, !isStopped else { return done() }
+            send(IncrementRequest(key: key, amount: amount), timeoutMilliseconds: 1000) { [self] result in
+                defer { done() }
+                switch result {
+                case .success(let response): if !overflows, response.counter == sum { return }
+                case .failure(let error): if overflows || error.code != .outOfRange { return }
+                }
+                history.doubts.append(
+                    .init("\(start) + \(amount) gives \(result)", Span(span.begin, cluster.instant()))
+                )
+            }
         }
     }
 

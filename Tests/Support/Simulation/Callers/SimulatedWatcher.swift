@@ -17,7 +17,7 @@ final class SimulatedWatcher {
     /// It sleeps through a standstill, and so outlasts the tombstones.
     private let sleeps: Bool
     private var copy: [[UInt8]: WatchResponse.Change] = [:]
-    /// The values that it was told of, and when.
+    /// The load's values that it was told of, and when.
     private var told: [(change: WatchResponse.Change, at: UInt64)] = []
     private var faults: [String] = []
 
@@ -64,7 +64,7 @@ final class SimulatedWatcher {
                 faults.append("a watcher is told of \(name) at \(change.version) after \(known.version)")
             }
             copy[change.key] = change
-            if !change.deleted { told.append((change, cluster.instant())) }
+            if !change.deleted, !SimulatedPopulation.owns(change.key) { told.append((change, cluster.instant())) }
         }
     }
 

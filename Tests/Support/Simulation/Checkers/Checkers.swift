@@ -16,6 +16,7 @@ final class Checkers {
     let commits: CommitChecker
     let locks: LockOrderChecker
     let shards: [ShardChecker]
+    let memory: MemoryChecker?
     private unowned let cluster: SimulatedCluster
     private let hasDefaultMinimum: Bool
     private var lastMap: ShardMap?
@@ -32,6 +33,7 @@ final class Checkers {
         commits = CommitChecker(cluster, ledger, verdict)
         locks = LockOrderChecker(cluster, ledger, verdict)
         shards = (1...scenario.shardCount).map { ShardChecker(shard: $0, cluster, ledger, verdict, disks) }
+        memory = MemoryChecker(scenario, cluster, verdict, shards)
         cluster.checkers = self
     }
 
@@ -49,6 +51,7 @@ final class Checkers {
     func note(_ view: ShardView, of shard: Int, after old: ShardView?, by author: UInt64?) {
         self[shard].note(view, by: author)
         clocks.note(view)
+        memory?.note(view, of: shard)
         if let old { progress.note(view, of: shard, after: old) }
     }
 
@@ -71,7 +74,7 @@ final class Checkers {
         guard let replay = try? LogReplay(disk: disk.flushedCopy(), identity: nil),
             let found = try? FoundRecords(
                 replay,
-                pool: MemoryPool(hashSeed: 1),
+                pool: MemoryPool(hashSeed: 1, shape: cluster.thresholds.storage),
                 routing: cluster.identity.routing,
                 bucketCount: SimulatedProcess.bucketCount
             )

@@ -56,6 +56,7 @@ struct LogTree {
 
     struct Value {
         var summary: [UInt8]
+        var byteCount: Int
         var writtenAt: UInt64
         /// 0 if it never expires.
         var ttlMilliseconds: UInt64
@@ -92,6 +93,7 @@ struct LogTree {
             let life = UInt64(max(0, record.ttlMilliseconds / 100 * 95 - 5))
             values[Record(key: key, version: observed.version)] = Value(
                 summary: Contents.summary(of: value),
+                byteCount: value.count,
                 writtenAt: now,
                 ttlMilliseconds: UInt64(record.ttlMilliseconds),
                 earliestEnd: record.ttlMilliseconds == 0 ? .max : now + life
@@ -144,6 +146,17 @@ struct LogTree {
     func value(of record: ObservedRecord) -> Value? {
         keyIndices[record.key].flatMap { values[Record(key: $0, version: record.version)] }
     }
+
+    /// The memory that the values after the newest entry need, with their keys.
+    var liveBytes: Int {
+        (entries[tip]?.state.versions ?? []).enumerated().reduce(0) { sum, key in
+            guard let value = values[Record(key: key.offset, version: key.element)] else { return sum }
+            return sum + MemoryChecker.footprint(ofRecordBytes: keys[key.offset].count + value.byteCount)
+        }
+    }
+
+    /// Whether a key has a value after the newest entry.
+    func isLive(_ key: [UInt8]) -> Bool { keyIndices[key].flatMap { entries[tip]?.state[$0] }?.isNone == false }
 
     /// The version of a key's value, unless that expires.
     func lasting(_ key: Int, in state: State) -> Version {

@@ -81,7 +81,9 @@ final class ProgressChecker {
             let text = "a \(isWrite ? "Set" : "Get") of shard \(shard) at \(node) fails with \(error)"
             if hasID, [.tooOld, .wrongClock].contains(error.reason) { return verdict.report(.refusedRequestID, text) }
             guard cluster.now + lease / 10 < deadline else {
-                return verdict.report(.lateCall, "\(text); faulty: \(ledger.faultyNodes)")
+                let begin = deadline - Self.callLeases * lease
+                let cause = cluster.checkers?.memory?.cause(of: error, since: begin)
+                return verdict.report(.lateCall, "\(text); faulty: \(ledger.faultyNodes)", cause: cause)
             }
             promised[deadline] = (node, shard)
             cluster.after(lease / 10) { self.call(node, for: shard, isWrite: isWrite, deadline: deadline) }

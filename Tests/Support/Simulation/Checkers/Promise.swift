@@ -2,7 +2,7 @@
 package enum Promise: String, Sendable, CaseIterable {
     case linearizability, durability, recovery, clocks, progress, membership, isolation, convergence
     case noSilentLoss = "no silent loss"
-    case watches
+    case watches, memory
     case lockOrder = "order of waiters"
 }
 
@@ -18,7 +18,7 @@ package struct Finding: Sendable, CustomStringConvertible {
         case exceededPermissions, stolenCallID
         case unhealed
         case unaskedLoss, unreportedLoss, avoidableLoss
-        case missedChange, overtakenWaiter
+        case missedChange, overtakenWaiter, needlessRefusal
 
         package var promise: Promise {
             switch self {
@@ -33,6 +33,7 @@ package struct Finding: Sendable, CustomStringConvertible {
             case .unaskedLoss, .unreportedLoss, .avoidableLoss: .noSilentLoss
             case .missedChange: .watches
             case .overtakenWaiter: .lockOrder
+            case .needlessRefusal: .memory
             }
         }
     }
@@ -51,6 +52,8 @@ final class Verdict {
     private let ledger: FaultLedger
     /// The first one of each symptom.
     private(set) var findings: [Finding] = []
+    /// The first finding of each known cause. These are not among the `findings`.
+    private(set) var knownFailures: [KnownFailure: Finding] = [:]
     private(set) var checks: [Promise: Int] = [:]
 
     init(_ cluster: SimulatedCluster, _ ledger: FaultLedger) { (self.cluster, self.ledger) = (cluster, ledger) }
@@ -59,11 +62,11 @@ final class Verdict {
 
     func has(_ symptom: Finding.Symptom) -> Bool { findings.contains { $0.symptom == symptom } }
 
-    func report(_ symptom: Finding.Symptom, _ text: String) {
-        if has(symptom) { return }
+    func report(_ symptom: Finding.Symptom, _ text: String, cause: KnownFailure? = nil) {
+        if cause.map(knownFailures.keys.contains) ?? has(symptom) { return }
         let finding = Finding(symptom: symptom, text: text, faults: Set(ledger.counts.keys))
-        cluster.log("VIOLATION of \(finding)")
-        findings.append(finding)
+        cluster.log("\(cause == nil ? "VIOLATION" : "KNOWN FAILURE") of \(finding)")
+        if let cause { knownFailures[cause] = finding } else { findings.append(finding) }
     }
 
     func report(_ symptom: Finding.Symptom, _ texts: [String]) {

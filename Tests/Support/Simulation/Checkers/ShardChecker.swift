@@ -173,6 +173,12 @@ final class ShardChecker {
         fail(.wrongCopy, "differs on \(place) from its history at \(position.version.place) in \(tree.names(of: keys))")
     }
 
+    var liveBytes: Int { tree.liveBytes }
+
+    func hasRemovedSessions(among values: [ObservedRecord]) -> Bool {
+        values.contains { SimulatedPopulation.owns($0.key) && !tree.isLive($0.key) }
+    }
+
     /// The watched keys in which a watcher's copy differs from the shard after its newest entry.
     func differences(of copy: [[UInt8]: Version], where isWatched: ([UInt8]) -> Bool) -> [String] {
         guard let tip = tree.entries[tree.tip] else { return [] }

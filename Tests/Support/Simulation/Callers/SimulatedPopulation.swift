@@ -1,0 +1,115 @@
+internal import KVCore
+internal import KVHistory
+internal import KVSharding
+internal import KVWire
+
+/// Writes the sessions of a `Scenario.Population`, and replaces them with new keys. No key is written twice, so no
+/// later write hides a loss from `ShardChecker` or from a watcher. One transaction writes or deletes a whole batch.
+final class SimulatedPopulation {
+    private struct Batch {
+        let prefix: String
+        let shard: Int
+        /// The keys that may have values.
+        var keys: [[UInt8]] = []
+        var isBusy = false
+    }
+
+    private let scenario: Scenario
+    private let sizes: Scenario.Population
+    private let cluster: SimulatedCluster
+    private let client: LibraryClient
+    private var random: SeededRandom
+    private var batches: [Batch] = []
+    private var lastKey = 0
+    private var isStopped = false
+
+    /// Returns nil if the scenario has no population. Most sessions are in the Redis database, if there is one.
+    init?(_ scenario: Scenario, _ cluster: SimulatedCluster) {
+        guard let sizes = scenario.population else { return nil }
+        self.scenario = scenario
+        self.sizes = sizes
+        self.cluster = cluster
+        client = LibraryClient(
+            "logins",
+            cluster: cluster,
+            map: cluster.map ?? scenario.lastMap,
+            replicatesWrites: false
+        )
+        random = SeededRandom.stream(14, of: scenario.seed)
+        batches = (0..<sizes.batchCount).map { index in
+            scenario.usesRedis && index % 6 != 0
+                ? Batch(prefix: "{db0}:k", shard: cluster.shard(of: scenario.key(0)))
+                : Batch(prefix: "k", shard: random.number(1...scenario.shardCount))
+        }
+    }
+
+    /// Whether a key is that of a session. Those share the prefix of the load's keys, so that they are watched.
+    static func owns(_ key: [UInt8]) -> Bool { key.last == UInt8(ascii: "s") }
+
+    /// Lets time pass until the population has its age. Then it goes on replacing batches.
+    func start() {
+        for _ in 0...sizes.age {
+            var isDone = false
+            turnOver { isDone = true }
+            _ = cluster.run(atMost: 10_000) { isDone }
+        }
+        planReplacement(startedAt: cluster.awake)
+    }
+
+    func stop() { isStopped = true }
+
+    /// Tries once to replace every batch.
+    func turnOver(_ done: @escaping () -> Void) {
+        var left = batches.count
+        for index in batches.indices {
+            replace(index) {
+                left -= 1
+                if left == 0 { done() }
+            }
+        }
+    }
+
+    private func planReplacement(startedAt: UInt64) {
+        let pause = UInt64(random.number(1...2 * sizes.pauseMilliseconds))
+        cluster.after(scenario.rest(after: cluster.awake - startedAt) + pause) { [self] in
+            if isStopped { return }
+            replace(random.number(0...batches.count - 1)) {}
+            planReplacement(startedAt: startedAt)
+        }
+    }
+
+    /// Deletes before it writes, so that the live data never grows.
+    private func replace(_ index: Int, _ done: @escaping () -> Void) {
+        if exchange(&batches[index].isBusy, with: true) { return done() }
+        func finish() {
+            batches[index].isBusy = false
+            done()
+        }
+        perform(batches[index].keys.map { .init(request: .delete(DeleteRequest(key: $0))) }) { [self] isDeleted in
+            guard isDeleted, !isStopped else { return finish() }
+            let keys = (1...Scenario.Population.batchSize).map { _ in newKey(in: batches[index]) }
+            batches[index].keys = keys
+            perform(keys.map { .init(request: .set(login($0))) }) { _ in finish() }
+        }
+    }
+
+    private func newKey(in batch: Batch) -> [UInt8] {
+        while true {
+            lastKey += 1
+            let key = Array("\(batch.prefix)\(lastKey)s".utf8)
+            if cluster.shard(of: key) == batch.shard { return key }
+        }
+    }
+
+    private func login(_ key: [UInt8]) -> SetRequest {
+        let value = key + [UInt8](repeating: 0, count: sizes.valueBytes - key.count)
+        return SetRequest(key: key, value: value, ttlMilliseconds: random.chance(0.8) ? 86_400_000 : 0)
+    }
+
+    private func perform(_ operations: [TransactRequest.Operation], _ done: @escaping (_ isDone: Bool) -> Void) {
+        if operations.isEmpty { return done(true) }
+        client.perform(TransactRequest(then: operations), timeoutMilliseconds: 3000) { [cluster] response, _ in
+            cluster.after(0) { done(response != nil) }
+        }
+    }
+}

@@ -1,0 +1,7 @@
+/// A promise that the server is known to break, named after its one cause (docs/testing.md, "Known failures"). A
+/// checker that finds that cause behind a violation counts it here, and the history does not fail. The repair of a
+/// cause deletes its case, and the code that recognizes it.
+package enum KnownFailure: String, Sendable, CaseIterable {
+    /// A returning node copies the new records before it drops the old ones, fills up, and its shards refuse writes.
+    case catchUpFillsMemory
+}
