@@ -30,7 +30,8 @@ extension Scenario {
 
     mutating func drawSizes() {
         var random = SeededRandom.stream(41, of: seed)
-        let hasPopulation = random.chance(0.25) && shardCount <= 20
+        let hasTurnover = pauses[.returnAfterTurnover] != nil
+        let hasPopulation = (random.chance(0.18) || hasTurnover) && shardCount <= 20
         guard hasPopulation || random.chance(0.6) else { return }
         thresholds.storage.maxStripeCount = 1 << random.number(0...2)
         thresholds.storage.largestSegmentSizeCode = random.number(0...4)
@@ -39,7 +40,9 @@ extension Scenario {
         let hasLittleMemory = pauses[.littleMemory] != nil
         if !hasLittleMemory { thresholds.storage.maxSlabBytes = 512 }
         guard hasPopulation else { return }
-        let isLimited = !hasLittleMemory && load.contents.valueBytesMax == 0 && nodes.count <= 3 && random.chance(0.7)
+        let isLimited =
+            !hasLittleMemory && load.contents.valueBytesMax == 0 && nodes.count <= 3
+            && (random.chance(0.7) || hasTurnover)
         var population = Population(
             batchCount: random.number(12...24),
             valueBytes: random.number(isLimited ? 1000...4000 : 200...1000),

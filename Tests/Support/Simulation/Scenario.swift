@@ -42,6 +42,8 @@ package struct Scenario: Sendable {
         package var stallsCopies: Bool
         /// What happens just before it.
         package var outage: Outage?
+        /// Before the outage one node is stopped for maintenance, and during it a disk is replaced by its snapshot.
+        var hasRollback = false
     }
 
     /// All machines lose their power, and one node then stays away for longer than a durable cluster waits.
@@ -157,6 +159,7 @@ package struct Scenario: Sendable {
             }
         }
         drawFaults(isReference: isReference)
+        drawFaultsOfOldClusters()
         drawWork()
         drawSizes()
     }
@@ -168,7 +171,8 @@ package struct Scenario: Sendable {
         hasLastingFaults = random.chance(reach == .oneNode ? 0.4 : 0.03)
         aimedShare = [0, 0.5, 1].randomElement(using: &random)!
         let density = [0.06, 0.12, 0.25].randomElement(using: &random)!
-        for fault in Fault.allCases where random.chance(density * fault.weight) {
+        for fault in Fault.allCases where !Fault.ofOldClusters.contains(fault) && random.chance(density * fault.weight)
+        {
             guard fault.reach <= reach, hasDisks || !fault.needsDisks else { continue }
             // Many kinds of faults come less often each, or the cluster would never serve.
             pauses[fault] = random.number(300...Int(density * 50_000))
@@ -188,8 +192,36 @@ package struct Scenario: Sendable {
         )
     }
 
-    /// Replaces the faults with one that hits a single node until the end.
+    private mutating func drawFaultsOfOldClusters() {
+        var random = SeededRandom.stream(42, of: seed)
+        // Two of them are more likely where a checker can see their harm: late calls, and full memory.
+        let factors: [Fault: Double] = [
+            .noNewConnections: reach == .oneNode ? 3 : 1, .returnAfterTurnover: nodes.count == 3 ? 2 : 0.4,
+        ]
+        for fault in Fault.ofOldClusters where random.chance(0.14 * fault.weight * factors[fault, default: 1]) {
+            if fault.reach <= reach, hasDisks || !fault.needsDisks { pauses[fault] = random.number(300...6000) }
+        }
+        if pauses[.returnAfterTurnover] != nil {
+            // The node must leave early, to be back before the faults end.
+            pauses[.returnAfterTurnover] = 300
+            milliseconds = max(milliseconds, 7000)
+        }
+        guard pauses[.rolledBackDisk] != nil, reach > .oneNode, nodes.count >= 3, shardCount <= 20, standstill == nil,
+            random.chance(0.25)
+        else { return }
+        standstill = Standstill(
+            startMilliseconds: UInt64(random.number(500...1000)),
+            milliseconds: UInt64(random.number(33...45)) * leaseMilliseconds,
+            stallsCopies: false,
+            outage: Outage.allCases.randomElement(using: &random),
+            hasRollback: true
+        )
+    }
+
+    /// Replaces the faults with one that hits a single node until the end, in a cluster with little data.
     package mutating func keepOnly(_ fault: Fault) {
+        population = nil
+        thresholds = Thresholds()
         (pauses, reach, hasLastingFaults, standstill, milliseconds) = ([fault: 200], .oneNode, true, nil, 5000)
     }
 

@@ -47,6 +47,16 @@ extension SimulatedCluster {
             if !darkMachines.contains(name) { fail(.refused, "\(name) refuses the connection") }
             return
         }
+        if let asker,
+            let failure = connections?.use(
+                .init(for: request, from: asker, to: connected),
+                for: Request.method,
+                now: now
+            )
+        {
+            checkers?.ledger.noteLoss(on: there.link)
+            return after(failure.at - now) { finish(.failure(failure.error)) }
+        }
         // What comes twice is executed twice, but only the first answers: TCP repeats nothing, so that no error can
         // overtake the answer of what was executed. Only a write's caller repeats it, because a refusal of its only
         // copy means that it has not happened (S5).
@@ -202,6 +212,7 @@ extension SimulatedCluster {
     package func mendAll() {
         (network.conditions.lossProbability, network.reportLossProbability) = (0, 0)
         network.slow = [:]
+        connections?.heal()
         (network.refused, network.retransmitting) = ([], [])
         release()
         for link in network.cutLinks { mend(link) }

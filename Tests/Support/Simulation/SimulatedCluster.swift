@@ -20,6 +20,8 @@ package final class SimulatedCluster: @unchecked Sendable {
 
     package var random: SeededRandom
     package var network: Network
+    /// It is nil unless a fault tells open connections from new ones.
+    var connections: Connections?
     package var registry: SimulatedRegistry
     package private(set) var now: UInt64
     package internal(set) var processes: [String: SimulatedProcess] = [:] {

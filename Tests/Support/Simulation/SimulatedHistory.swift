@@ -84,7 +84,7 @@ package struct SimulatedHistory: Sendable {
         let (load, calls) = (SimulatedLoad(scenario, cluster, clients), SimulatedCalls(scenario, cluster))
         load.start()
         calls.start()
-        faults.start()
+        faults.start(population)
         checkers.progress.start()
         checkers.commits.start()
         if let standstill = scenario.standstill { run(through: standstill, cluster, load, faults) }

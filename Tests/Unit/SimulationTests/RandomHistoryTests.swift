@@ -26,6 +26,19 @@ import Testing
         #expect(report.faults[fault] == 1 && report.checks[.progress] != nil)
     }
 
+    /// The repair of a known failure keeps its history here, and expects no finding at all.
+    @Test(arguments: [
+        (Fault.returnAfterTurnover, 2138 as UInt64, KnownFailure.catchUpFillsMemory),
+        (.noNewConnections, 2041, .needsNewConnection), (.rolledBackDisk, 2020, .unnoticedRollback),
+    ])
+    func oneFaultShowsAKnownFailure(fault: Fault, seed: UInt64, failure: KnownFailure) {
+        var scenario = Scenario(seed: seed)
+        scenario.pauses = scenario.pauses.filter { $0.key == fault }
+        let report = SimulatedHistory(scenario).run()
+        #expect(report.findings.isEmpty, "\(report.findings)")
+        #expect(Array(report.knownFailures.keys) == [failure])
+    }
+
     @Test func aSeedDecidesTheWholeHistory() {
         let history = SimulatedHistory(Scenario(seed: 2), isLogging: true)
         let isRepeated = history.run().events == history.run().events

@@ -40,7 +40,8 @@ final class SimulatedCalls {
         case failed
     }
 
-    private static let longLife: Int64 = 100_000_000
+    /// It outlasts the days that a history may skip.
+    private static let longLife: Int64 = 1_000_000_000
     private static let counterKey = Array("{n}counter".utf8)
 
     private let scenario: Scenario

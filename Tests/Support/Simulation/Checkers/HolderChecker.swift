@@ -9,7 +9,7 @@ struct HolderChecker {
     /// The greatest exact position that each disk has flushed. Later damage is the business of the recovery.
     private var flushed: [ObjectIdentifier: Version] = [:]
     private var view: ShardView?
-    private var newestTold = Version.none
+    private(set) var newestTold = Version.none
     /// The same, among the answers of views that claimed copies.
     private var newestPromised = Version.none
     /// The last view that has given up earlier entries.
@@ -19,6 +19,8 @@ struct HolderChecker {
         let id = ObjectIdentifier(disk)
         if !position.isInconsistent { flushed[id] = max(position.version, flushed[id] ?? .none) }
     }
+
+    func position(of disk: SimulatedDisk) -> Version { flushed[ObjectIdentifier(disk)] ?? .none }
 
     mutating func note(_ next: ShardView) { (view, lastGap) = (next, next.gaps.last?.view ?? 0) }
 

@@ -17,7 +17,7 @@ package struct Finding: Sendable, CustomStringConvertible {
         case lateCall, lateCommit, droppedHealthyNode
         case exceededPermissions, stolenCallID
         case unhealed
-        case unaskedLoss, unreportedLoss, avoidableLoss
+        case unaskedLoss, unreportedLoss, avoidableLoss, unsavedWrite
         case missedChange, overtakenWaiter, needlessRefusal
 
         package var promise: Promise {
@@ -30,7 +30,7 @@ package struct Finding: Sendable, CustomStringConvertible {
             case .droppedHealthyNode: .membership
             case .exceededPermissions, .stolenCallID: .isolation
             case .unhealed: .convergence
-            case .unaskedLoss, .unreportedLoss, .avoidableLoss: .noSilentLoss
+            case .unaskedLoss, .unreportedLoss, .avoidableLoss, .unsavedWrite: .noSilentLoss
             case .missedChange: .watches
             case .overtakenWaiter: .lockOrder
             case .needlessRefusal: .memory

@@ -32,6 +32,7 @@ final class ShardChecker {
         /// The cluster is durable, and no operator has accepted a loss.
         var forbidsLoss = false
         var isTolerated = false
+        var rollback: Rollback?
     }
 
     private struct Recovery {
@@ -92,6 +93,9 @@ final class ShardChecker {
             // After a change of level, the promise begins with the first view that claims it.
             pending.forbidsLoss = (ledger.isDurable || old.durableCopies > 0) && !isGivenUp
             pending.isTolerated = ledger.promisesDurability
+            if let name = author.flatMap(cluster.living)?.name ?? view.primary?.node, pending.rollback == nil {
+                pending.rollback = Rollback(after: old, by: name, holderChecker, cluster, ledger)
+            }
             if mustRecover { verdict.count(.recovery) }
         }
         if let old = newestView {
@@ -116,7 +120,12 @@ final class ShardChecker {
         if let text = leases.violation(of: shard, byGrantOf: giver, to: receiver) { fail(.staleLease, text) }
     }
 
-    private func checkHolders() { if let text = holderChecker.violation(in: cluster) { fail(.tooFewHolders, text) } }
+    private func checkHolders() {
+        guard let text = holderChecker.violation(in: cluster) else { return }
+        // A view cannot claim copies of a write that a snapshot has cost. `checkSaved` judges that loss.
+        let rollbacks = ([pending] + recoveries.map(\.circumstances)).compactMap(\.rollback)
+        if !rollbacks.contains(where: { $0.explains(lossOf: holderChecker.newestTold) }) { fail(.tooFewHolders, text) }
+    }
 
     func note(_ map: ShardMap) { if let newestView { holders.note(wanted: map.members(of: shard), newestView) } }
 
@@ -264,7 +273,8 @@ final class ShardChecker {
         else { return }
         recoveries[recoveries.count - 1].noOp = entry.version
         let remains = remains(after: recovery, noOp: entry.version)
-        cluster.noteRecovery(of: shard, remains: remains, isInvisible: recovery.circumstances.forbidsLoss)
+        let isInvisible = recovery.circumstances.forbidsLoss && recovery.circumstances.rollback == nil
+        cluster.noteRecovery(of: shard, remains: remains, isInvisible: isInvisible)
     }
 
     /// The keys that a recovery has changed, or whose last writes it has undone, with their values after it.
@@ -343,7 +353,10 @@ final class ShardChecker {
                 guard write.logStart < recovery.logStart, !tree.contains(write.version, in: branch) else {
                     return false
                 }
-                if let (symptom, reason) = objection(toLossOf: write, circumstances) {
+                guard let (symptom, reason) = objection(toLossOf: write, circumstances) else { return true }
+                if let rollback = circumstances.rollback, rollback.explains(lossOf: write.version) {
+                    checkSaved(write, by: rollback.absentHolders(of: write.version))
+                } else {
                     fail(symptom, "loses \(describe(write)) in the recovery of view \(recovery.logStart), \(reason)")
                 }
                 return true
@@ -356,6 +369,14 @@ final class ShardChecker {
         }
         let keys = tree.keys.indices.filter { contents[tree.keys[$0]] ?? .none != tree.lasting($0, in: last.state) }
         if !keys.isEmpty { fail(.wrongCopy, "differs in the end from its history in \(tree.names(of: keys))") }
+    }
+
+    /// A snapshot has cost a write. One of the nodes that were absent with it must have quarantined its copy.
+    private func checkSaved(_ write: Acknowledgement, by nodes: [String]) {
+        let saved = nodes.flatMap { (try? cluster.keysQuarantined(on: $0)) ?? [] }
+        if saved.contains(where: { cluster.shard(of: Array($0.utf8)) == shard }) { return }
+        let text = "shard \(shard) loses \(describe(write)) to a snapshot, and none of \(nodes) saves it"
+        verdict.report(.unsavedWrite, text, cause: .unnoticedRollback)
     }
 
     private func objection(toLossOf write: Acknowledgement, _ circumstances: Circumstances) -> (

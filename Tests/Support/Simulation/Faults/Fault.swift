@@ -67,6 +67,23 @@ package enum Fault: String, Sendable, CaseIterable {
     /// The registry comes back empty, or from an old backup, and an operator rebuilds it.
     case lostRegistry
 
+    // Faults of a cluster that has run for long.
+    /// A node returns after all sessions have been replaced, and their tombstones are gone.
+    case returnAfterTurnover
+    /// A node's open connections work, but new ones fail, as when DNS is down.
+    case noNewConnections
+    /// A node's open connections lose all packets, but new ones work, as when a firewall has lost its state.
+    case deadConnections
+    /// A disk is replaced by its older snapshot.
+    case rolledBackDisk
+    /// All clocks skip up to five days, and the clients keep their state.
+    case daysPass
+
+    /// These are drawn from a random stream of their own, so that the other faults of a seed do not depend on them.
+    static let ofOldClusters: [Fault] = [
+        .returnAfterTurnover, .noNewConnections, .deadConnections, .rolledBackDisk, .daysPass,
+    ]
+
     /// How far the faults of one history go. It chooses their targets; `FaultLedger` decides which promises apply.
     package enum Reach: Sendable, Comparable {
         /// The faults hit one node at a time.
@@ -81,7 +98,7 @@ package enum Fault: String, Sendable, CaseIterable {
         switch self {
         case .levelChange, .hastyRecover, .advisedRecover: .everything
         case .killOfAll, .suspension, .littleMemory, .partition, .badNetwork, .registryOutage, .restoredRegistry,
-            .secondProcess, .lostRegistry:
+            .secondProcess, .lostRegistry, .returnAfterTurnover, .daysPass:
             .oneDisk
         default: .oneNode
         }
@@ -90,7 +107,8 @@ package enum Fault: String, Sendable, CaseIterable {
     var needsDisks: Bool {
         switch self {
         case .powerCut, .lostHost, .writeErrors, .readErrors, .fullDisk, .slowFlushes, .stalledFlushes, .flippedBit,
-            .replacedDisk, .narrowDisk, .missingVolume, .levelChange, .lostRegistry:
+            .replacedDisk, .narrowDisk, .missingVolume, .levelChange, .lostRegistry, .returnAfterTurnover,
+            .rolledBackDisk:
             true
         default: false
         }
@@ -106,6 +124,8 @@ package enum Fault: String, Sendable, CaseIterable {
         }
     }
 
+    var happensOnce: Bool { self == .returnAfterTurnover || self == .daysPass }
+
     /// How likely a history is to draw the fault, relative to the others.
     var weight: Double {
         switch self {
@@ -113,7 +133,8 @@ package enum Fault: String, Sendable, CaseIterable {
         case .mapChange, .shortStalls, .slowFlushes, .flippedBit, .lateRetries, .lostReports: 2
         case .hang, .stalledFlushes, .replacedDisk, .badNetwork, .secondProcess: 1.5
         case .suspension, .sendsNothing, .receivesNothing, .cannotDial, .cannotBeDialled, .flapping, .messageLoss,
-            .unanswered, .retransmissions, .wrongMTU, .throttling, .pausesInTurn, .missingVolume:
+            .unanswered, .retransmissions, .wrongMTU, .throttling, .pausesInTurn, .missingVolume, .returnAfterTurnover,
+            .deadConnections, .daysPass:
             0.4
         default: 1
         }

@@ -1,6 +1,7 @@
 internal import KVCluster
 internal import KVMembership
 internal import KVSharding
+internal import SimulatedDisk
 
 /// Records the faults that were injected, and derives from them which promises of docs/consistency.md apply. It asks no
 /// server for its opinion.
@@ -32,6 +33,8 @@ final class FaultLedger {
     private(set) var counts: [Fault: Int] = [:]
     /// The machines whose disks have lost flushed data.
     private(set) var harmedDisks: Set<String> = []
+    /// The disks that snapshots have replaced.
+    private(set) var rolledBackDisks: [SimulatedDisk] = []
     /// The nodes whose wall clocks have been wrong.
     private(set) var wrongClocks: Set<String> = []
     /// Every map has given each shard at least three replicas, and the default minimum of members.
@@ -68,6 +71,11 @@ final class FaultLedger {
     }
 
     func noteHarm(toDiskOf node: String) { harmedDisks.insert(node) }
+
+    func noteRollback(of disk: SimulatedDisk, on node: String) {
+        noteHarm(toDiskOf: node)
+        rolledBackDisks.append(disk)
+    }
 
     func noteWrongClock(of node: String) { wrongClocks.insert(node) }
 

@@ -11,6 +11,7 @@ final class Faults {
     private let intruders: Intruders
     private let cluster: SimulatedCluster
     private let scenario: Scenario
+    private var population: SimulatedPopulation?
 
     /// Make it before the nodes start, because some faults are there from the start.
     init(_ scenario: Scenario, _ cluster: SimulatedCluster, _ checkers: Checkers) {
@@ -24,7 +25,8 @@ final class Faults {
         for fault in scenario.faults where fault.isStanding { inject(fault) }
     }
 
-    func start() {
+    func start(_ population: SimulatedPopulation?) {
+        self.population = population
         cluster.onMoment = schedule.note
         for fault in scenario.faults where !fault.isStanding && fault != .lostHost {
             let longest = min(2 * scenario.pauses[fault]!, scenario.milliseconds / (scenario.hasLastingFaults ? 3 : 1))
@@ -35,13 +37,13 @@ final class Faults {
     private func plan(_ fault: Fault, in range: ClosedRange<Int>) {
         schedule.later(range) { [self] in
             // A suspension makes all timers due, so one that came after the next was planned would bring on that one.
-            if fault != .suspension, schedule.random.chance(scenario.aimedShare) {
+            if fault != .suspension, !fault.happensOnce, schedule.random.chance(scenario.aimedShare) {
                 schedule.aim { self.inject(fault) }
             } else {
                 inject(fault)
             }
             let mean = scenario.pauses[fault]!
-            if !scenario.hasLastingFaults { plan(fault, in: mean / 4...2 * mean) }
+            if !scenario.hasLastingFaults, !fault.happensOnce { plan(fault, in: mean / 4...2 * mean) }
         }
     }
 
@@ -58,6 +60,8 @@ final class Faults {
         case .pausesInTurn: processes.pauseInTurn()
         case .throttling: processes.throttle()
         case .suspension: processes.suspend()
+        case .daysPass: processes.skipDays()
+        case .returnAfterTurnover: processes.stayAway(whileReplacing: population)
         case .shortStalls: processes.stallBriefly()
         case .costlyRequests: processes.chargeForRequests()
         case .littleMemory: processes.limitMemory()
@@ -67,6 +71,8 @@ final class Faults {
         case .receivesNothing: network.cut(sending: false, receiving: true)
         case .cannotDial: network.blockConnections(outgoing: true)
         case .cannotBeDialled: network.blockConnections(outgoing: false)
+        case .noNewConnections: network.blockNewConnections()
+        case .deadConnections: network.killConnections()
         case .flapping: network.flap()
         case .messageLoss: network.loseMessages()
         case .unanswered: network.holdPackets { packet, node in packet.isAnswer && packet.link.to == node }
@@ -91,6 +97,7 @@ final class Faults {
         case .stalledFlushes: machines.stallFlushes()
         case .flippedBit: machines.flipBits()
         case .replacedDisk: machines.replaceDisk()
+        case .rolledBackDisk: machines.rollBackDisk()
         case .narrowDisk: machines.narrowDisks()
         case .missingVolume: machines.startWithoutVolumes()
         case .clockJump: machines.setClock()
@@ -111,13 +118,31 @@ final class Faults {
 
     /// All machines lose their power, and start again. One node stays away until the standstill is over.
     func begin(_ outage: Scenario.Outage) {
-        let absent = schedule.target()
+        var absent = schedule.target()
+        var rollBack = {}
+        if scenario.standstill?.hasRollback == true, scenario.pauses[.rolledBackDisk] != nil {
+            let intact = scenario.nodes.filter { $0 != scenario.victim }.shuffled(using: &schedule.random)
+            absent = intact[0]
+            rollBack = takeSnapshot(duringMaintenanceOf: intact[1])
+        }
         let others = scenario.nodes.filter { $0 != absent }
         cluster.log("outage: \(absent) \(outage)")
         schedule.hold([.cluster]) {}
         cluster.cutPower(outage == .runsCutOff ? others : scenario.nodes)
+        rollBack()
         for name in outage == .restartsCutOff ? scenario.nodes : others { cluster.start(name) }
         if outage == .staysDown { schedule.restartLater(absent) } else { network.separate([absent]) }
+    }
+
+    /// Stops a node, and lets time pass before and after a snapshot of the victim's disk.
+    /// - Returns: the function that restores the snapshot.
+    private func takeSnapshot(duringMaintenanceOf name: String) -> () -> Void {
+        schedule.ledger.count(.rolledBackDisk)
+        schedule.hold([.cluster], for: 5 * schedule.lease) {}
+        cluster.exit(name)
+        cluster.run(milliseconds: UInt64(schedule.random.number(1...4 * schedule.lease)))
+        defer { cluster.run(milliseconds: scenario.leaseMilliseconds) }
+        return machines.takeSnapshot(of: scenario.victim)
     }
 
     /// Ends all faults, except that wrong clocks stay wrong.

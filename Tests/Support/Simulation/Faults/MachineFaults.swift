@@ -132,6 +132,28 @@ struct MachineFaults {
         destroyDisk(of: name)
     }
 
+    func rollBackDisk() {
+        let name = schedule.target(spreadingAt: .everything)
+        let rollBack = takeSnapshot(of: name)
+        schedule.later(1...4 * schedule.lease) {
+            reboot(including: [name])
+            rollBack()
+        }
+    }
+
+    /// - Returns: the function that restores the snapshot, if the machine still has that disk. It must be off then.
+    func takeSnapshot(of name: String) -> () -> Void {
+        cluster.log("a snapshot of the disk of \(name) is taken")
+        let disk = cluster.disk(name)
+        let restore = cluster.snapshotDisk(of: name)
+        return {
+            guard cluster.disks[name] === disk else { return }
+            cluster.log("the disk of \(name) is replaced by its snapshot")
+            ledger.noteRollback(of: disk, on: name)
+            restore()
+        }
+    }
+
     private func destroyDisk(of name: String) {
         cluster.log("the disk of \(name) is lost")
         ledger.noteHarm(toDiskOf: name)

@@ -19,7 +19,12 @@ final class NetworkFaults {
     private var scenario: Scenario { schedule.scenario }
     private var lease: Int { schedule.lease }
 
-    init(_ schedule: FaultSchedule) { self.schedule = schedule }
+    init(_ schedule: FaultSchedule) {
+        self.schedule = schedule
+        if scenario.pauses[.noNewConnections] != nil || scenario.pauses[.deadConnections] != nil {
+            cluster.connections = Connections(lease: scenario.leaseMilliseconds)
+        }
+    }
 
     // MARK: One node
 
@@ -47,6 +52,28 @@ final class NetworkFaults {
         let isRefused = schedule.random.chance(0.5)
         let mend = isRefused ? apply(.refusal, to: links) : filter { !$0.isAnswer && links.contains($0.link) }
         schedule.hold([.node(node)], mend: mend)
+    }
+
+    func blockNewConnections() {
+        let node = schedule.target()
+        let directions = schedule.random.number(1...3)
+        let links = links(of: node, directions != 1, directions != 2)
+        cluster.log("no new connections on \(links.map { "\($0.from)>\($0.to)" })")
+        if schedule.random.chance(0.8) { cluster.connections?.closeIdle(on: links) }
+        for link in links { cluster.connections?.blocks[link, default: 0] += 1 }
+        schedule.hold([.node(node)], for: 4 * lease + schedule.duration()) { [cluster] in
+            cluster.log("a fault of the new connections of \(node) ends")
+            for link in links { cluster.connections?.blocks[link]? -= 1 }
+        }
+    }
+
+    /// A connection fails only when it is next used, so the node counts as faulty until the end.
+    func killConnections() {
+        let node = schedule.target()
+        let links = links(of: node)
+        cluster.log("the open connections of \(node) are dead")
+        cluster.connections?.kill(on: links)
+        schedule.ledger.begin([.node(node)])
     }
 
     func flap() {

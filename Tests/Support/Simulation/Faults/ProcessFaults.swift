@@ -29,6 +29,25 @@ struct ProcessFaults {
         schedule.hold([.node(name)], for: schedule.random.number(7...26) * lease) { cluster.startIfDown(name) }
     }
 
+    /// A tombstone stays for a minute and two rounds of housekeeping, so all machines skip time repeatedly.
+    func stayAway(whileReplacing population: SimulatedPopulation?) {
+        guard let population else { return die() }
+        let name = schedule.target()
+        cluster.exit(name)
+        schedule.ledger.begin([.node(name)])
+        population.turnOver {
+            schedule.later(200) { skipMinutes(rounds: 3) }
+        }
+        func skipMinutes(rounds: Int) {
+            sleep(61_000...120_000)
+            schedule.later(300) {
+                if rounds > 1 { return skipMinutes(rounds: rounds - 1) }
+                schedule.hold([.node(name)], for: schedule.random.number(500...2500)) { cluster.startIfDown(name) }
+                schedule.ledger.end([.node(name)], aftermath: 0)
+            }
+        }
+    }
+
     func stop() {
         let name = schedule.target()
         terminate(name) { schedule.restartLater(name) }
@@ -114,8 +133,12 @@ struct ProcessFaults {
         pause()
     }
 
-    func suspend() {
-        cluster.sleep(UInt64(schedule.random.number(1000...900_000)))
+    func suspend() { sleep(1000...900_000) }
+
+    func skipDays() { sleep(86_400_000...5 * 86_400_000) }
+
+    private func sleep(_ milliseconds: ClosedRange<Int>) {
+        cluster.sleep(UInt64(schedule.random.number(milliseconds)))
         schedule.hold([.cluster], for: 0) {}
     }
 

@@ -1,0 +1,42 @@
+internal import KVCluster
+internal import KVCore
+internal import KVMembership
+internal import KVSharding
+internal import SimulatedDisk
+
+/// A recovery in which a holder's disk has been replaced by its snapshot, and every disk with the newest answered write
+/// is absent or lost. No node can then know of that write. An absent disk must save it when it returns.
+struct Rollback {
+    /// The entries after `reachable`, up to `erased`, were on the replaced disk, and are on no disk that takes part.
+    private let reachable: Version
+    private let erased: Version
+    /// The positions of the absent nodes' disks.
+    private let absent: [String: Version]
+
+    /// Returns nil unless the recovery that `author` begins after the view `old` is such a one.
+    init?(
+        after old: ShardView,
+        by author: String,
+        _ disks: HolderChecker,
+        _ cluster: SimulatedCluster,
+        _ ledger: FaultLedger
+    ) {
+        let replaced = old.holders.compactMap { cluster.volumes[$0.replica.process] }
+            .filter { disk in ledger.rolledBackDisks.contains { $0 === disk } }
+        guard let erased = replaced.map(disks.position).max() else { return nil }
+        let positions = cluster.disks.filter { !$0.value.hasFlippedBits }.mapValues(disks.position)
+        let since = cluster.awake - 2 * cluster.times.lease
+        let absent = positions.filter { name, _ in
+            name != author
+                && (cluster.processes[name]?.isHung != false || !ledger.areConnected(author, name, since: since))
+        }
+        self.erased = erased
+        self.absent = absent
+        reachable = positions.filter { absent[$0.key] == nil }.values.max() ?? .none
+        guard reachable < min(erased, disks.newestTold) else { return nil }
+    }
+
+    func explains(lossOf version: Version) -> Bool { reachable < version && version <= erased }
+
+    func absentHolders(of version: Version) -> [String] { absent.filter { $0.value >= version }.keys.sorted() }
+}
