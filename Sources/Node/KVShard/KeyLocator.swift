@@ -11,6 +11,8 @@ package struct Target {
     /// The address of the shard's store at the time of the lookup, used to detect that it has been replaced.
     let store: UInt
     package let stripe: Stripe
+    /// The client in a write's call id, or 0 if there is none.
+    package let client: UInt64
 }
 
 /// Validates Gets and writes, and finds the shard and the stripe (a separately locked part of the shard's hash table)
@@ -44,15 +46,16 @@ package final class KeyLocator {
             storedKeyBytes: settings.storedLimits.maxKeyBytes,
             routing: routing
         )
+        let call: CallID
         do throws(Refusal) {
-            try mutation.options.checkID()
+            call = try mutation.options.checkID()
             try mutation.check(rules)
         } catch { return .refused(error) }
-        return locate(key: mutation.key)
+        return locate(key: mutation.key, client: call.client)
     }
 
     @inline(__always)
-    package func locate(key: UnsafeRawBufferPointer) -> Location {
+    package func locate(key: UnsafeRawBufferPointer, client: UInt64 = 0) -> Location {
         if key.isEmpty { return .refused(.emptyKey) }
         if key.count > settings.storedLimits.maxKeyBytes { return .refused(.longKey(bytes: key.count)) }
         let place = KeyPlace(key, pool)
@@ -60,6 +63,14 @@ package final class KeyLocator {
         guard let store = table.store(shard) else { return .elsewhere(shard: shard) }
         let stripe = store._withUnsafeGuaranteedRef { $0.stripe(place.hash) }
         stripe.prefetch()
-        return .here(Target(shard: shard, place: place, store: UInt(bitPattern: store.toOpaque()), stripe: stripe))
+        return .here(
+            Target(
+                shard: shard,
+                place: place,
+                store: UInt(bitPattern: store.toOpaque()),
+                stripe: stripe,
+                client: client
+            )
+        )
     }
 }

@@ -103,15 +103,10 @@ package struct ShardTable: @unchecked Sendable {
         gate(shard).pointee.readsUntil.store(end, ordering: .relaxed)
     }
 
-    /// Prefetches the part of the shard's deduplication table that a write will use.
-    package func prefetchCall(_ part: DeduplicationTable.Prefetch, of mutation: Mutation, in shard: Int) {
-        prefetchCall(part, of: mutation.options.call.client, in: shard)
-    }
-
     /// Prefetches a client's part of the shard's deduplication table. It does nothing if
     /// `client` is 0 or the shard is locked.
     @inline(__always)
-    func prefetchCall(_ part: DeduplicationTable.Prefetch, of client: UInt64, in shard: Int) {
+    package func prefetchCall(_ part: DeduplicationTable.Prefetch, of client: UInt64, in shard: Int) {
         guard client != 0, case let slot = slots + (shard - 1), slot.pointee.lock._unsafeTryLock() else { return }
         slot.pointee.replica.calls.prefetch(part, of: client)
         slot.pointee.lock._unsafeUnlock()

@@ -131,16 +131,16 @@ final class BatchDecoder {
             target.stripe.prefetchSlot(target.place.hash)
             if case .get = commands[index] {} else { target.stripe.prefetchHeader(target.place.hash) }
             target.stripe.unlock()
-            guard case .write(let mutation, _) = commands[index] else { continue }
-            table.prefetchCall(.slot, of: mutation, in: target.shard)
+            guard case .write = commands[index] else { continue }
+            table.prefetchCall(.slot, of: target.client, in: target.shard)
         }
         for index in 0..<count {
             guard let target = commands[index].target else { continue }
             target.stripe.lock()
             target.stripe.prefetchRecord(target.place.hash)
             target.stripe.unlock()
-            guard case .write(let mutation, _) = commands[index] else { continue }
-            table.prefetchCall(.outcomes, of: mutation, in: target.shard)
+            guard case .write = commands[index] else { continue }
+            table.prefetchCall(.outcomes, of: target.client, in: target.shard)
             target.stripe.prefetchDigest(target.place.fingerprint)
         }
     }

@@ -435,10 +435,11 @@ package struct ShardReplica: ~Copyable {
         let header = entry.header
         // Record the result before applying the records, because it may refer to values that they replace.
         if !header.call.isNone {
-            settings.lanes.note(header.call)
+            // The settings outlive the replica, so an entry need not retain their parts.
+            let budget = Unmanaged.passUnretained(settings.budget)
+            Unmanaged.passUnretained(settings.lanes)._withUnsafeGuaranteedRef { $0.note(header.call) }
             calls.note(header.call, digest: header.digest, version: header.version, entry.result, in: store) {
-                [settings] in
-                settings.budget.admitsLargeResult
+                budget.takeUnretainedValue().admitsLargeResult
             }
         }
         let hasSeveralKeys = header.flags.contains(.severalKeys)

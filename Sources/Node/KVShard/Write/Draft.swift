@@ -67,7 +67,7 @@ package struct Draft {
 
     /// The version that the call's writes will have.
     let version: Version
-    unowned(unsafe) let store: ShardStore
+    private let records: Unmanaged<ShardStore>
     let now: MonotonicTime
     /// The hashes of the first key that the call names.
     private let firstPlace: KeyPlace
@@ -92,7 +92,7 @@ package struct Draft {
         now: MonotonicTime
     ) {
         self.version = version
-        self.store = store
+        records = .passUnretained(store)
         self.firstPlace = firstPlace
         self.now = now
         scratchEnd = scratch.baseAddress.unsafelyUnwrapped + scratch.count
@@ -100,6 +100,8 @@ package struct Draft {
         returned = UnsafeMutableRawPointer(items + steps).bindMemory(to: Returned.self, capacity: steps)
         spare = UnsafeMutableRawPointer(returned + steps)
     }
+
+    var store: ShardStore { records.takeUnretainedValue() }
 
     /// Allocates from the scratch memory, which has room for a response, a pointer and a counter's digits per
     /// operation.
@@ -153,7 +155,8 @@ package struct Draft {
     mutating func add(_ key: UnsafeRawBufferPointer, at place: KeyPlace) -> (item: Item, recordVersion: Version) {
         var item = ItemState(key: key, place: place)
         var recordVersion = Version.none
-        if let record = store.stripe(place.hash).find(key, hash: place.hash) {
+        let stripe = records._withUnsafeGuaranteedRef { $0.stripe(place.hash) }
+        if let record = stripe.find(key, hash: place.hash) {
             recordVersion = record.version
             item.storedBytes = Self.recordOverhead + key.count + record.value.count
             if record.hasValue(at: now) {

@@ -1,5 +1,5 @@
 import CKeyValueProto
-import KVCore
+package import KVCore
 import KVSharding
 import KVWire
 
@@ -39,10 +39,12 @@ package struct WriteOptions {
     var call: CallID { if let requestID { CallID(requestID: requestID) ?? .none } else { CallID(callField) } }
 
     /// Rejects a malformed or ambiguous id. Ignoring it would let a retry run twice without notice.
-    @inline(__always)
-    package func checkID() throws(Refusal) {
+    /// - Returns: `call`.
+    @inline(__always) @discardableResult
+    package func checkID() throws(Refusal) -> CallID {
         if callField != nil, hasRequestID { throw .invalid("the write has both request_id and call: leave out call") }
-        guard hasID, call.isNone else { return }
+        let call = call
+        guard hasID, call.isNone else { return call }
         guard hasRequestID else {
             throw .invalid("the field call has no client: leave it out, and set request_id to a new UUIDv7")
         }
