@@ -122,7 +122,7 @@ final class ShardChecker {
 
     private func checkHolders() {
         guard let text = holderChecker.violation(in: cluster) else { return }
-        // A view cannot claim copies of a write that a snapshot has cost. `checkSaved` judges that loss.
+        // A view cannot claim copies of a write that a snapshot has cost. `checkSaved` covers that loss.
         let rollbacks = ([pending] + recoveries.map(\.circumstances)).compactMap(\.rollback)
         if !rollbacks.contains(where: { $0.explains(lossOf: holderChecker.newestTold) }) { fail(.tooFewHolders, text) }
     }
