@@ -1,6 +1,5 @@
 internal import KVCluster
 internal import KVCore
-internal import KVEventLoop
 internal import KVRedis
 internal import KVWire
 internal import Synchronization
@@ -24,7 +23,8 @@ final class BlockingPop {
         command = Command(info, arguments)
         self.database = database
         let seconds = Double(arguments[arguments.count - 1].word) ?? 0
-        deadline = seconds > 0 && seconds < 1e12 ? SteadyClock().now + UInt64((seconds * 1000).rounded(.up)) : .max
+        let now = database.client.port.host.now
+        deadline = seconds > 0 && seconds < 1e12 ? now + UInt64((seconds * 1000).rounded(.up)) : .max
     }
 
     deinit { if isBlocked { client.port.statistics.blockedClients.subtract(1, ordering: .relaxed) } }
@@ -44,7 +44,7 @@ final class BlockingPop {
     }
 
     private func wait(_ watch: WatchRequest) {
-        let now = SteadyClock().now
+        let now = client.port.host.now
         guard now < deadline else { return client.reply.nullArray() }
         if !exchange(&isBlocked, with: true) { client.port.statistics.blockedClients.add(1, ordering: .relaxed) }
         var watch = watch

@@ -186,7 +186,8 @@ final class Database {
                 done()
             }
         }
-        forEach(Array(groups.values), runGroup, then: next)
+        // In a fixed order, so that a simulation can replay it.
+        forEach(groups.values.sorted { $0[0] < $1[0] }, runGroup, then: next)
     }
 
     // MARK: Scripts of a sharded database
@@ -200,7 +201,7 @@ final class Database {
         for (index, command) in commands.enumerated() {
             guard let sha = command.scriptSHA else { continue }
             let key = ScriptCache.Key(database: number, sha: sha)
-            if let source = cache.source(of: key) {
+            if let source = cache.source(of: key, now: client.port.host.now) {
                 resolved[index] = command.evaluating(source)
             } else {
                 misses.append((index, key))
@@ -219,7 +220,7 @@ final class Database {
                     var reader = ReplyReader(reply)
                     return if case .bulk(let text) = reader.next() { isLookup ? Array(text) : words[2] } else { nil }
                 }
-                if let found { cache.insert(found, for: miss.key) }
+                if let found { cache.insert(found, for: miss.key, now: self.client.port.host.now) }
                 self.client.collectedBytes += found?.count ?? 0
                 resolved[miss.index] = command.evaluating(found)
                 done()

@@ -1,6 +1,5 @@
 internal import KVCluster
 internal import KVCore
-internal import KVEventLoop
 internal import KVRedis
 internal import KVWire
 
@@ -76,7 +75,7 @@ final class FeedReader {
             case .success(let answer): deliver(answer)
             case .failure(let error):
                 let reply = ErrorReply(error, mayHaveWritten: false)
-                let now = SteadyClock().now
+                let now = client.port.host.now
                 let since = failingSince ?? now
                 failingSince = since
                 reply.isOutage && now < since + Self.maxOutageMilliseconds ? poll(isDelayed: true) : end(reply)

@@ -1,7 +1,6 @@
 internal import Glibc
 internal import KVCluster
 internal import KVCore
-internal import KVEventLoop
 internal import KVRedis
 internal import KVSharding
 internal import KVWire
@@ -9,12 +8,14 @@ internal import Synchronization
 
 /// The counters of one node's Redis port.
 final class PortStatistics: Sendable {
-    let startedAt = SteadyClock().now
+    let startedAt: MonotonicTime
     let connections = Atomic(0)
     let clients = Atomic(0)
     /// The clients that wait in BLPOP.
     let blockedClients = Atomic(0)
     let commands = Atomic(0)
+
+    init(startedAt: MonotonicTime) { self.startedAt = startedAt }
 }
 
 /// Answers INFO. The keys are those of the whole cluster, and the other figures are this node's.
@@ -51,7 +52,7 @@ struct Info {
 
     private var sections: [(name: String, lines: [String])] {
         let statistics = client.port.statistics
-        let uptime = SteadyClock().now.milliseconds(since: statistics.startedAt) / 1000
+        let uptime = client.port.host.now.milliseconds(since: statistics.startedAt) / 1000
         let server = [
             "redis_version:\(Introspection.redisVersion)", "server_name:shardkv", "redis_mode:standalone",
             "arch_bits:64", "process_id:\(getpid())", "uptime_in_seconds:\(uptime)", "uptime_in_days:\(uptime / 86400)",

@@ -1,3 +1,4 @@
+package import KVCore
 package import KVEventLoop
 package import KVRedis
 package import KVServing
@@ -6,6 +7,7 @@ package import KVServing
 package protocol RedisHost: Sendable {
     /// The node's memory, in bytes. `limit` is 0 if there is none.
     var memory: (used: Int, resident: Int, limit: Int) { get }
+    var now: MonotonicTime { get }
 
     func shard(of key: [UInt8]) -> Int
     /// The nodes of the shard that has a key.
@@ -23,10 +25,11 @@ package struct RedisPort: Port {
     let layouts = DatabaseLayouts()
     let scripts = ScriptCache()
     let requestedEvents = RequestedEvents()
-    let statistics = PortStatistics()
+    let statistics: PortStatistics
 
     package init(host: any RedisHost) {
         self.host = host
+        statistics = PortStatistics(startedAt: host.now)
         discovery = Discovery { host.topology(of: $0) }
     }
 

@@ -1,6 +1,5 @@
 internal import KVCluster
 internal import KVCore
-internal import KVEventLoop
 internal import KVWire
 internal import Synchronization
 
@@ -36,21 +35,21 @@ final class ScriptCache: Sendable {
     private struct Contents {
         var sources: [Key: [UInt8]] = [:]
         var bytes = 0
-        var expiresAt = SteadyClock().now + 10_000
+        var expiresAt = MonotonicTime.zero
     }
 
     private static let maxBytes = 4 << 20
     private let contents = Mutex(Contents())
 
-    func source(of key: Key) -> [UInt8]? {
-        contents.withLock { SteadyClock().now < $0.expiresAt ? $0.sources[key] : nil }
+    func source(of key: Key, now: MonotonicTime) -> [UInt8]? {
+        contents.withLock { now < $0.expiresAt ? $0.sources[key] : nil }
     }
 
-    func insert(_ source: [UInt8], for key: Key) {
+    func insert(_ source: [UInt8], for key: Key, now: MonotonicTime) {
         let bytes = source.count + 256
         guard bytes <= Self.maxBytes else { return }
         contents.withLock {
-            if $0.bytes + bytes > Self.maxBytes || SteadyClock().now >= $0.expiresAt { $0 = Contents() }
+            if $0.bytes + bytes > Self.maxBytes || now >= $0.expiresAt { $0 = Contents(expiresAt: now + 10_000) }
             $0.sources[key] = source
             $0.bytes += bytes
         }

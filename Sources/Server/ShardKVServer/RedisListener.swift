@@ -1,4 +1,5 @@
 import KVCluster
+import KVCore
 import KVEventLoop
 import KVNode
 import KVRedis
@@ -44,6 +45,8 @@ private struct NodeAsRedisHost: RedisHost {
     var memory: (used: Int, resident: Int, limit: Int) {
         (node.pool.allocatedBytes + node.budget.usedWorkingBytes, ProcessMemory.residentBytes, node.budget.totalBytes)
     }
+
+    var now: MonotonicTime { SteadyClock().now }
 
     func shard(of key: [UInt8]) -> Int { key.withUnsafeBytes(node.cluster.routing.shard) }
     func noteExceeded(_ limit: ExceededLimit.Kind) { node.redis.noteExceeded(limit) }
