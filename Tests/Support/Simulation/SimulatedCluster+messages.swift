@@ -86,6 +86,8 @@ extension SimulatedCluster {
                     token: token,
                     loop: loop(for: asker),
                     isRouted: isRouted,
+                    // `LockOrderChecker` needs the moment at which a Lock is read.
+                    arrival: checkers == nil || asker != nil ? .whole : lock == nil ? .pipelined : .split,
                     timeoutMilliseconds: timeoutMilliseconds
                 ) { [self] result in
                     guard isFirst else { return }
@@ -113,7 +115,7 @@ extension SimulatedCluster {
     }
 
     /// The event loop that reads a request. A server keeps its connection, and clients have many.
-    private func loop(for asker: SimulatedProcess?) -> Int {
+    func loop(for asker: SimulatedProcess?) -> Int {
         loopCount == 1 ? 0 : asker.map { Int($0.number) % loopCount } ?? random.number(0...loopCount - 1)
     }
 
@@ -158,7 +160,7 @@ extension SimulatedCluster {
         }
     }
 
-    private func transmit(_ packet: Network.Packet, mayRepeat: Bool = false, _ arrive: @escaping () -> Void) {
+    func transmit(_ packet: Network.Packet, mayRepeat: Bool = false, _ arrive: @escaping () -> Void) {
         if network.holds(packet) {
             checkers?.ledger.noteLoss(on: packet.link)
             return network.held.append((packet, arrive))

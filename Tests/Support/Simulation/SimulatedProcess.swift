@@ -33,11 +33,9 @@ package final class SimulatedProcess {
     /// What to call when the connection is lost, for each request that is not answered.
     private var calls: [Int: () -> Void] = [:]
     private var lastCall = 0
-    private let loops: [Loop]
+    let loops: [SimulatedLoop]
     private let environment: any NodeEnvironment
     private let pool: MemoryPool
-    private let output = OutputBuffer()
-    private var lastRequest: UInt32 = 0
 
     /// The write-ahead log, or nil if the records are kept in memory only.
     let log: RecordLog?
@@ -90,13 +88,15 @@ package final class SimulatedProcess {
         )
         node.redis.configure(shape: .tiny)
         let rules = hasTokens ? AccessRules(SimulatedToken.accessList) : nil
-        loops = (0..<loopCount).map { [node] _ in Loop(node, rules, environment) }
+        loops = (0..<loopCount).map { [node] index in
+            SimulatedLoop(node, rules, environment, seed: environment.now.milliseconds << 2 &+ UInt64(index))
+        }
     }
 
     /// That of the first event loop.
     package var handler: NodeHandler { loops[0].handler }
 
-    /// Has the handler answer an encoded request, at once or later.
+    /// Writes a request to one of the process's connections. The answer comes at once or later.
     /// - Parameters:
     ///   - connection: a number for the pair of processes.
     ///   - cluster: that of the server that asks, if it is one.
@@ -107,17 +107,25 @@ package final class SimulatedProcess {
         token: SimulatedToken = .application,
         loop index: Int = 0,
         isRouted: Bool = false,
+        arrival: SimulatedLoop.Arrival = .whole,
         timeoutMilliseconds: UInt64,
         _ completion: @escaping (Result<Request.Response, RPCError>) -> Void
     ) {
-        let (handler, answers) = (loops[index].handler, loops[index].answers)
+        let handler = loops[index].handler
         if let cluster, !handler.isMember(connection: connection) { introduce(cluster, connection, loop: index) }
-        if Request.method != .introduce, handler.isAnonymous(connection: connection) {
-            handler.authenticator?.present(token: token.bytes, on: connection)
+        if Request.method != .introduce, Request.method != .authenticate, handler.isAnonymous(connection: connection) {
+            let login = AuthenticateRequest(token: token.rawValue)
+            answer(login, connection: connection, loop: index, timeoutMilliseconds: 0) { _ in }
         }
-        lastRequest += 1
-        let number = lastRequest
-        answers.expect(number) { header, body in
+        let payload = request.encoded()
+        let header = FrameHeader(
+            type: .request,
+            flags: isRouted ? FrameFlags.routed : 0,
+            code: Request.method.rawValue,
+            auxiliary: UInt32(clamping: timeoutMilliseconds),
+            payloadLength: payload.count
+        )
+        loops[index].write(header, payload, on: connection, arrival) { header, body in
             if header.code & 0xFF != 0 {
                 completion(.failure(body.withUnsafeBytes { RPCError(header: header, payload: $0) }))
                 return
@@ -126,35 +134,12 @@ package final class SimulatedProcess {
                 completion(.failure(error))
             }
         }
-        output.clear()
-        request.encoded().withUnsafeBytes { payload in
-            var frame = RequestFrame(
-                method: Request.method,
-                requestID: number,
-                timeoutMilliseconds: UInt32(clamping: timeoutMilliseconds),
-                payload: payload,
-                connection: connection
-            )
-            frame.isRouted = isRouted
-            handler.beginPass(now: now)
-            guard Request.method.isShort else {
-                let answer = handler.begin(frame, now: now, output: output)
-                while answer?.step(now: now, output: output) == false {}
-                return
-            }
-            withUnsafePointer(to: frame) { frame in
-                let frames = UnsafeBufferPointer(start: frame, count: 1)
-                _ = handler.handle(frames, now: now, outputLimit: 1, output: output)
-            }
-        }
-        loops[index].planPass()
-        if output.count > 0 { answers.take(Array(output.bytes)) }
     }
 
     func planPasses() { for loop in loops { loop.planPass() } }
 
     /// Each loop does its share of the background work.
-    func maintain() { for loop in loops { _ = loop.handler.maintain(now: now) } }
+    func maintain() { for loop in loops { loop.maintain() } }
 
     /// By the steady clock.
     var now: MonotonicTime { environment.now }
@@ -165,7 +150,7 @@ package final class SimulatedProcess {
             node: "a server",
             process: connection,
             server: name,
-            serverChallenge: loops[loop].handler.hello(connection: connection, now: now).challenge,
+            serverChallenge: loops[loop].challenge(on: connection),
             clientChallenge: [1, 2, 3]
         )
         let request = IntroduceRequest(
@@ -196,10 +181,7 @@ package final class SimulatedProcess {
     /// What waits refers to the whole cluster, and would keep it in memory.
     func forgetWaiting() {
         (backlog, calls) = ([], [:])
-        for loop in loops {
-            loop.answers.forget()
-            loop.answers.onWake = {}
-        }
+        for loop in loops { loop.forget() }
         finishFlush()
     }
 
@@ -232,67 +214,5 @@ package final class SimulatedProcess {
         isHung = false
         defer { backlog = [] }
         return backlog
-    }
-}
-
-/// One event loop of a process.
-private final class Loop: @unchecked Sendable {
-    let handler: NodeHandler
-    let answers = Answers()
-    private let environment: any NodeEnvironment
-    /// When it runs its next pass, by the steady clock.
-    private var nextPass = MonotonicTime.max
-
-    init(_ node: Node, _ rules: AccessRules?, _ environment: any NodeEnvironment) {
-        self.environment = environment
-        handler = node.makeHandler(answers: answers, rules: rules)
-        answers.onWake = { [unowned self] in planPass() }
-    }
-
-    /// The loop ends a pass, after all that is due at that moment.
-    func planPass(in milliseconds: UInt64 = 0) {
-        let time = environment.now + milliseconds
-        guard time < nextPass else { return }
-        nextPass = time
-        // The environment runs nothing for a process that has ended.
-        environment.after(milliseconds: milliseconds) { [unowned self] in endPass(time) }
-    }
-
-    private func endPass(_ time: MonotonicTime) {
-        guard time == nextPass else { return }
-        nextPass = .max
-        let wait = handler.endPass(now: environment.now)
-        // Time must go on, also for a handler that always has work. Each tick brings a pass.
-        if wait < 60 { planPass(in: UInt64(max(1, wait))) }
-    }
-}
-
-/// Hands answers to those who asked, whether they come with their batch or later.
-private final class Answers: LateAnswers, @unchecked Sendable {
-    private var waiting: [UInt32: (FrameHeader, [UInt8]) -> Void] = [:]
-    var onWake: () -> Void = {}
-
-    func expect(_ request: UInt32, _ take: @escaping (FrameHeader, [UInt8]) -> Void) { waiting[request] = take }
-
-    func forget() { waiting = [:] }
-
-    func wake() { onWake() }
-
-    func send(_ answer: LateAnswer) { take(answer.frames) }
-
-    func sendFromLoop(_ frame: UnsafeRawBufferPointer, to connection: UInt64) { take(Array(frame)) }
-
-    func take(_ bytes: [UInt8]) {
-        var rest = bytes[...]
-        while !rest.isEmpty {
-            let (header, body) = rest.withUnsafeBytes { bytes -> (FrameHeader, [UInt8]) in
-                guard case .frame(let header, let body) = FrameParser.next(bytes, maxPayloadBytes: 1 << 30) else {
-                    preconditionFailure("a handler answers with frames")
-                }
-                return (header, Array(body))
-            }
-            rest = rest.dropFirst(FrameHeader.byteCount + body.count)
-            waiting.removeValue(forKey: header.requestID)?(header, body)
-        }
     }
 }

@@ -1,0 +1,290 @@
+internal import KVCluster
+internal import KVCore
+internal import KVEventLoop
+internal import KVHistory
+internal import KVNode
+import KVServing
+import KVShard
+internal import KVSharding
+internal import KVWire
+
+/// The far end of a connection to a port with a protocol of its own. It also sees what the port asks of its node.
+protocol PortPeer: AnyObject {
+    func serverSends(_ bytes: [UInt8])
+    func serverCloses()
+    /// `handle` lets the node take the port's request with this id.
+    func nodeTakes(_ requestID: UInt32, handle: () -> Void)
+    func nodeAnswers(_ header: FrameHeader, _ payload: UnsafeRawBufferPointer)
+}
+
+/// One event loop of a simulated process. It stands in for the sockets and the scheduler of KVEventLoop: the bytes of
+/// a connection go to the server's own `ServerConnection` or `PortSession`.
+package final class SimulatedLoop: @unchecked Sendable {
+    /// How the bytes of a request reach the server.
+    package enum Arrival {
+        case whole
+        /// In random pieces, but all at once.
+        case split
+        /// In random pieces, of which the last may wait some milliseconds for the connection's next request.
+        case pipelined
+    }
+
+    private final class NativeConnection {
+        var state: ServerConnection
+        /// The bytes that the server has not consumed. It has read the first `readCount` of them.
+        var input = Preface.bytes
+        var readCount = 0
+        var challenge: [UInt8] = []
+        var lastRequest: UInt32 = 0
+        var waiting: [UInt32: (FrameHeader, [UInt8]) -> Void] = [:]
+
+        init(number: UInt64, limit: RequestLimit) { state = ServerConnection(limit: limit, number: number) }
+    }
+
+    private final class PortConnection {
+        let session: any PortSession
+        let peer: any PortPeer
+        /// The responses that have come while the session was not being served.
+        var lateFrames: [UInt8] = []
+
+        init(_ session: any PortSession, _ peer: any PortPeer) {
+            self.session = session
+            self.peer = peer
+        }
+    }
+
+    private static let configuration = ServerConfiguration(listeners: [])
+    private static let longestPauseMilliseconds = 8
+
+    let handler: NodeHandler
+    private let environment: any NodeEnvironment
+    private let mailbox = Mailbox()
+    private let output = OutputBuffer()
+    private var random: SeededRandom
+    private var natives: [UInt64: NativeConnection] = [:]
+    private var ports: [UInt64: PortConnection] = [:]
+    /// When it runs its next pass, by the steady clock.
+    private var nextPass = MonotonicTime.max
+
+    init(_ node: Node, _ rules: AccessRules?, _ environment: any NodeEnvironment, seed: UInt64) {
+        self.environment = environment
+        random = SeededRandom(seed: seed)
+        handler = node.makeHandler(answers: mailbox, rules: rules)
+        mailbox.loop = self
+    }
+
+    /// The process has ended. What waits refers to the whole cluster, and would keep it in memory.
+    func forget() {
+        for connection in natives.values { connection.waiting = [:] }
+        natives = [:]
+        ports = [:]
+        mailbox.loop = nil
+    }
+
+    // MARK: Native connections
+
+    /// The challenge in the server's HELLO.
+    func challenge(on number: UInt64) -> [UInt8] { native(number).challenge }
+
+    /// Writes a request to a connection, and opens that if necessary. `take` gets the response.
+    func write(
+        _ header: FrameHeader,
+        _ payload: [UInt8],
+        on number: UInt64,
+        _ arrival: Arrival,
+        _ take: @escaping (FrameHeader, [UInt8]) -> Void
+    ) {
+        let connection = native(number)
+        connection.lastRequest += 1
+        connection.waiting[connection.lastRequest] = take
+        var header = header
+        header.requestID = connection.lastRequest
+        withUnsafeTemporaryAllocation(byteCount: FrameHeader.byteCount, alignment: 8) { bytes in
+            header.write(to: bytes.baseAddress!)
+            connection.input += bytes
+        }
+        connection.input += payload
+        while arrival != .whole, random.chance(0.25) {
+            let unread = connection.input.count - connection.readCount
+            if unread > 1 { read(random.number(1...unread - 1), of: connection) }
+        }
+        guard arrival == .pipelined, random.chance(0.2) else { return read(.max, of: connection) }
+        environment.after(milliseconds: UInt64(random.number(0...Self.longestPauseMilliseconds))) { [unowned self] in
+            if let connection = natives[number] { read(.max, of: connection) }
+        }
+    }
+
+    private func native(_ number: UInt64) -> NativeConnection {
+        if let connection = natives[number] { return connection }
+        let connection = NativeConnection(number: number, limit: Self.configuration.requestLimit)
+        natives[number] = connection
+        read(.max, of: connection)
+        return connection
+    }
+
+    /// The server reads up to so many more bytes, and answers the complete frames.
+    private func read(_ count: Int, of connection: NativeConnection) {
+        guard connection.readCount < connection.input.count else { return }
+        connection.readCount += min(count, connection.input.count - connection.readCount)
+        handler.beginPass(now: environment.now)
+        var responses: [UInt8] = []
+        while connection.readCount > 0 {
+            output.clear()
+            let input = exchange(&connection.input, with: [])
+            let progress = input.withUnsafeBytes { answer(.init(rebasing: $0[..<connection.readCount]), connection) }
+            precondition(!progress.closes, "a server closes the connection of a well-formed request")
+            connection.input = Array(input[progress.consumed...]) + connection.input
+            connection.readCount -= progress.consumed
+            responses += output.bytes
+            if progress.bytesNeeded > 0 { break }
+        }
+        planPass()
+        deliver(responses, to: connection)
+    }
+
+    private func answer(_ bytes: UnsafeRawBufferPointer, _ connection: NativeConnection) -> ServerConnection.Progress {
+        let now = environment.now
+        // A low limit ends a batch after its first response.
+        let limit = random.chance(0.1) ? 1 : Self.configuration.outputLimitBytes
+        var progress = connection.state.receive(bytes, handler: handler, now: now, outputLimit: limit, output: output)
+        connection.state.lateBytes = 0
+        guard progress.awaitsTurn else { return progress }
+        let rest = UnsafeRawBufferPointer(rebasing: bytes[progress.consumed...])
+        let own = OutputBuffer(capacity: 1 << 10)
+        let begun = connection.state.begin(rest, handler: handler, now: now, output: own)
+        while begun.rest?.step(now: now, output: own) == false {}
+        output.append(own.bytes)
+        progress.consumed += begun.consumed
+        return progress
+    }
+
+    private func deliver(_ frames: [UInt8], to connection: NativeConnection) {
+        Self.forEachFrame(of: frames) { header, payload in
+            if header.type == FrameType.hello.rawValue {
+                connection.challenge = try! Hello(decoding: payload).challenge
+            } else {
+                connection.waiting.removeValue(forKey: header.requestID)?(header, Array(payload))
+            }
+        }
+    }
+
+    private static func forEachFrame(of frames: [UInt8], _ body: (FrameHeader, UnsafeRawBufferPointer) -> Void) {
+        frames.withUnsafeBytes { bytes in
+            var rest = bytes
+            while !rest.isEmpty {
+                guard case .frame(let header, let payload) = FrameParser.next(rest, maxPayloadBytes: 1 << 30) else {
+                    preconditionFailure("a server answers with frames")
+                }
+                rest = UnsafeRawBufferPointer(rebasing: rest[(FrameHeader.byteCount + payload.count)...])
+                body(header, payload)
+            }
+        }
+    }
+
+    // MARK: Connections of other protocols
+
+    func accept(_ peer: any PortPeer, as number: UInt64, at port: some Port) {
+        let session = port.makeSession(
+            connection: number,
+            authenticator: handler.authenticator,
+            configuration: Self.configuration
+        )
+        ports[number] = PortConnection(session, peer)
+    }
+
+    func receive(_ bytes: [UInt8], on number: UInt64) {
+        guard let connection = ports[number] else { return }
+        bytes.withUnsafeBytes { connection.session.receive($0, now: environment.now) }
+        serve(number)
+    }
+
+    func close(_ number: UInt64) {
+        guard ports.removeValue(forKey: number) != nil else { return }
+        handler.ended(connection: number)
+        planPass()
+    }
+
+    /// Lets a session and the handler work, until the session waits for its client or for a response.
+    private func serve(_ number: UInt64) {
+        guard let connection = ports[number] else { return }
+        let session = connection.session
+        handler.beginPass(now: environment.now)
+        var hasMore = true
+        while hasMore, !session.isOver {
+            let frames = exchange(&connection.lateFrames, with: [])
+            Self.forEachFrame(of: frames, connection.peer.nodeAnswers)
+            frames.withUnsafeBytes(session.deliver)
+            handleRequest(of: connection)
+            for id in session.takeCancelled() { handler.cancel(id, of: number) }
+            output.clear()
+            hasMore = session.write(to: output, limit: .max) || !connection.lateFrames.isEmpty
+            if output.count > 0 { connection.peer.serverSends(Array(output.bytes)) }
+        }
+        planPass()
+        guard session.isOver else { return }
+        connection.peer.serverCloses()
+        close(number)
+    }
+
+    private func handleRequest(of connection: PortConnection) {
+        let now = environment.now
+        withUnsafeTemporaryAllocation(of: RequestFrame.self, capacity: 1) { requests in
+            guard connection.session.peekRequests(into: requests, now: now, turn: .endless) == 1 else { return }
+            output.clear()
+            connection.peer.nodeTakes(requests[0].requestID) {
+                if requests[0].method.isShort {
+                    _ = handler.handle(UnsafeBufferPointer(requests), now: now, outputLimit: .max, output: output)
+                } else {
+                    let rest = handler.begin(requests[0], now: now, output: output)
+                    while rest?.step(now: now, output: output) == false {}
+                }
+            }
+            connection.session.removeRequests(1)
+            connection.lateFrames += output.bytes
+        }
+    }
+
+    // MARK: Passes
+
+    /// Does the loop's share of the background work, and runs the timers of its sessions.
+    func maintain() {
+        _ = handler.maintain(now: environment.now)
+        for number in ports.filter(\.value.session.needsTimer).keys.sorted() {
+            _ = ports[number]?.session.endStalledCalls(now: environment.now)
+            serve(number)
+        }
+    }
+
+    /// The loop ends a pass, after all that is due at that moment.
+    func planPass(in milliseconds: UInt64 = 0) {
+        let time = environment.now + milliseconds
+        guard time < nextPass else { return }
+        nextPass = time
+        // The environment runs nothing for a process that has ended.
+        environment.after(milliseconds: milliseconds) { [unowned self] in endPass(time) }
+    }
+
+    private func endPass(_ time: MonotonicTime) {
+        guard time == nextPass else { return }
+        nextPass = .max
+        let wait = handler.endPass(now: environment.now)
+        // Time must go on, also for a handler that always has work. Each tick brings a pass.
+        if wait < 60 { planPass(in: UInt64(max(1, wait))) }
+    }
+
+    fileprivate func take(_ answer: LateAnswer) {
+        if let connection = natives[answer.connection] { return deliver(answer.frames, to: connection) }
+        guard let connection = ports[answer.connection] else { return }
+        connection.lateFrames += answer.frames
+        environment.after(milliseconds: 0) { [unowned self] in serve(answer.connection) }
+    }
+}
+
+/// Takes the responses that a handler gives after their batch.
+private final class Mailbox: LateAnswers, @unchecked Sendable {
+    unowned var loop: SimulatedLoop?
+
+    func wake() { loop?.planPass() }
+
+    func send(_ answer: LateAnswer) { loop?.take(answer) }
+}
