@@ -3972,7 +3972,7 @@ const ProtobufCMessageDescriptor kv__raise_versions_response__descriptor =
   (ProtobufCMessageInit) kv__raise_versions_response__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__rebuild_registry_request__field_descriptors[2] =
+static const ProtobufCFieldDescriptor kv__rebuild_registry_request__field_descriptors[3] =
 {
   {
     "without",
@@ -3998,15 +3998,28 @@ static const ProtobufCFieldDescriptor kv__rebuild_registry_request__field_descri
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "addresses",
+    3,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Kv__RebuildRegistryRequest, n_addresses),
+    offsetof(Kv__RebuildRegistryRequest, addresses),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__rebuild_registry_request__field_indices_by_name[] = {
+  2,   /* field[2] = addresses */
   1,   /* field[1] = confirmed */
   0,   /* field[0] = without */
 };
 static const ProtobufCIntRange kv__rebuild_registry_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 2 }
+  { 0, 3 }
 };
 const ProtobufCMessageDescriptor kv__rebuild_registry_request__descriptor =
 {
@@ -4016,7 +4029,7 @@ const ProtobufCMessageDescriptor kv__rebuild_registry_request__descriptor =
   "Kv__RebuildRegistryRequest",
   "kv",
   sizeof(Kv__RebuildRegistryRequest),
-  2,
+  3,
   kv__rebuild_registry_request__field_descriptors,
   kv__rebuild_registry_request__field_indices_by_name,
   1,  kv__rebuild_registry_request__number_ranges,

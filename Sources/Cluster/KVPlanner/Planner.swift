@@ -437,13 +437,7 @@ private struct Round {
         for node in kept.sorted(by: { (incarnation($0), $0) > (incarnation($1), $1) }) {
             // A new node may reuse a dead node's address, but addresses in a map must be unique. The node with the
             // older registration gets a placeholder.
-            var address = input.address(of: names[node])
-            var port = 0
-            while !taken.insert(address).inserted {
-                port += 1
-                address = NodeAddress(host: "address-taken.invalid", port: port)
-            }
-            addresses[names[node]] = address
+            addresses[names[node]] = taken.claim(input.address(of: names[node]))
         }
         var zones: [String: String] = [:]
         for node in kept { zones[names[node]] = input.zone(of: names[node]) }

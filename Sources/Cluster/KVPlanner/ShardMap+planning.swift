@@ -62,6 +62,23 @@ extension ShardMap {
         return try next(placement, of: self)
     }
 
+    /// Gives some nodes other addresses, and keeps the epoch. A node whose address another one has taken gets a
+    /// placeholder, because the addresses in a map must be unique.
+    package func moving(_ moved: [String: NodeAddress]) throws(ShardMapError) -> ShardMap {
+        var addresses = moved.filter { nodes[$0.key] != nil }
+        var taken = Set(addresses.values)
+        for name in nodeNames where moved[name] == nil { addresses[name] = taken.claim(nodes[name]!) }
+        return try ShardMap(
+            epoch: epoch,
+            numShards: numShards,
+            hashTags: hashTags,
+            minMembers: minMembers,
+            nodes: addresses,
+            zones: zones,
+            members: Dictionary(uniqueKeysWithValues: zip(1..., lists))
+        )
+    }
+
     /// Removes a node that has no shards from the map.
     package func dropping(_ node: String) throws(ShardMapError) -> ShardMap {
         try requireNode(node)
@@ -158,4 +175,17 @@ extension ShardMap {
 
 extension Placement {
     fileprivate mutating func spreadAll() { for shard in ring.shards { spread(shard) } }
+}
+
+extension Set<NodeAddress> {
+    /// Adds the address and returns it, or a placeholder if the set has it already.
+    mutating func claim(_ wanted: NodeAddress) -> NodeAddress {
+        var address = wanted
+        var port = 0
+        while !insert(address).inserted {
+            port += 1
+            address = NodeAddress(host: "address-taken.invalid", port: port)
+        }
+        return address
+    }
 }

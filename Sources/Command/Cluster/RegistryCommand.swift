@@ -20,8 +20,11 @@ struct RegistryCommand: ParsableCommand {
             discussion: """
                 Every node keeps a copy of the registry. This command merges those copies, and writes them to the \
                 registry that the servers use, which must answer: it may be empty, or an old snapshot. The nodes may \
-                be running, or restarted and waiting. Data, settings, addresses and credentials stay. The command \
+                be running, or restarted and waiting. Data, settings and credentials stay. The command \
                 refuses while the registry is sound. It needs the permission administer.
+
+                If nodes have moved, give their present addresses with --url, in any order, or with --shardmap. Each \
+                node must prove its name and the cluster's secret there.
 
                 Each node that answers first rejects the old registry for good. A silent node cannot be made to, so \
                 name it with --without only when it is switched off. If it comes back, it is refused until it joins \
@@ -30,6 +33,7 @@ struct RegistryCommand: ParsableCommand {
 
                 EXAMPLES
                   shardkv registry rebuild
+                  shardkv registry rebuild --url shardkv://10.0.1.1,10.0.1.2,10.0.1.3
                   shardkv registry rebuild --without n1 --without n2
                 """
         )
@@ -50,8 +54,8 @@ struct RegistryCommand: ParsableCommand {
         }
 
         func run() async throws {
-            try await options.withAdmin { admin in
-                let rebuild = try await RegistryRebuild(without: without, admin)
+            try await options.connector().withAddresses { access in
+                let rebuild = try await RegistryRebuild(without: without, access)
                 if !yes { try confirm(await rebuild.preview()) }
                 let outcome = try await rebuild.run()
                 try json.print(

@@ -82,6 +82,30 @@ package struct ClusterConnector: Sendable {
         }
     }
 
+    /// Runs `body` with connections to the addresses of the URL or of the map file, whichever nodes answer there.
+    package func withAddresses<Result>(_ body: (any AddressAccess) async throws -> Result) async throws(CommandFailure)
+        -> Result
+    {
+        var options = ConnectionOptions()
+        options.token = token?.secret
+        let seeds: [NodeAddress]
+        do throws(ShardKVError) {
+            options.tls = try tls?.options()
+            seeds = Array(try (source ?? .local).gateways.addresses.values)
+        } catch { throw CommandFailure(error) }
+        let named = seeds.isEmpty ? try makeClient { _ in }.shardMap.map { Array($0.nodes.values) } ?? [] : seeds
+        let access = ConnectedAddresses(
+            named.sorted { $0.description < $1.description },
+            options: options,
+            timeouts: timeouts,
+            chosenNode: node
+        )
+        let result: Swift.Result<Result, CommandFailure>
+        do { result = .success(try await body(access)) } catch { result = .failure(CommandFailure(wrapping: error)) }
+        await access.close()
+        return try result.get()
+    }
+
     private func makeClient(
         _ configure: (inout ShardKVClient.Configuration) -> Void
     ) throws(CommandFailure) -> ShardKVClient {

@@ -23,6 +23,8 @@ final class ServerEnvironment: NodeEnvironment {
     private let clock = SteadyClock()
     private let eventLoopGroup: any EventLoopGroup
     private let registry: GenerationalRegistry
+    private let introducer: Introducer
+    private let credentials: TLSCredentials?
     /// Sends requests to other nodes. Its connections live in the server's event loops.
     let dialer: Dialer
 
@@ -37,6 +39,8 @@ final class ServerEnvironment: NodeEnvironment {
     ) {
         self.eventLoopGroup = eventLoopGroup
         self.registry = registry
+        self.introducer = introducer
+        self.credentials = credentials
         var dialing = Dialer.Options()
         // Reconnect after packet loss before the failure detector would suspect the peer.
         dialing.lossMilliseconds = times.silence * 4 / 5
@@ -73,6 +77,24 @@ final class ServerEnvironment: NodeEnvironment {
         _ completion: @escaping @Sendable (Result<Request.Response, RPCError>) -> Void
     ) {
         dialer.send(request, to: node, timeoutMilliseconds: timeoutMilliseconds, completion)
+    }
+
+    func send<Request: RequestMessage>(
+        _ request: Request,
+        to node: String,
+        at address: NodeAddress,
+        timeoutMilliseconds: UInt32,
+        _ completion: @escaping @Sendable (Result<Request.Response, RPCError>) -> Void
+    ) {
+        var options = ConnectionOptions()
+        options.connectTimeoutMilliseconds = Int64(timeoutMilliseconds)
+        options.tls = credentials.map { TLSOptions(credentials: $0, serverName: .node) }
+        options.welcome = { [introducer] node, hello throws(RPCError) in try introducer.proof(for: node, hello) }
+        let connections = NodeConnections(endpoints: [node: address], eventLoopGroup: eventLoopGroup, options: options)
+        _ = connections.start(request, to: node, timeoutMilliseconds: timeoutMilliseconds) { result in
+            completion(result)
+            Task { await connections.close() }
+        }
     }
 
     func replace(

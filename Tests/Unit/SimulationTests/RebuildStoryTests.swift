@@ -159,6 +159,24 @@ import Testing
         settle(story)
     }
 
+    /// The registry that has left n1 out is lost too, so only the other nodes can tell that its disk is outdated.
+    @Test func aNodeThatWasLeftOutStaysOutAfterTheNextRebuild() throws {
+        let story = try story()
+        let cluster = story.cluster
+        cluster.loseRegistry()
+        cluster.crash("n1", isDark: true)
+        #expect(rebuild(story, without: ["n1"]) == "done", story.log)
+        story.waitForMembers(["n2", "n3"])
+        #expect(cluster.set("key", "new", on: "n2") == "done")
+        cluster.loseRegistry()
+        cluster.start("n1")
+        cluster.run(milliseconds: 500)
+        #expect(rebuild(story, at: "n1").contains("rebuilt without n1"), story.log)
+        #expect(rebuild(story) == "done", story.log)
+        #expect(cluster.run(atMost: 5000) { cluster.processes["n1"] == nil }, story.log)
+        #expect(cluster.get("key", on: "n2") == "new" && cluster.view(of: 1)?.loss == nil)
+    }
+
     /// Two hosts boot before their volumes are mounted. A rebuild would give up those disks, and perhaps all records.
     @Test(arguments: [false, true]) func aNodeWithoutItsDiskMustBeNamed(areDisksLost: Bool) throws {
         let story = try story()

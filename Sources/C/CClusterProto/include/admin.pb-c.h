@@ -968,10 +968,16 @@ struct  Kv__RebuildRegistryRequest
    * If false, the request is a dry run.
    */
   protobuf_c_boolean confirmed;
+  /*
+   * Where the operator has found the nodes, each as NAME=HOST:PORT. The recipient tries such an address if the node
+   * does not answer at the one that it remembers. The node must prove its name and its membership there too.
+   */
+  size_t n_addresses;
+  char **addresses;
 };
 #define KV__REBUILD_REGISTRY_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__rebuild_registry_request__descriptor) \
-    , 0,NULL, 0 }
+    , 0,NULL, 0, 0,NULL }
 
 
 struct  Kv__RebuildRegistryResponse

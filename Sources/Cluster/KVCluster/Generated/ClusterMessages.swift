@@ -1917,24 +1917,32 @@ package struct RebuildRegistryRequest: GeneratedMessage, Hashable {
     package var without: [String]
     /// If false, the request is a dry run.
     package var isConfirmed: Bool
+    /// Where the operator has found the nodes, each as NAME=HOST:PORT. The recipient tries such an address if the node
+    /// does not answer at the one that it remembers. The node must prove its name and its membership there too.
+    package var addresses: [String]
 
     package init(
         without: [String] = [],
-        isConfirmed: Bool = false
+        isConfirmed: Bool = false,
+        addresses: [String] = []
     ) {
         self.without = without
         self.isConfirmed = isConfirmed
+        self.addresses = addresses
     }
 
     package init(_ message: Kv__RebuildRegistryRequest) {
         self.without = UnsafeBufferPointer(start: message.without, count: message.n_without).map { String(cString: $0!) }
         self.isConfirmed = message.confirmed != 0
+        self.addresses = UnsafeBufferPointer(start: message.addresses, count: message.n_addresses).map { String(cString: $0!) }
     }
 
     package var maxEncodedBytes: Int {
-        var count = 10
+        var count = 17
         count += 7 * self.without.count
         for element in self.without { count += element.utf8.count }
+        count += 7 * self.addresses.count
+        for element in self.addresses { count += element.utf8.count }
         return count
     }
 
@@ -1953,6 +1961,8 @@ package struct RebuildRegistryRequest: GeneratedMessage, Hashable {
         message.n_without = self.without.count
         message.without = arena.list(self.without) { element, arena in arena.text(element) }
         message.confirmed = self.isConfirmed ? 1 : 0
+        message.n_addresses = self.addresses.count
+        message.addresses = arena.list(self.addresses) { element, arena in arena.text(element) }
         return message
     }
 }

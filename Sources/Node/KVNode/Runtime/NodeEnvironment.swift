@@ -2,6 +2,7 @@ package import KVAdmin
 package import KVCore
 package import KVRegistry
 package import KVShard
+package import KVSharding
 package import KVWire
 
 /// The node's external dependencies: other nodes, the registry, and the clocks. Tests simulate them.
@@ -21,6 +22,15 @@ package protocol NodeEnvironment: HostClocks {
     func send<Request: RequestMessage>(
         _ request: Request,
         to node: String,
+        timeoutMilliseconds: UInt32,
+        _ completion: @escaping @Sendable (Result<Request.Response, RPCError>) -> Void
+    )
+
+    /// Like `send`, but at another address than the one that the registry has for the node.
+    func send<Request: RequestMessage>(
+        _ request: Request,
+        to node: String,
+        at address: NodeAddress,
         timeoutMilliseconds: UInt32,
         _ completion: @escaping @Sendable (Result<Request.Response, RPCError>) -> Void
     )
@@ -60,6 +70,16 @@ extension NodeEnvironment {
     package var replicaObserver: (any ReplicaObserver)? { nil }
     package var stopwatch: StopwatchTime { StopwatchTime(nanoseconds: now.milliseconds * 1_000_000) }
     package var workNanoseconds: UInt64 { now.milliseconds * 1_000_000 }
+
+    package func send<Request: RequestMessage>(
+        _ request: Request,
+        to node: String,
+        at address: NodeAddress,
+        timeoutMilliseconds: UInt32,
+        _ completion: @escaping @Sendable (Result<Request.Response, RPCError>) -> Void
+    ) {
+        completion(.failure(RPCError(.unavailable, "the nodes of this cluster cannot change their addresses")))
+    }
 
     package func inspectRegistry(_ completion: @escaping @Sendable (Result<[RegistryEntry], RegistryError>) -> Void) {
         readRegistry { completion(.success($0)) }

@@ -353,12 +353,14 @@ class RaiseVersionsResponse(_message.Message):
     def __init__(self) -> None: ...
 
 class RebuildRegistryRequest(_message.Message):
-    __slots__ = ["confirmed", "without"]
+    __slots__ = ["addresses", "confirmed", "without"]
+    ADDRESSES_FIELD_NUMBER: _ClassVar[int]
     CONFIRMED_FIELD_NUMBER: _ClassVar[int]
     WITHOUT_FIELD_NUMBER: _ClassVar[int]
+    addresses: _containers.RepeatedScalarFieldContainer[str]
     confirmed: bool
     without: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, without: _Optional[_Iterable[str]] = ..., confirmed: bool = ...) -> None: ...
+    def __init__(self, without: _Optional[_Iterable[str]] = ..., confirmed: bool = ..., addresses: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class RebuildRegistryResponse(_message.Message):
     __slots__ = ["doubtful_shards", "nodes", "registry"]

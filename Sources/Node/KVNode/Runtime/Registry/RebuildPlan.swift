@@ -1,5 +1,6 @@
 import KVCluster
 import KVCore
+import KVPlanner
 import KVRegistry
 import KVSharding
 import KVWire
@@ -9,11 +10,19 @@ import KVWire
 ///
 /// A *witness* is a node that has reported, and remembers each view in which it has acknowledged anything: its process
 /// has run all along, or it has restarted with its disk intact. Every other node counts as restarted without its disk.
+///
+/// A node that an earlier rebuild has left out may report again, once that rebuild's registry is lost too. Its report
+/// counts for nothing: it has never promised the generation in which the others have gone on.
 struct RebuildPlan {
     /// For how many views a rebuild allows that no report has, if they may have run ahead of the clock.
     private static let unseenViews: UInt64 = 16
 
-    private let reports: [String: GetRegistryCopyResponse]
+    /// The reports of the nodes that take part.
+    let reports: [String: GetRegistryCopyResponse]
+    /// The nodes that have reported, but that an earlier rebuild has left out.
+    let leftOutNodes: Set<String>
+    /// The addresses of the nodes that were not found at their earlier ones.
+    private let moved: [String: NodeAddress]
     /// The newest entries of the keys other than views and registrations.
     private var others: [String: RegistryEntry] = [:]
     private var views: [Int: (view: ShardView, generation: UInt64)] = [:]
@@ -25,8 +34,12 @@ struct RebuildPlan {
     private(set) var nodesWithoutDisk: [String] = []
 
     /// - Throws: if no node knows the cluster, or the newest value of a key cannot be read.
-    init(_ reports: [String: GetRegistryCopyResponse]) throws(RPCError) {
+    init(_ all: [String: GetRegistryCopyResponse], moved: [String: NodeAddress]) throws(RPCError) {
+        let generation = RegistryGeneration.of(all.values.lazy.flatMap(\.entries).map(\.revision).max() ?? 0)
+        let reports = all.filter { $0.value.generation >= generation || $0.value.entries.isEmpty }
         self.reports = reports
+        self.moved = moved.filter { reports[$0.key] != nil }
+        leftOutNodes = Set(all.keys).subtracting(reports.keys)
         var newest = RegistryCopy()
         for entry in reports.sorted(by: { $0.key < $1.key }).flatMap(\.value.entries) {
             _ = newest.take(RegistryEntry(entry))
@@ -41,9 +54,18 @@ struct RebuildPlan {
             }
         }
         map = others["map"].flatMap { try? ShardMap(json: $0.value) }
+        if let map, !self.moved.isEmpty {
+            do throws(ShardMapError) {
+                others["map"] = RegistryEntry(
+                    key: "map",
+                    value: Array(try map.moving(self.moved).json().utf8),
+                    revision: 0
+                )
+            } catch { throw RPCError(.failedPrecondition, "no shard map can have these addresses: \(error.summary)") }
+        }
         let nodes = nodesInUse
-        silentNodes = nodes.filter { reports[$0] == nil }
-        nodesWithoutDisk = nodes.filter { reports[$0] != nil && !isWitness($0) && registrations[$0]?.disk != nil }
+        silentNodes = nodes.filter { all[$0] == nil }
+        nodesWithoutDisk = nodes.filter { all[$0] != nil && !isWitness($0) && registrations[$0]?.disk != nil }
     }
 
     private static func shard(of key: String) -> Int? { key.hasPrefix("shard/") ? Int(key.dropFirst(6)) : nil }
@@ -71,13 +93,17 @@ struct RebuildPlan {
 
     func knows(_ node: String) -> Bool { registrations[node] != nil || map?.nodes[node] != nil }
 
+    var hasMovedNodes: Bool { !moved.isEmpty }
+
     private var nodesInUse: [String] {
         let replicas = views.values.flatMap { $0.view.replicas + $0.view.holders.map(\.replica) }
         let inUse = map.map { Set($0.nodeNames).union(replicas.map(\.node)) } ?? Set(registrations.keys)
         return inUse.filter { registrations[$0] != nil }.sorted()
     }
 
-    private var haveAllKeptRunning: Bool { silentNodes.isEmpty && reports.values.allSatisfy(\.isRegistered) }
+    private var haveAllKeptRunning: Bool {
+        silentNodes.isEmpty && leftOutNodes.isEmpty && reports.values.allSatisfy(\.isRegistered)
+    }
 
     private func isWitness(_ node: String) -> Bool {
         guard let report = reports[node] else { return false }
@@ -104,7 +130,7 @@ struct RebuildPlan {
         func mayHaveForgotten(_ node: String) -> Bool {
             !isWitness(node) || needsMemory && reports[node]?.isRegistered == false
         }
-        let nodes = Set(silentNodes).union(reports.keys).filter { registrations[$0] != nil && mayHaveForgotten($0) }
+        let nodes = Set(nodesInUse).union(reports.keys).filter { registrations[$0] != nil && mayHaveForgotten($0) }
         guard nodes.count >= min(view.minMembers, map?.minMembers(of: shard) ?? 1) else { return [] }
         return view.replicas.filter { mayHaveForgotten($0.node) }
     }
@@ -145,6 +171,7 @@ struct RebuildPlan {
     func entries(wall: WallTime) -> [RegistryEntry] {
         var entries = Array(others.values)
         for (node, var registration) in registrations {
+            registration.address = moved[node] ?? registration.address
             // Without an incarnation of its own, the entry stands for a new process.
             if !isWitness(node) {
                 registration.incarnation = nil
