@@ -96,7 +96,7 @@ package struct Scenario: Sendable {
     /// The planner's parameters, or nil if a fixed series of maps places the shards.
     package var planning: Planning?
     package var hashTags = false
-    /// The keys belong to a Redis database, and Runs read and write them beside the other calls.
+    /// The keys belong to a Redis database, and its commands read and write them beside the other calls.
     package var usesRedis = false
     /// The longest pause between two rounds of each kind of `work`.
     var workPauseMilliseconds = 200
@@ -254,7 +254,7 @@ package struct Scenario: Sendable {
             "seed \(seed), \(milliseconds) ms, lease \(leaseMilliseconds) ms, \(nodes.count) nodes, \(shardCount) shards"
                 + (isLocal ? ", one machine" : "") + (hasDisks ? isDurable ? ", durable" : ", logged" : "")
                 + (minMembers.map { ", at least \($0) members" } ?? ""),
-            "\(load)", "also \(work)\(hashTags ? ", with hash tags" : "")\(usesRedis ? " and Runs" : "")",
+            "\(load)", "also \(work)\(hashTags ? ", with hash tags" : "")\(usesRedis ? " and Redis" : "")",
             "smallest clients \(smallestClients.sorted { $0.key < $1.key })",
             "replicating clients \(replicatingClients.sorted())", "\(network)",
             "\(hasLastingFaults ? "lasting " : "")faults \(faults.map(\.rawValue)), reach \(reach), victim \(victim)",

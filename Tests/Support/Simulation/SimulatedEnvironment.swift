@@ -30,8 +30,7 @@ final class SimulatedEnvironment: NodeEnvironment, ReplicaObserver, @unchecked S
     }
 
     func didAppend(_ entry: ObservedEntry, shard: Int) {
-        cluster.checkers?[shard].didAppend(entry, by: process)
-        cluster.checkers?.locks.didAppend(entry, of: shard, by: process)
+        cluster.checkers?.didAppend(entry, of: shard, by: process)
     }
 
     /// Runs `body` when the process is awake, if it still lives.

@@ -82,6 +82,7 @@ package struct SimulatedHistory: Sendable {
         if scenario.reach > .oneNode { faults.schedule.hold([.cluster], for: 0) {} }
         let clients = scenario.clients.map { client($0, of: cluster) }
         let (load, calls) = (SimulatedLoad(scenario, cluster, clients), SimulatedCalls(scenario, cluster))
+        defer { calls.forget() }
         load.start()
         calls.start()
         faults.start(population)

@@ -267,6 +267,7 @@ package final class SimulatedLoop: @unchecked Sendable {
     private func endPass(_ time: MonotonicTime) {
         guard time == nextPass else { return }
         nextPass = .max
+        handler.beginPass(now: environment.now)
         let wait = handler.endPass(now: environment.now)
         // Time must go on, also for a handler that always has work. Each tick brings a pass.
         if wait < 60 { planPass(in: UInt64(max(1, wait))) }

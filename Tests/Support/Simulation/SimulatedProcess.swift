@@ -4,6 +4,7 @@ internal import KVDiskLog
 internal import KVMembership
 package import KVNode
 internal import KVRedis
+internal import KVRedisPort
 internal import KVRegistry
 import KVServing
 import KVShard
@@ -34,6 +35,7 @@ package final class SimulatedProcess {
     private var calls: [Int: () -> Void] = [:]
     private var lastCall = 0
     let loops: [SimulatedLoop]
+    private(set) lazy var redisPort = RedisPort(host: SimulatedRedisHost(node: node, environment: environment))
     private let environment: any NodeEnvironment
     private let pool: MemoryPool
 
@@ -86,7 +88,8 @@ package final class SimulatedProcess {
             environment: environment,
             report: report
         )
-        node.redis.configure(shape: .tiny)
+        // Nodes need not agree on the shape of trees.
+        node.redis.configure(shape: number % 3 == 0 ? TreeShape(smallBytes: 160, pageBytes: 128) : .tiny)
         let rules = hasTokens ? AccessRules(SimulatedToken.accessList) : nil
         loops = (0..<loopCount).map { [node] index in
             SimulatedLoop(node, rules, environment, seed: environment.now.milliseconds << 2 &+ UInt64(index))

@@ -47,6 +47,7 @@ final class SimulatedCalls {
     private let scenario: Scenario
     private let cluster: SimulatedCluster
     let watchers: [SimulatedWatcher]
+    private let redis: RedisCallers?
     private let startedAt: UInt64
     private var random: SeededRandom
     private lazy var replicating = LibraryClient(
@@ -64,7 +65,6 @@ final class SimulatedCalls {
     private var sessionDoubts: [CallHistory.Doubt] = []
     private var lastSeen: [UInt8] = []
     private var counter: Int64 = 0
-    private var window = CollectionModel()
     /// The session that several callers renew with slack, and the answered Touch that promises it the longest life.
     private var sliding: (key: [UInt8], promise: Span?)?
     /// The keys that a scan must show, and when their Sets began.
@@ -76,17 +76,19 @@ final class SimulatedCalls {
         startedAt = cluster.awake
         history.counterKey = Self.counterKey
         random = SeededRandom.stream(12, of: scenario.seed)
+        redis = scenario.usesRedis ? RedisCallers(scenario, cluster) : nil
         watchers = scenario.work.contains(.watch) ? [SimulatedWatcher(scenario, cluster)] : []
     }
 
     func start() {
         for watcher in watchers { watcher.poll() }
-        if scenario.usesRedis {
+        if let redis {
+            for round in redis.rounds { loop(round) }
             for _ in 1...2 {
-                loop(readByRun)
-                loop(swapByRun)
+                let (reader, swapper) = (redis.clients.makePool(database: 0), redis.clients.makePool(database: 0))
+                loop { self.read(on: reader(), $0) }
+                loop { self.swap(on: swapper(), $0) }
             }
-            loop { self.random.chance(0.4) ? self.readWindow($0) : self.changeWindow($0) }
         }
         for work in scenario.work {
             switch work {
@@ -96,6 +98,8 @@ final class SimulatedCalls {
             case .transactions:
                 loop(transfer)
                 loop { self.random.chance(0.3) ? self.audit($0) : self.transfer($0) }
+                guard let pool = redis?.clients.makePool(database: 0) else { break }
+                loop { self.random.chance(0.4) ? self.audit(on: pool(), $0) : self.transfer(on: pool(), $0) }
             case .oldValues: for _ in 1...2 { loop(swap) }
             case .sessions:
                 loop(session)
@@ -119,14 +123,19 @@ final class SimulatedCalls {
         if scenario.work.contains(.counter) { increment(by: 0) {} }
         if scenario.work.contains(.transactions) { audit {} }
         stop()
+        redis?.waitForReplies()
         return watchers.flatMap { $0.finish(map) }
     }
+
+    /// Call it when the history is over.
+    func forget() { redis?.clients.forget() }
 
     /// - Parameter keepsDeadlines: no value may expire early.
     func violations(losses: [Loss], keepsDeadlines: Bool) -> [String] {
         var history = history
         history.keepsDeadlines = keepsDeadlines
-        if keepsDeadlines { history.doubts += sessionDoubts }
+        history.doubts += redis?.clients.doubts ?? []
+        if keepsDeadlines { history.doubts += sessionDoubts + (redis?.clients.deadlineDoubts ?? []) }
         return history.violations(losses: losses)
     }
 
@@ -208,12 +217,6 @@ final class SimulatedCalls {
     private func transfer(_ done: @escaping () -> Void) {
         let keys = accounts.shuffled(using: &random).prefix(2)
         let amount = Int64(random.number(1...1000))
-        if scenario.usesRedis, random.chance(0.5) {
-            let commands = zip(keys, [amount, -amount]).map { ["INCRBY", Self.redisKey($0), "\($1)"] }
-            var run = RunRequest(commands)
-            run.atomic = random.chance(0.5)
-            return write(run) { _, _ in done() }
-        }
         let moves = zip(keys, [amount, -amount]).map {
             TransactRequest.Operation(request: .increment(IncrementRequest(key: $0, amount: $1)))
         }
@@ -230,100 +233,83 @@ final class SimulatedCalls {
     /// Reads all accounts in one transaction. Their sum is 0.
     private func audit(_ done: @escaping () -> Void) {
         let reads = accounts.map { TransactRequest.Operation(request: .get(GetRequest(key: $0))) }
-        let isRun = scenario.usesRedis && random.chance(0.7)
-        let run = RunRequest(accounts.map { ["GET", Self.redisKey($0)] }, readOnly: true)
-        let request: any MutationRequest = isRun ? run : TransactRequest(then: reads)
-        write(request) { [self] end, span in
-            defer { done() }
-            guard case .done(let response) = end else { return }
-            let values = isRun ? response.bulkReplies.map { $0 ?? [] } : response.results.map(\.value)
-            let balances = values.map { Int64(String(decoding: $0, as: UTF8.self)) ?? 0 }
-            if balances.reduce(0, +) == 0 { return }
-            let text = "a transaction is not whole: the accounts are \(balances)"
-            history.doubts.append(.init(text, Span(0, span.end), needsOlderRecords: true))
-        }
-    }
-
-    /// Reads up to three keys of the load in a read-only Run (S6), for the linearizability checker.
-    private func readByRun(_ done: @escaping () -> Void) {
-        let keys = (1...random.number(1...3)).map { _ in scenario.key(scenario.load.contents.key(&random)) }
-        write(RunRequest(keys.map { ["GET", Self.redisKey($0)] }, readOnly: true)) { [self] end, span in
-            defer { done() }
-            guard case .done(let response) = end else { return }
-            for (key, value) in zip(keys, response.bulkReplies) {
-                let read = Operation.Action.read(value.map { Contents.summary(of: $0) })
-                operations.append(Operation(client: "run", key: key, action: read, span: span))
+        write(TransactRequest(then: reads)) { [self] end, _ in
+            if case .done(let response) = end {
+                check(response.results.map { String(decoding: $0.value, as: UTF8.self) })
             }
+            done()
         }
     }
 
-    /// A Redis transaction: WATCH and GET, then MULTI, SET and EXEC.
-    private func swapByRun(_ done: @escaping () -> Void) {
+    private func check(_ balances: [String]) {
+        if balances.reduce(0, { $0 + (Int64($1) ?? 0) }) == 0 { return }
+        let text = "a transaction is not whole: the accounts are \(balances)"
+        history.doubts.append(.init(text, Span(0, cluster.instant()), needsOlderRecords: true))
+    }
+
+    // MARK: The same keys at the Redis port
+
+    private func transfer(on connection: RedisConnection, _ done: @escaping () -> Void) {
+        let (keys, amount) = (accounts.shuffled(using: &random).prefix(2), random.number(1...1000))
+        let moves = zip(keys, [amount, -amount]).map { ["INCRBY", Self.redisKey($0), "\($1)"] }
+        connection.send([["MULTI"]] + moves + [["EXEC"]]) { _ in done() }
+    }
+
+    private func audit(on connection: RedisConnection, _ done: @escaping () -> Void) {
+        connection.send([["MGET"] + accounts.map(Self.redisKey)]) { [self] replies in
+            check(replies[0].elements.map { $0.text ?? "" })
+            done()
+        }
+    }
+
+    /// Reads up to three keys of the load in a pipeline, which becomes a read-only Run (S6).
+    private func read(on connection: RedisConnection, _ done: @escaping () -> Void) {
+        let keys = (1...random.number(1...3)).map { _ in scenario.key(scenario.load.contents.key(&random)) }
+        let begin = cluster.instant()
+        connection.send(keys.map { ["GET", Self.redisKey($0)] }) { [self] replies in
+            for (key, reply) in zip(keys, replies) { record(reply, toGetOf: key, since: begin) }
+            done()
+        }
+    }
+
+    /// Returns whether the GET has succeeded.
+    @discardableResult
+    private func record(_ reply: RedisReply, toGetOf key: [UInt8], since begin: UInt64) -> Bool {
+        if reply.isRefusal || reply == .lost { return false }
+        if reply.text == nil, reply != .null { redis?.clients.fail("a GET gives \(reply)") }
+        let read = Operation.Action.read(reply.text.map { Contents.summary(of: Array($0.utf8)) })
+        operations.append(Operation(client: "redis", key: key, action: read, span: Span(begin, cluster.instant())))
+        return true
+    }
+
+    /// WATCH and GET, then MULTI, SET and EXEC.
+    private func swap(on connection: RedisConnection, _ done: @escaping () -> Void) {
         let (key, value, begin) = (Array("{db0}:watched".utf8), newName("w"), cluster.instant())
-        send(GetRequest(key: key, withMetadata: true), timeoutMilliseconds: 1000) { [self] result in
-            guard case .success(let found) = result, !isStopped else { return done() }
-            let old = found.wasFound ? found.value : nil
-            operations.append(
-                Operation(client: "exec", key: key, action: .read(old), span: Span(begin, cluster.instant()))
-            )
-            var run = RunRequest([["SET", Self.redisKey(key), String(decoding: value, as: UTF8.self)]])
-            run.atomic = true
-            run.watched = [.init(key: Array(Self.redisKey(key).utf8), version: found.version)]
-            write(run) { [self] end, span in
-                let action = Operation.Action.write(value, old.map(Operation.Condition.value) ?? .absent)
-                var operation = Operation(client: "exec", key: key, action: action, outcome: .failed, span: span)
-                if case .unknown = end { (operation.outcome, operation.span.end) = (.unknown, Span.never) }
-                if case .done(let response) = end, !response.isConditionFailed { operation.outcome = .done }
-                operations.append(operation)
+        connection.send([["UNWATCH"], ["WATCH", "watched"], ["GET", "watched"]]) { [self] replies in
+            guard record(replies[2], toGetOf: key, since: begin), !isStopped else { return done() }
+            let condition = replies[2].text.map { Operation.Condition.value(Array($0.utf8)) } ?? .absent
+            let begin = cluster.instant()
+            connection.send([["MULTI"], ["SET", "watched", String(decoding: value, as: UTF8.self)], ["EXEC"]]) {
+                [self] replies in
+                let span = Span(begin, replies[2].isInDoubt ? Span.never : cluster.instant())
+                let outcome: Operation.Outcome =
+                    replies[2].isInDoubt ? .unknown : replies[2] == .list([.status("OK")]) ? .done : .failed
+                operations.append(
+                    Operation(client: "exec", key: key, action: .write(value, condition), outcome: outcome, span: span)
+                )
                 done()
             }
         }
     }
 
-    private func changeWindow(_ done: @escaping () -> Void) {
-        let change = window.nextChange(&random)
-        write(change.request) { [self] end, span in
-            if case .done = end { window.apply(change) }
-            if case .unknown = end { window.startAgain(at: span.end) }
-            done()
-        }
-    }
-
-    private func readWindow(_ done: @escaping () -> Void) {
-        write(window.read) { [self] end, span in
-            defer { done() }
-            guard case .done(let response) = end, let fault = window.fault(in: response) else { return }
-            history.doubts.append(.init(fault.text, Span(window.since, span.end), needsOlderRecords: fault.isTorn))
-            window.startAgain(at: span.end)
-        }
-    }
-
-    /// All replicas serve again. Checks the large collections, and deletes them. Then no replica may keep a page.
-    func finishCollections(_ map: ShardMap) {
-        guard scenario.usesRedis else { return }
-        readWindow {}
-        stop()
-        var isDeleted = false
-        write(window.deletion) { end, _ in if case .done = end { isDeleted = true } }
-        stop()
-        func pageCount() -> Int {
-            let records = map.shards.flatMap { shard in
-                map.members(of: shard).flatMap { cluster.processes[$0]?.node.observedValues(of: shard) ?? [] }
-            }
-            return records.count { $0.key.starts(with: "{db0}!t".utf8) }
-        }
-        for _ in 1...40 where isDeleted {
-            if pageCount() == 0 { return }
-            cluster.run(milliseconds: 500)
-        }
-        let text =
-            isDeleted ? "\(pageCount()) pages of deleted collections remain" : "the collections cannot be deleted"
-        history.doubts.append(.init(text, Span(0, cluster.instant()), needsOlderRecords: true))
-    }
+    /// All replicas serve again.
+    func finishRedis(_ map: ShardMap) { redis?.finish(map) }
 
     private static func redisKey(_ key: [UInt8]) -> String {
         String(decoding: key.dropFirst("{db0}:".count), as: UTF8.self)
     }
+
+    // MARK: More work
 
     /// Eight keys of one shard: by their tag, or by chance.
     private lazy var accounts: [[UInt8]] = {
@@ -509,11 +495,6 @@ final class SimulatedCalls {
                 switch result {
                 case .success(let response): end(.done(response))
                 case .failure(let error):
-                    if error.message.contains("damaged collection") {
-                        let span = Span(0, cluster.instant())
-                        history.doubts.append(.init("a collection lacks pages", span, needsOlderRecords: true))
-                        return end(.unknown)
-                    }
                     if error.code == .deadlineExceeded || error.reason == .indeterminate { isInDoubt = true }
                     if error.code == .unknown || isInDoubt && error.reason == .tooOld { return end(.unknown) }
                     if error.reason == .tooOld {
@@ -525,7 +506,7 @@ final class SimulatedCalls {
             }
         }
         underWay += 1
-        if !scenario.replicatingClients.isEmpty, Request.method != .run, random.chance(0.5) {
+        if !scenario.replicatingClients.isEmpty, random.chance(0.5) {
             return replicating.perform(request, timeoutMilliseconds: 3000) { [self] response, mayHaveHappened in
                 cluster.after(0) { end(response.map(End.done) ?? (mayHaveHappened ? .unknown : .failed)) }
             }

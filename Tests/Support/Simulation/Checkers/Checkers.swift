@@ -2,6 +2,7 @@ internal import KVCluster
 internal import KVCore
 internal import KVDiskLog
 internal import KVNode
+import KVShard
 internal import KVSharding
 internal import KVStorage
 internal import KVWire
@@ -9,6 +10,8 @@ internal import SimulatedDisk
 
 /// The checkers that watch one history while it runs. The cluster tells them what happens.
 final class Checkers {
+    typealias AppendedCall = (shard: Int, call: LogTree.Call)
+
     let ledger: FaultLedger
     let clocks: ClockLedger
     let verdict: Verdict
@@ -17,6 +20,8 @@ final class Checkers {
     let locks: LockOrderChecker
     let shards: [ShardChecker]
     let memory: MemoryChecker?
+    /// The call of the last entry that any primary has appended.
+    var lastAppended: AppendedCall?
     private unowned let cluster: SimulatedCluster
     private let hasDefaultMinimum: Bool
     private var lastMap: ShardMap?
@@ -41,6 +46,15 @@ final class Checkers {
 
     /// The recoveries of all shards, by kind.
     var recoveries: [String: Int] { shards.reduce(into: [:]) { $0.merge($1.counts, uniquingKeysWith: +) } }
+
+    /// Names the present time without faults and without changes of views. It is nil during a fault.
+    var calmPeriod: Int? { ledger.isCalm ? ledger.counts.values.reduce(cluster.viewCount, +) : nil }
+
+    func didAppend(_ entry: ObservedEntry, of shard: Int, by process: UInt64) {
+        self[shard].didAppend(entry, by: process)
+        locks.didAppend(entry, of: shard, by: process)
+        lastAppended = (shard, LogTree.Call(client: entry.call.client, number: entry.call.number))
+    }
 
     func note(_ map: ShardMap) {
         if let old = exchange(&lastMap, with: map) { progress.noteEnd(of: old) }

@@ -49,7 +49,7 @@ struct ConvergenceChecker {
         }
         let settledAfter = cluster.now - healedAt
         // Replicas can be compared only when no primary deletes pages any more.
-        calls.finishCollections(map)
+        calls.finishRedis(map)
         // A replica may just have been dropped.
         if scenario.planning == nil { cluster.run(milliseconds: 2 * lease) }
         if settle(map) { failures += differences(map) }

@@ -2,7 +2,9 @@
 package enum Promise: String, Sendable, CaseIterable {
     case linearizability, durability, recovery, clocks, progress, membership, isolation, convergence
     case noSilentLoss = "no silent loss"
-    case watches, memory
+    case watches, scans, memory
+    case redis = "Redis replies"
+    case messages = "Redis messages"
     case lockOrder = "order of waiters"
 }
 

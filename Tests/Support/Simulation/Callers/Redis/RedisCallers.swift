@@ -1,0 +1,55 @@
+internal import KVHistory
+internal import KVSharding
+
+/// The callers that use only the Redis port. Each kind has a database of its own.
+final class RedisCallers {
+    typealias Round = (_ done: @escaping () -> Void) -> Void
+
+    let clients: RedisClients
+    private let data: RedisDataCaller
+    private let queue: RedisQueueCallers?
+    private let messages: RedisMessageCallers?
+
+    init(_ scenario: Scenario, _ cluster: SimulatedCluster) {
+        clients = RedisClients(scenario, cluster)
+        data = RedisDataCaller(clients)
+        queue = clients.random.chance(0.4) ? RedisQueueCallers(clients) : nil
+        messages = clients.random.chance(0.4) ? RedisMessageCallers(clients) : nil
+    }
+
+    /// What each caller does again and again.
+    var rounds: [Round] {
+        var rounds: [Round] = [data.round]
+        if let queue { rounds += [queue.produce, queue.makeConsumer(), queue.makeConsumer()] }
+        if let messages { rounds += [messages.publish, messages.listen] }
+        if clients.scenario.pauses[.hostileToken] != nil { rounds.append(intrude) }
+        return rounds
+    }
+
+    func waitForReplies() { _ = clients.cluster.run(atMost: 30_000) { clients.openCalls == 0 } }
+
+    /// The rounds have stopped, and all replicas serve again.
+    func finish(_ map: ShardMap) {
+        waitForReplies()
+        queue?.finish()
+        messages?.finish()
+        data.finish(map)
+    }
+
+    /// Without a token, or with the hostile one, no command may reach the data.
+    private func intrude(_ done: @escaping () -> Void) {
+        let connection = clients.connect(database: 0, token: clients.random.chance(0.7) ? .hostile : nil)
+        let commands = [
+            ["GET", "k0"], ["SET", "k0", "stolen"], ["KEYS", "*"], ["FLUSHALL"], ["BLPOP", "k0", "1"],
+            ["PSUBSCRIBE", "news.*"], ["PUBLISH", "news.a", "forged"], ["AUTH", "guessed"],
+        ]
+        let command = commands.randomElement(using: &clients.random)!
+        connection.send([command]) { [clients] replies in
+            connection.close()
+            clients.count(.isolation)
+            if case .error = replies[0] { return done() }
+            if replies[0] == .lost { return done() }
+            clients.cluster.checkers?.verdict.report(.exceededPermissions, "an intruder's \(command) gives \(replies)")
+        }
+    }
+}

@@ -1,0 +1,70 @@
+internal import KVHistory
+internal import KVSharding
+
+/// What the callers of the Redis port share: their way to connect, and what they have found wrong.
+final class RedisClients {
+    let scenario: Scenario
+    let cluster: SimulatedCluster
+    var random: SeededRandom
+    /// How many pipelines wait for their replies.
+    var openCalls = 0
+    private(set) var doubts: [CallHistory.Doubt] = []
+    /// These count only if no value may expire early.
+    private(set) var deadlineDoubts: [CallHistory.Doubt] = []
+    private var connections: [RedisConnection] = []
+
+    init(_ scenario: Scenario, _ cluster: SimulatedCluster) {
+        self.scenario = scenario
+        self.cluster = cluster
+        random = SeededRandom.stream(15, of: scenario.seed)
+    }
+
+    /// The history is over. What waits in a connection refers to the callers, and would keep them in memory.
+    func forget() { for connection in connections { connection.forget() } }
+
+    /// Connects to any node, with either version of the protocol.
+    func connect(database: Int, token: SimulatedToken? = .application) -> RedisConnection {
+        var handshake: [[String]] = []
+        if let token {
+            let hello = ["HELLO", "3", "AUTH", "default", token.rawValue, "SETNAME", "caller"]
+            handshake = [random.chance(0.5) ? hello : ["AUTH", token.rawValue], ["SELECT", "\(database)"]]
+        }
+        let node = scenario.nodes.randomElement(using: &random)!
+        connections.append(
+            RedisConnection(self, number: 1 << 61 + UInt64(connections.count), to: node, handshake: handshake)
+        )
+        return connections[connections.count - 1]
+    }
+
+    /// Returns one caller's pool. That keeps its connection while it is open, and sometimes moves to another node.
+    func makePool(database: Int) -> () -> RedisConnection {
+        var current: RedisConnection?
+        return { [unowned self] in
+            if let current, current.isOpen, !random.chance(0.05) { return current }
+            current?.close()
+            let next = connect(database: database)
+            current = next
+            return next
+        }
+    }
+
+    /// Lets time pass until a pipeline has its replies.
+    func call(_ commands: [[String]], on connection: RedisConnection) -> [RedisReply] {
+        var replies: [RedisReply]?
+        connection.send(commands) { replies = $0 }
+        _ = cluster.run(atMost: 10_000) { replies != nil }
+        return replies ?? commands.map { _ in .lost }
+    }
+
+    func count(_ promise: Promise) { cluster.checkers?.verdict.count(promise) }
+
+    /// Something is wrong that no fault explains.
+    func fail(_ text: String) { cluster.checkers?.verdict.report(.wrongAnswer, text) }
+
+    /// Something is wrong, unless a shard has lost writes since that instant.
+    func doubt(_ text: String, since begin: UInt64, needsOlderRecords: Bool = false, needsDeadlines: Bool = false) {
+        cluster.log("in doubt: \(text)")
+        let doubt = CallHistory.Doubt(text, Span(begin, cluster.instant()), needsOlderRecords: needsOlderRecords)
+        if needsDeadlines { deadlineDoubts.append(doubt) } else { doubts.append(doubt) }
+    }
+}

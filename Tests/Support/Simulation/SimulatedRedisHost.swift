@@ -1,0 +1,34 @@
+internal import KVCluster
+internal import KVCore
+internal import KVNode
+internal import KVRedis
+internal import KVRedisPort
+import KVShard
+internal import KVSharding
+internal import KVStorage
+
+/// What the Redis port of a simulated process knows of its node. Every node has such a port.
+struct SimulatedRedisHost: RedisHost {
+    static let port = 6379
+
+    let node: Node
+    let environment: any NodeEnvironment
+
+    var memory: (used: Int, resident: Int, limit: Int) { (node.pool.allocatedBytes, 0, 0) }
+    var now: MonotonicTime { environment.now }
+
+    func shard(of key: [UInt8]) -> Int { key.withUnsafeBytes(node.cluster.routing.shard) }
+    func noteExceeded(_ limit: ExceededLimit.Kind) { node.redis.noteExceeded(limit) }
+
+    func topology(of key: [UInt8]) -> RedisTopology {
+        let members = node.members(of: shard(of: key))
+        let addresses = node.addresses.mapValues { NodeAddress(host: $0.host, port: Self.port) }
+        return RedisTopology(
+            node: node.name,
+            view: members.view,
+            members: members.names,
+            addresses: addresses,
+            lost: Set(node.lostNodes(among: Array(addresses.keys)))
+        )
+    }
+}
