@@ -40,6 +40,19 @@ import Testing
         #expect(response.changes.isEmpty && response.beginAgain == !isRuleOff)
     }
 
+    @Test func anExpiryIsReportedAtOnceByAReplicaWithAFastClock() throws {
+        let story = try Story(["n1", "n2"]) { $0.clocks["n2"] = MachineClock(pace: 1020) }
+        // The background sweep would find one of these values soon enough, but not all.
+        for life in [1000, 1300, 1600] as [Int64] {
+            let key = Array("key\(life)".utf8)
+            story.ask(SetRequest(key: key, ttlMilliseconds: life), "n1")
+            let cursor = try #require(story.ask(WatchRequest(key: key), "n2").response).cursor
+            let answer = story.ask(WatchRequest(key: key, cursor: cursor, waitMilliseconds: 5000), "n2")
+            story.cluster.run(milliseconds: UInt64(life) + 150)
+            #expect(answer.response?.changes.map(\.deleted) == [true])
+        }
+    }
+
     @Test func aLostAnswerOfAnotherNodeDelaysAChangeOnlyBriefly() throws {
         let (cluster, _) = try makeCluster([["n1"], ["n2"]], ["n1", "n2"])
         let key = try #require((0...).lazy.map { "key\($0)" }.first { cluster.shard(of: Array($0.utf8)) == 2 })

@@ -337,7 +337,9 @@ final class Watcher: Waiter {
             expiresAt = found.expiresAt
             return
         }
-        // Read the key at the primary, which makes it write the tombstone for the expired value.
+        // Read the key at the primary, which makes it write the tombstone for the expired value. If its clock is
+        // slower, the value has not expired there yet, so look again soon.
+        expiresAt = now + node.times.heartbeat / 2
         guard let primary = room.route(of: shard).members.first else { return }
         let get = GetRequest(key: interest.key, metadataOnly: true, view: View.Number.unknown)
         node.environment.forward(get, for: caller, to: primary, timeoutMilliseconds: UInt32(node.times.silence)) { _ in
