@@ -104,7 +104,7 @@ extension SimulatedCluster {
                     case .success(let response) where Request.method == .heartbeat:
                         guard let asker, (response as? HeartbeatResponse)?.isGranted == true else { break }
                         checkers?.noteGrant(of: connected, to: asker)
-                    case .failure(let error) where isClientWrite: checkers?.note(error)
+                    case .failure(let error) where isClientWrite: checkers?.note(error, to: request)
                     default: break
                     }
                     connected.end(call)

@@ -13,10 +13,12 @@ package import KVWire
 package final class LibraryClient: StoreClient {
     package let name: String
     package let numbersCalls = true
+    private let cluster: SimulatedCluster
     private let client: ClusterClient<SimulatedSender, SimulatedTime>
 
     package init(_ name: String, cluster: SimulatedCluster, map: ShardMap, replicatesWrites: Bool) {
         self.name = name
+        self.cluster = cluster
         let random = Random(SeededRandom(seed: cluster.random.next()))
         client = ClusterClient(
             map: map,
@@ -51,10 +53,13 @@ package final class LibraryClient: StoreClient {
         timeoutMilliseconds: UInt64,
         _ done: @escaping (MutationResponse?, _ isInDoubt: Bool) -> Void
     ) {
+        let doubts = DoubtChecker(cluster, timeoutMilliseconds: timeoutMilliseconds)
         let ended = Done<Result<MutationResponse, CallFailure>> { result in
             switch result {
             case .success(let response): done(response, false)
-            case .failure(let failure): done(nil, failure.isIndeterminate)
+            case .failure(let failure):
+                doubts.check(failure)
+                done(nil, failure.isIndeterminate)
             }
         }
         client.write(request, timeoutMilliseconds: timeoutMilliseconds) { ended.call($0) }

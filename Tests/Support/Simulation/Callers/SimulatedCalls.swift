@@ -42,6 +42,7 @@ final class SimulatedCalls {
 
     /// It outlasts the days that a history may skip.
     private static let longLife: Int64 = 1_000_000_000
+    static let valueWithUsedID = Array("a write with a used id".utf8)
     private static let counterKey = Array("{n}counter".utf8)
 
     private let scenario: Scenario
@@ -89,6 +90,11 @@ final class SimulatedCalls {
                 loop { self.read(on: reader(), $0) }
                 loop { self.swap(on: swapper(), $0) }
             }
+        }
+        loop(pause: 3000, reuseID)
+        // The sessions of a population would make each list expensive.
+        if scenario.population == nil, scenario.work.contains(.watch) || scenario.work.contains(.scan) {
+            loop(pause: 1000, list)
         }
         for work in scenario.work {
             switch work {
@@ -472,6 +478,72 @@ final class SimulatedCalls {
                 }
             }
             page([])
+        }
+    }
+
+    /// Reads the load's keys with a scan, or with the contents of one shard. Each value that comes counts as a read
+    /// during its page, and each key that does not come as a read of nothing between the first page and the last.
+    private func list(_ done: @escaping () -> Void) {
+        let (begin, size) = (cluster.instant(), random.chance(0.3) ? 1 : 0)
+        var keys = (0..<scenario.load.contents.keyCount).map(scenario.key)
+        let shard = random.chance(0.3) ? cluster.shard(of: keys.randomElement(using: &random)!) : nil
+        if let shard { keys.removeAll { cluster.shard(of: $0) != shard } }
+        var missing = keys
+        func record(_ key: [UInt8], _ value: [UInt8]?, since begin: UInt64) {
+            let read = Operation.Action.read(value.map { Contents.summary(of: $0) })
+            operations.append(Operation(client: "lister", key: key, action: read, span: Span(begin, cluster.instant())))
+        }
+        func page(_ token: [UInt8], failures: Int) {
+            if isStopped || failures == 20 { return done() }
+            let pageBegin = cluster.instant()
+            func take(_ answer: (items: [(key: [UInt8], value: [UInt8])], next: [UInt8])?) {
+                guard let answer else { return cluster.after(50) { page(token, failures: failures + 1) } }
+                for (key, value) in answer.items where keys.contains(key) {
+                    record(key, value, since: pageBegin)
+                    missing.removeAll { $0 == key }
+                }
+                guard answer.next.isEmpty else { return page(answer.next, failures: failures) }
+                for key in missing { record(key, nil, since: begin) }
+                cluster.checkers?.verdict.count(.scans)
+                done()
+            }
+            guard let shard else {
+                let request = ScanRequest(prefix: scenario.key(0).dropLast(), pageToken: token, maxPageBytes: size)
+                return send(request, timeoutMilliseconds: 1000) { result in
+                    take((try? result.get()).map { ($0.items.map { ($0.key, $0.value) }, $0.nextPageToken) })
+                }
+            }
+            let request = GetShardContentsRequest(shard: shard, pageToken: token, maxPageBytes: 2000 * size)
+            send(request, timeoutMilliseconds: 1000) { result in
+                take((try? result.get()).map { ($0.values.map { ($0.key, $0.value) }, $0.nextPageToken) })
+            }
+        }
+        page([], failures: 0)
+    }
+
+    /// After a Set has succeeded, sends a different one with the same id. No node may accept that.
+    private func reuseID(_ done: @escaping () -> Void) {
+        let begin = cluster.instant()
+        var request = SetRequest(key: Array("reused".utf8), value: newName("first"))
+        if random.chance(0.5) {
+            request.requestID = cluster.newRequestID(on: "caller")
+        } else {
+            request.call = CallID(client: random.next() | 1, number: 0, firstOpen: 0, began: cluster.wall("caller"))
+        }
+        send(request, timeoutMilliseconds: 1000) { [self] result in
+            guard case .success = result else { return done() }
+            request.value = Self.valueWithUsedID
+            cluster.after(UInt64(random.number(0...1500))) { [self] in
+                if isStopped { return }
+                send(request, timeoutMilliseconds: 1000) { [self] result in
+                    defer { done() }
+                    cluster.checkers?.verdict.count(.callIDs)
+                    guard case .success = result else { return }
+                    history.doubts.append(
+                        .init("a different write may use an id again", Span(begin, cluster.instant()))
+                    )
+                }
+            }
         }
     }
 

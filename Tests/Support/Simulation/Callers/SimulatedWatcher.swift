@@ -17,14 +17,17 @@ final class SimulatedWatcher {
     /// It sleeps through a standstill, and so outlasts the tombstones.
     private let sleeps: Bool
     private var copy: [[UInt8]: WatchResponse.Change] = [:]
-    /// The load's values that it was told of, and when.
+    /// The changes of the load's keys that it was told of, and when. A delete has the value that it has removed.
     private var told: [(change: WatchResponse.Change, at: UInt64)] = []
+    /// By the time that includes the sleep of all machines.
+    private let beganAt: UInt64
     private var faults: [String] = []
 
     init(_ scenario: Scenario, _ cluster: SimulatedCluster) {
         self.scenario = scenario
         self.cluster = cluster
         startedAt = cluster.awake
+        beganAt = cluster.now
         random = SeededRandom.stream(13, of: scenario.seed)
         let isPrefix = random.chance(0.75)
         request = WatchRequest(key: scenario.key(0).dropLast(isPrefix ? 1 : 0), isPrefix: isPrefix, withExisting: true)
@@ -51,6 +54,7 @@ final class SimulatedWatcher {
     }
 
     private func take(_ response: WatchResponse) {
+        if response.beginAgain, !request.cursor.isEmpty { checkRestart() }
         request.cursor = response.cursor
         if response.beginAgain {
             cluster.log("the watcher begins again")
@@ -63,12 +67,30 @@ final class SimulatedWatcher {
             if let known = copy[change.key], known.version > change.version {
                 faults.append("a watcher is told of \(name) at \(change.version) after \(known.version)")
             }
-            copy[change.key] = change
-            if !change.deleted, !SimulatedPopulation.owns(change.key) { told.append((change, cluster.instant())) }
+            let known = copy.updateValue(change, forKey: change.key)
+            if SimulatedPopulation.owns(change.key) { continue }
+            if change.deleted {
+                guard let known, !known.deleted else { continue }
+                change.value = known.value
+            }
+            told.append((change, cluster.instant()))
         }
     }
 
-    /// Only committed values are reported: each is a read between the begin of its Set and the report.
+    /// A watcher may be told to begin again only after about a minute, after a loss, or if memory is short (R11).
+    private func checkRestart() {
+        let lacksMemory = scenario.pauses[.littleMemory] != nil || scenario.population?.limitBytes != nil
+        guard cluster.now < beganAt + 50_000, cluster.losses.isEmpty, !lacksMemory else { return }
+        let hasLoadedDisk = cluster.hasDisks && cluster.starts.values.contains { $0 >= beganAt }
+        cluster.checkers?.verdict.report(
+            .needlessRestart,
+            "\(node) tells a watcher to begin again",
+            cause: hasLoadedDisk ? .restartForgetsDeletes : nil
+        )
+    }
+
+    /// Only committed changes are reported. A value is a read between the begin of its Set and the report, and so is
+    /// its absence after a delete or an expiry.
     func reads(of load: [Operation], losses: [Loss]) -> [Operation] {
         var begins: [[UInt8]: UInt64] = [:]
         for operation in load {
@@ -77,11 +99,11 @@ final class SimulatedWatcher {
         return told.compactMap { change, time in
             let span = Span(begins[change.value] ?? 0, time)
             if losses.contains(where: { ($0.remains != .all || $0.repeatsCalls) && $0.overlaps(span) }) { return nil }
-            let version = change.version.rawValue
+            let version = change.deleted ? 0 : change.version.rawValue
             return Operation(
                 client: "watcher",
                 key: change.key,
-                action: .read(change.value),
+                action: .read(change.deleted ? nil : change.value),
                 span: span,
                 version: version
             )

@@ -121,9 +121,10 @@ final class Checkers {
         }
     }
 
-    /// A process has refused the write of an honest client. Those are well-formed, and use no id twice.
-    func note(_ error: RPCError) {
+    /// A process has refused the write of an honest client. Those are well-formed, and only one reuses an id.
+    func note(_ error: RPCError, to request: some RequestMessage) {
         guard error.code == .invalidArgument else { return }
+        if error.reason == .idReused, (request as? SetRequest)?.value == SimulatedCalls.valueWithUsedID { return }
         verdict.report(ledger.counts[.hostileToken] == nil ? .wrongAnswer : .stolenCallID, "a write fails: \(error)")
     }
 }

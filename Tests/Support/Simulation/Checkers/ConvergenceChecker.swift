@@ -48,6 +48,9 @@ struct ConvergenceChecker {
             return nil
         }
         let settledAfter = cluster.now - healedAt
+        if scenario.work.contains(.watch) {
+            ExpiryChecker(scenario: scenario, cluster: cluster, verdict: checkers.verdict).check()
+        }
         // Replicas can be compared only when no primary deletes pages any more.
         calls.finishRedis(map)
         // A replica may just have been dropped.

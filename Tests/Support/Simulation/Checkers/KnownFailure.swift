@@ -2,6 +2,8 @@
 /// checker that finds that cause behind a violation counts it here, and the history does not fail. The repair of a
 /// cause deletes its case, and the code that recognizes it.
 package enum KnownFailure: String, Sendable, CaseIterable {
+    /// A node drops its tombstones when it loads its disk, so a watcher that is only a moment behind must begin again.
+    case restartForgetsDeletes
     /// A returning node copies the new records before it drops the old ones, fills up, and its shards refuse writes.
     case catchUpFillsMemory
     /// Forwarding or a failover waits for a new connection, although the two nodes have an open one.

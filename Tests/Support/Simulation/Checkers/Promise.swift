@@ -3,6 +3,9 @@ package enum Promise: String, Sendable, CaseIterable {
     case linearizability, durability, recovery, clocks, progress, membership, isolation, convergence
     case noSilentLoss = "no silent loss"
     case watches, scans, memory
+    case expiries = "expiries in watches"
+    case callIDs = "reused ids"
+    case failedWrites = "writes in doubt"
     case redis = "Redis replies"
     case messages = "Redis messages"
     case lockOrder = "order of waiters"
@@ -20,6 +23,7 @@ package struct Finding: Sendable, CustomStringConvertible {
         case exceededPermissions, stolenCallID
         case unhealed
         case unaskedLoss, unreportedLoss, avoidableLoss, unsavedWrite
+        case needlessDoubt, needlessRestart, lateExpiryReport
         case missedChange, overtakenWaiter, needlessRefusal
 
         package var promise: Promise {
@@ -33,7 +37,9 @@ package struct Finding: Sendable, CustomStringConvertible {
             case .exceededPermissions, .stolenCallID: .isolation
             case .unhealed: .convergence
             case .unaskedLoss, .unreportedLoss, .avoidableLoss, .unsavedWrite: .noSilentLoss
-            case .missedChange: .watches
+            case .missedChange, .needlessRestart: .watches
+            case .lateExpiryReport: .expiries
+            case .needlessDoubt: .failedWrites
             case .overtakenWaiter: .lockOrder
             case .needlessRefusal: .memory
             }
