@@ -7,11 +7,13 @@ extension Allocator {
 
     /// Checks how well each size class uses its slabs, and decides which classes should release some.
     func planCompaction() {
+        let limit = state.pointee.limitBytes.load(ordering: .relaxed)
+        let isShort = limit > 0 && allocatedBytes > limit - limit / 16
         var hasWork = false
         for index in 0..<SizeClass.count {
             let list = list(SizeClass(index: index))
             list.pointee.lock.lock()
-            if list.pointee.planCompaction() { hasWork = true }
+            if list.pointee.planCompaction(isShort: isShort) { hasWork = true }
             list.pointee.lock.unlock()
         }
         state.pointee.isCompacting.store(hasWork, ordering: .relaxed)

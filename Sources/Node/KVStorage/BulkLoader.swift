@@ -7,7 +7,8 @@ package import KVCore
 /// so dead keys take no memory.
 ///
 /// A node that stopped at its memory limit must be able to restart. So loading fails only if the live records alone
-/// exceed the limit by more than an eighth.
+/// exceed the limit by more than an eighth. Values that change their size leave free blocks behind, so the loader
+/// compacts the slabs whenever it reaches the limit.
 ///
 /// Records are buffered in bins, one for each stripe (one of a store's hash tables). A full bin is merged in one go,
 /// while its table is in the CPU cache. Its records are then adjacent in memory, which makes the table cheaper to grow.
@@ -31,6 +32,9 @@ package struct BulkLoader: ~Copyable {
     private var bins = Pages.map(bytes: allBinsBytes)
     /// The bytes added since the memory limit was last checked.
     private var uncheckedBytes = 0
+    /// The pool's size after the last compaction.
+    private var compactedBytes = 0
+    private let checkIntervalBytes: Int
     private var usedBytes = [Int](repeating: 0, count: binCount)
     /// False if a record was lost because the system ran out of memory.
     package private(set) var isComplete = true
@@ -42,7 +46,6 @@ package struct BulkLoader: ~Copyable {
     /// positions would compete for the same sets of the CPU cache.
     private static let binBytes = 192 << 10 + 320
     private static let allBinsBytes = Pages.roundedUp(binCount * binBytes)
-    private static let checkIntervalBytes = 1 << 20
     /// The maximum number of compaction passes. Several are needed, as each empties only slabs sparser than the
     /// average.
     private static let maxCompactions = 4
@@ -58,6 +61,7 @@ package struct BulkLoader: ~Copyable {
         self.stores = stores
         self.pool = pool
         keyHash = pool.keyHash
+        checkIntervalBytes = pool.limitBytes == 0 ? .max : min(1 << 20, pool.limitBytes / 64)
     }
 
     deinit { if let bins { Pages.unmap(bins, bytes: Self.allBinsBytes) } }
@@ -71,8 +75,8 @@ package struct BulkLoader: ~Copyable {
         expiresAt: UInt64,
         kind: RecordKind
     ) {
-        uncheckedBytes += key.count + value.count
-        if uncheckedBytes >= Self.checkIntervalBytes { checkLimit() }
+        uncheckedBytes += MemoryLayout<StoredRecordHeader>.size + key.count + value.count
+        if uncheckedBytes >= checkIntervalBytes { checkLimit() }
         if isOverLimit { return }
         if kind != .live { stores[index].raisePurgeVersion(to: version) }
         let fingerprint = RoutingHash.fingerprint(key)
@@ -125,6 +129,11 @@ package struct BulkLoader: ~Copyable {
     /// Merges the records that are still in the bins, then shrinks and compacts the tables.
     package mutating func finish() {
         emptyAll()
+        compact()
+    }
+
+    private mutating func compact() {
+        defer { compactedBytes = pool.allocatedBytes }
         for store in stores { store.forEachStripe { $0.shrinkAll() } }
         for _ in 0..<Self.maxCompactions {
             pool.planCompaction()
@@ -138,19 +147,21 @@ package struct BulkLoader: ~Copyable {
 
     private mutating func checkLimit() {
         uncheckedBytes = 0
-        let limit = pool.limitBytes + pool.limitBytes / 8
-        guard limit > 0 else { return }
+        let limit = pool.limitBytes
         // Stop using the bins near the limit, because their records take memory twice while the bins are being emptied.
         if let memory = bins, pool.allocatedBytes + 2 * Self.allBinsBytes > limit {
             emptyAll()
             Pages.unmap(memory, bytes: Self.allBinsBytes)
             bins = nil
         }
-        guard pool.allocatedBytes > limit else { return }
+        // A compaction visits all records, so the next one waits for some growth.
+        compactedBytes = min(compactedBytes, pool.allocatedBytes)
+        guard pool.allocatedBytes > max(limit - limit / 64, compactedBytes + limit / 64) else { return }
+        compact()
         let leastBytes = stores.lazy.map(\.statistics).reduce(0) {
             $0 + $1.liveBytes + $1.liveCount * (MemoryLayout<StoredRecordHeader>.size + MemoryLayout<Slot>.size)
         }
-        isOverLimit = leastBytes > limit
+        isOverLimit = leastBytes > limit + limit / 8
     }
 
     /// Returns a record's bin. Each stripe uses four bins, and the top two bits of the hash choose among them.

@@ -42,6 +42,9 @@ public final class MemoryPool: Sendable {
     /// It takes a few microseconds.
     package func planCompaction() { allocator.planCompaction() }
 
+    /// Whether the last plan has found slabs to free.
+    package var isCompacting: Bool { allocator.isCompacting }
+
     /// The hash that `ShardStore.stripe` and every call on a `Stripe` expect for `key`.
     @inlinable @inline(__always)
     public func hash(_ key: UnsafeRawBufferPointer) -> UInt64 {

@@ -81,6 +81,27 @@ import Testing
         #expect(!isOverLimit && statistics.liveCount == 800 && statistics.tombstoneCount == 0)
     }
 
+    /// The values fill 85 % of the limit at the end. Their old blocks are freed all over the slabs of a smaller class.
+    @Test func valuesThatHaveGrownAreLoadedWithinTheLimit() {
+        let pool = MemoryPool(limitBytes: 16 << 20, hashSeed: 1)
+        var loader = BulkLoader(stores: [ShardStore(pool: pool, stripeCount: 1)], pool: pool)
+        let count = 6000
+        var peak = 0
+        for (bytes, step) in [(2000, 1), (2180, 1009)] {
+            [UInt8](repeating: 1, count: bytes).withUnsafeBytes { value in
+                for number in 0..<count {
+                    withUnsafeBytes(of: number * step % count) {
+                        loader.add(to: 0, key: $0, value: value, version: .none, expiresAt: 0, kind: .live)
+                    }
+                    peak = max(peak, pool.allocatedBytes)
+                }
+            }
+        }
+        loader.finish()
+        let (isOverLimit, statistics) = (loader.isOverLimit, loader.stores[0].statistics)
+        #expect(!isOverLimit && statistics.liveCount == count && peak <= pool.limitBytes + 128 << 10)
+    }
+
     @Test func deletedValuesLeaveNoSparseSlabs() {
         func memory(writing numbers: [Int], deleting deleted: [Int]) -> Int {
             let pool = MemoryPool(hashSeed: 1)
