@@ -41,6 +41,10 @@ public enum Ablation: String, Sendable, CaseIterable {
     case suspects
     /// R9: all former members catch up at once, which leaves no exact copy besides the members'.
     case spareCopy = "spare-copy"
+    /// R9: a recovery does not get the consistent copy that a disk has kept during a catch-up.
+    case diskCopy = "disk-copy"
+    /// R9: a checkpoint replaces that copy before the catch-up is complete.
+    case carriedCopy = "carried-copy"
     /// R10: the disk of any one member counts as proof that no durable write is lost.
     case missingHolders = "missing-holders"
     /// R10: a recovery resumes from any copy, regardless of its position.
@@ -61,6 +65,8 @@ public enum Ablation: String, Sendable, CaseIterable {
     case generation
     /// R13: a replica rejects entries when it is at its memory limit.
     case fullReplica = "full-replica"
+    /// R13: a joining node keeps its old records in memory until it has copied the new ones.
+    case makingRoom = "making-room"
     /// R14: a replica becomes a member before it has flushed the records that it copied.
     case kept
     /// R14: a joining replica does not log that its copy is inconsistent while it catches up.
@@ -75,6 +81,8 @@ public enum Ablation: String, Sendable, CaseIterable {
     case keepCopy = "keep-copy"
     /// R16: a copy with records that its shard lacks is overwritten without a backup.
     case quarantine
+    /// R16: a returning disk does not save the writes that a recovery without a gap has left out.
+    case savedWrites = "saved-writes"
     /// R17: a replica stays in the view although its disk has failed.
     case failedDisk = "failed-disk"
     /// R18: a dropped member stops being a holder before the remaining members have flushed.

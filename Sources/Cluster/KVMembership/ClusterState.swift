@@ -18,6 +18,8 @@ struct ClusterState: Sendable {
     var disk = DiskCondition.good
     /// Whether the cluster's durability level is `durable`.
     var isDurable = false
+    /// The cluster's format (`ClusterSettings.format`).
+    var format = ClusterSettings.firstFormat
     /// The period from the start of this process's shutdown to its exit deadline, or nil if it is not shutting down.
     var drain: ClosedRange<MonotonicTime>?
     var capacity = LinkMonitor.Capacity()
@@ -36,6 +38,9 @@ struct ClusterState: Sendable {
     var now: MonotonicTime { links.now }
     var isLeaving: Bool { drain != nil }
     var isPlannerPaused: Bool { wall.milliseconds < roster.policy?.pausedUntilMilliseconds ?? 0 }
+
+    /// Whether disks keep their copies during a catch-up (R9), and recoveries leave cuts (R16).
+    var hasDiskCopies: Bool { format >= ClusterSettings.diskCopyFormat }
 
     /// Returns the number for a view that follows the one with `number`. It is never behind the clock.
     func viewNumber(after number: UInt64) -> UInt64 {
@@ -59,6 +64,11 @@ struct ClusterState: Sendable {
     }
 
     func capacity(of name: String) -> LinkMonitor.Capacity { name == node ? capacity : links.capacity(of: name) }
+
+    /// Whether one of the view's members is close to its memory limit, so that a new replica may be too.
+    func areMembersNearlyFull(in view: ShardView) -> Bool {
+        view.members.contains { $0.node != node && links.capacity(of: $0.node).memoryPercent >= 95 }
+    }
 
     /// Whether the shard map assigns the shard to this node, and this process is not shutting down.
     func wants(_ shard: Int) -> Bool { !isLeaving && roster.owners(of: shard).contains(node) }

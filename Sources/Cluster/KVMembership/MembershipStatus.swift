@@ -119,6 +119,23 @@ package struct MembershipStatus: Sendable {
         return (members, members < roster.owners(of: shard).count)
     }
 
+    /// Whether this node is joining a shard, or is about to join one again.
+    package var isJoining: Bool { replicas.contains { $0.joiner != nil || $0.outsider?.copy == .inTheWay } }
+
+    /// Whether a joining replica is leaving its shard in order to free its memory (R13).
+    package var isMakingRoom: Bool { replicas.contains { $0.joiner?.progress == .makingRoom } }
+
+    /// Whether this node's copy of the shard may fill the node, because the shard refuses writes without it, or is
+    /// about to (R13).
+    package func mayFillMemory(with shard: Int) -> Bool {
+        replicas[shard - 1].view.map { $0.hasTooFewMembers || known.areMembersNearlyFull(in: $0) } ?? true
+    }
+
+    /// Whether a recovery of the shard may need the copy on this node's disk (R15).
+    package func needsCopy(of shard: Int) -> Bool {
+        replicas[shard - 1].view.map { $0.needsCopy(of: known.node) || ShardRecovery.isNeeded(in: $0, known) } ?? true
+    }
+
     /// The number of local shards for which some node in the shard map is not an in-sync replica.
     package var underReplicatedCount: Int {
         replicas.count { replica in

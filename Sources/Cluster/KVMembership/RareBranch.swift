@@ -9,6 +9,8 @@ package enum RareBranch: Int, Sendable, CaseIterable {
 
     // Copies.
     case digestsCompared, catchUpPointIsPurged, suspectRecord, uncertainDeadlines, copyWaitsForDisk, noMemoryForCopy
+    case copyEvicted, copyWaitsForMemory, diskCopyCarried, diskCopyGivenUp, diskCopyReloaded, writesSaved,
+        savedWritesLost
 
     // Views.
     case proposalInDoubt, waitForBetterGroup, spareCopyKept, failedDiskLeaves, diskOnProbationJoins

@@ -85,7 +85,7 @@ struct RecoverEvaluator {
         case .olderCopy? where view.member(winner.node).map({ winner.position.view >= $0.joined }) == true:
             let lack = "which was a member until the end; the last writes are lost if its disk lagged behind"
             return (.olderCopy, "continues with the disk of \(winner.node), \(lack)")
-        case .olderCopy?:
+        case .olderCopy?, .savedWrites?:
             let left = view.former.first { $0.replica.node == winner.node && $0.leftIn > 0 }
             let age = left.map { "which was complete until \(self.age(of: $0)) ago" } ?? "whose age is unknown"
             return (.olderCopy, "\(older) the copy of \(winner.node), \(age); what was written later is lost")

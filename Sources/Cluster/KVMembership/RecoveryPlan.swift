@@ -31,6 +31,12 @@ struct RecoveryPlan: Sendable {
         let position: Version
         /// The kind of possible data loss, or nil if the copy has every acknowledged write.
         let loss: ShardView.Loss.Kind?
+
+        /// Whether this is the outcome that an operator has accepted, or the consistent form of that copy.
+        func isCovered(by accepted: Winner?) -> Bool {
+            self == accepted
+                || loss == .olderCopy && accepted?.loss == .inconsistentCopy && position == accepted?.position
+        }
     }
 
     /// Whether every member has restarted, lost its copy or been declared lost. A member that is merely silent does not
@@ -94,7 +100,7 @@ struct RecoveryPlan: Sendable {
         let missing = better.filter { needsDisks && !writeOffs.missingDisks && $0.hasDisk && !roster.hasCopy($0) }
         missingDisks = Set(missing.map(\.node)).subtracting(writeOffs.nodes).sorted()
 
-        if let winner, isDurable, needsDisks, winner != writeOffs.accepted {
+        if let winner, isDurable, needsDisks, !winner.isCovered(by: writeOffs.accepted) {
             if awaited.isEmpty { RareBranch.lossNeedsOperator.reach() }
             let ahead = evidence.missingHolders(beyond: winner.position)
             incompleteDisks = Set(winner.loss == .inconsistentCopy || ahead.isEmpty ? ahead + [winner.node] : ahead)

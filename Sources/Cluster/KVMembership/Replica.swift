@@ -25,20 +25,32 @@ struct Replica: Sendable {
         enum KeptCopy: Equatable {
             case none
             case kept
-            /// The node ran out of memory while updating the copy, so it erases the copy and starts afresh (R13).
+            /// The node ran short of memory while updating the copy, so it evicts the copy and starts afresh (R13).
             case inTheWay
             /// The copy has records that the shard lacks, and is being saved as a backup (R16). If `erases` is set, the
             /// copy stems from views that the registry does not know, and is erased after the backup.
             case beingQuarantined(erases: Bool)
             /// The backup is written. The copy is not erased, because it may be the shard's only remaining one (R16).
             case wasQuarantined
+            /// The copy's writes beyond the cut of this view are being saved (R16).
+            case beingSaved(cut: UInt64, wereCommitted: Bool)
+            /// The disk's consistent copy is being loaded for a recovery (R9).
+            case beingReloaded
         }
 
         var copy = KeptCopy.none
+        /// The view of the last cut beyond which the copy's writes are saved.
+        var savedCut: UInt64 = 0
+        /// Whether some of those writes were committed, and the view does not report a loss yet.
+        var hasUnreportedLoss = false
         /// When the node may join again.
         var joinAt = MonotonicTime.zero
 
-        var isQuarantining: Bool { if case .beingQuarantined = copy { true } else { false } }
+        /// Whether the disk's thread works on the copy, so that the node must not join.
+        var isBusy: Bool { ![.none, .kept, .inTheWay, .wasQuarantined].contains(copy) }
+
+        /// Whether a recovery may choose the copy now.
+        var isReportable: Bool { if case .beingSaved = copy { true } else { !isBusy } }
     }
 
     /// The state of a joining replica, which receives new writes while it copies the older records (S8).
@@ -51,6 +63,8 @@ struct Replica: Sendable {
             case complete
             /// The node has no memory for the copy, so the replica leaves and retries later (R13).
             case outOfMemory
+            /// The replica's old records take memory that is needed, so it leaves, and returns without them (R13).
+            case makingRoom
         }
 
         var progress = Progress.waiting(until: .zero)
@@ -115,6 +129,9 @@ struct Replica: Sendable {
     var isCandidate = false
     /// Whether this replica has seen the no-op entry of `view` committed (R18).
     var hasSeenCommit = false
+    /// A recovery that needs the copy on this node's disk, with what the operator has told it. The node first writes a
+    /// new view, so that no recovery counts on the inconsistent copy that it has reported (R9).
+    var interruptedRecovery: ShardRecovery?
 
     init(shard: Int, hasCopy: Bool = false) {
         self.shard = shard
@@ -228,9 +245,10 @@ struct Replica: Sendable {
     /// Leaves the shard. The node keeps its records until a better copy is complete (R15).
     private mutating func end(_ known: ClusterState, rejoins: Bool) {
         let isOutOfMemory = joiner?.progress == .outOfMemory
-        var next = Outsider(copy: isOutOfMemory ? .inTheWay : .kept)
+        let isMakingRoom = joiner?.progress == .makingRoom
+        var next = Outsider(copy: isOutOfMemory || isMakingRoom ? .inTheWay : .kept)
         // Back off before rejoining if the replica left because of a failure, but not if the shard map moved it.
-        if rejoins, known.roster.owners(of: shard).contains(known.node) {
+        if rejoins, !isMakingRoom, known.roster.owners(of: shard).contains(known.node) {
             let rejoin = known.times.rejoin
             let wasSteady = member.map { known.now > $0.since + rejoin.upperBound } ?? false
             let longest = isOutOfMemory ? known.times.longestRejoin : rejoin.upperBound

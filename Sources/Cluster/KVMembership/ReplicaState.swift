@@ -9,7 +9,7 @@ package struct ReplicaRole: Hashable, Sendable {
     /// Whether the replica orders the shard's writes: it is the first member, and has collected the entries of all
     /// other replicas.
     package var isPrimary: Bool
-    /// Whether another replica of the shard has no memory left.
+    /// Whether another member of the shard has no memory left.
     package var isFull: Bool
 
     package init(isMember: Bool = false, isPrimary: Bool = false, isFull: Bool = false) {
@@ -72,7 +72,7 @@ package struct ReplicaState: Sendable, Hashable {
         role = ReplicaRole(
             isMember: replica.member != nil,
             isPrimary: replica.primary != nil && !isBeingDropped && replica.pauseEnd(known) == nil,
-            isFull: others.contains { !known.links.condition(of: $0).hasRoom }
+            isFull: shardView.members.contains { $0.node != known.node && !known.links.condition(of: $0.node).hasRoom }
         )
         view = shardView.number
         viewEntry = replica.viewEntry

@@ -28,6 +28,7 @@ package struct ReplicationCoordinator: Sendable {
         /// The shards that dropped this node, and the shards that were recovered from its copies. They are collected so
         /// that one event covers many shards.
         var dropped: [Int] = []
+        var evicted: [Int] = []
         var recovered: [RecordLoss?: [Int]] = [:]
     }
 
@@ -44,6 +45,8 @@ package struct ReplicationCoordinator: Sendable {
 
     private let lookUpCopy: CopyLookup
     private let inheritedSince: UInt64?
+    /// Whether a copy has gone back to an earlier position, because the disk lacked its last entries (R9).
+    private var hasLostEntries = false
     private var known: ClusterState
     private var replicas: [Replica]
     private var proposals = Proposals()
@@ -105,7 +108,8 @@ package struct ReplicationCoordinator: Sendable {
     /// The incarnation (restart number) since which the node has lost no data. Unless it was passed to `init`, it is
     /// this process's own incarnation, or nil until the process has registered.
     package var intactSince: UInt64? {
-        inheritedSince ?? (known.roster.incarnation > 0 ? known.roster.incarnation : nil)
+        let own = known.roster.incarnation
+        return hasLostEntries ? own + 1 : inheritedSince ?? (own > 0 ? own : nil)
     }
 
     /// - Parameter earliestWall: the earliest time that may be the right one, if the nodes' clocks leave a doubt.
@@ -190,6 +194,7 @@ package struct ReplicationCoordinator: Sendable {
         switch input {
         case .registry(let entries): for entry in entries { take(entry) }
         case .level(let isDurable): if exchange(&known.isDurable, with: isDurable) != isDurable { markAll() }
+        case .format(let format): if exchange(&known.format, with: format) != format { markAll() }
         case .replaced(let result): proposalsEnded(result)
         case .registryAnswered(let askedAt):
             known.registry.answered(askedAt: askedAt, now: now)
@@ -221,9 +226,9 @@ package struct ReplicationCoordinator: Sendable {
         case .disk(let condition):
             known.disk = condition
             markAll()
-        case .quarantine(let shard):
-            guard case .beingQuarantined(let erases)? = self[shard].outsider?.copy else { return }
-            if erases { eraseCopy(shard) } else { update(shard) { $0.outsider?.copy = .wasQuarantined } }
+        case .quarantine(let shard, let isEmpty): quarantineEnded(shard, isEmpty: isEmpty)
+        case .reloaded(let shard): reloadEnded(shard)
+        case .memoryIsShort(let isOverLimit): makeRoom(isOverLimit: isOverLimit)
         case .raiseView(let shard, let above):
             let highest = max(self[shard].primary?.raiseAbove ?? 0, above)
             update(shard) { $0.primary?.raiseAbove = highest }
@@ -381,6 +386,7 @@ package struct ReplicationCoordinator: Sendable {
 
     private mutating func reportTogether() {
         if !output.dropped.isEmpty { emit(.report(.wasDropped(shards: output.dropped.sorted()))) }
+        if !output.evicted.isEmpty { emit(.report(.evicted(shards: output.evicted.sorted()))) }
         for (loss, shards) in output.recovered.sorted(by: { $0.value[0] < $1.value[0] }) {
             emit(.report(loss.map { .lost(shards: shards.sorted(), $0) } ?? .recovered(shards: shards.sorted())))
         }
@@ -478,6 +484,7 @@ package struct ReplicationCoordinator: Sendable {
     private mutating func reconcile(_ shard: Int) {
         noteSplit(shard)
         if known.roster.incarnation > 0, known.roster.map != nil, isReadable(shard) {
+            reloadIfNeeded(shard)
             settleCopy(shard)
             recoverIfNeeded(shard)
             copyIfNeeded(shard)
@@ -594,12 +601,25 @@ package struct ReplicationCoordinator: Sendable {
     /// Backs up a kept copy that has records the shard lacks (R16), or erases one that is no longer needed (R15).
     private mutating func settleCopy(_ shard: Int) {
         let replica = self[shard]
-        guard let copy = replica.outsider?.copy, [.kept, .inTheWay, .wasQuarantined].contains(copy) else { return }
+        guard let outsider = replica.outsider, outsider.copy != .none, !outsider.isBusy else { return }
         guard let view = replica.view else { return quarantine(shard, view: 0, erases: true) }
         if view.members.isEmpty { return eraseCopy(shard) }
-        let newest = lookUpCopy(shard)?.newest ?? .none
-        if copy != .wasQuarantined, view.hasAbandoned(newest), known.keeps(.quarantine) {
-            return quarantine(shard, view: view.number, erases: !view.hasEarlierLog)
+        let copy = lookUpCopy(shard) ?? CopyState()
+        let newest = copy.newest
+        if view.hasAbandoned(newest) {
+            if outsider.copy != .wasQuarantined, known.keeps(.quarantine) {
+                return quarantine(shard, view: view.number, erases: !view.hasEarlierLog)
+            }
+        } else if let cut = view.cut(behind: copy.lastOwnEntry, newest: newest), cut.view != outsider.savedCut,
+            known.keeps(.savedWrites)
+        {
+            self[shard].outsider?.copy = .beingSaved(cut: cut.view, wereCommitted: copy.commitMark > cut.position)
+            let incarnation = known.roster.incarnation
+            return emit(.quarantine(shard: shard, view: view.number, incarnation: incarnation, after: cut.position))
+        }
+        if outsider.hasUnreportedLoss {
+            guard let loss = view.loss, loss.kind != .recentWrites else { return }
+            self[shard].outsider?.hasUnreportedLoss = false
         }
         // Keep the copy for now, because a recovery may need it.
         if ShardRecovery.isNeeded(in: view, known) { return queue.wait(shard, until: now + known.times.heartbeat) }
@@ -610,7 +630,50 @@ package struct ReplicationCoordinator: Sendable {
         }
         if replica.isCandidate || view.holder(known.node) != nil { return }
         let isListed = view.former.contains { $0.replica.node == known.node }
-        if copy == .inTheWay || !isListed && !known.roster.owners(of: shard).contains(known.node) { eraseCopy(shard) }
+        if !isListed, !known.roster.owners(of: shard).contains(known.node) { return eraseCopy(shard) }
+        if outsider.copy == .inTheWay { evictCopy(shard) }
+    }
+
+    private mutating func quarantineEnded(_ shard: Int, isEmpty: Bool) {
+        switch self[shard].outsider?.copy {
+        case .beingQuarantined(erases: true)?: eraseCopy(shard)
+        case .beingQuarantined?: update(shard) { $0.outsider?.copy = .wasQuarantined }
+        case .beingSaved(let cut, let wereCommitted)?:
+            if !isEmpty { (wereCommitted ? RareBranch.savedWritesLost : .writesSaved).reach() }
+            update(shard) { replica in
+                replica.outsider?.copy = .kept
+                replica.outsider?.savedCut = cut
+                if wereCommitted, !isEmpty { replica.outsider?.hasUnreportedLoss = true }
+            }
+        default: break
+        }
+    }
+
+    /// Frees the old copies while the node joins shards, except those that a recovery may need (R13). If the members
+    /// are nearly full too, an old copy may well be accurate, and it goes only when the limit is exceeded.
+    private mutating func makeRoom(isOverLimit: Bool) {
+        guard status.isJoining, known.keeps(.makingRoom) else { return }
+        for replica in replicas where replica.member == nil {
+            let shard = replica.shard
+            guard let view = replica.view, isOverLimit || !known.areMembersNearlyFull(in: view),
+                lookUpCopy(shard)?.hasOldRecords == true, !status.needsCopy(of: shard), !replica.isCandidate
+            else { continue }
+            if let joiner = replica.joiner, joiner.progress != .outOfMemory {
+                copying.remove(shard)
+                update(shard) { $0.joiner?.progress = .makingRoom }
+            } else if let outsider = replica.outsider, !outsider.isBusy, !outsider.hasUnreportedLoss {
+                // The copy may have to be saved first.
+                settleCopy(shard)
+                if self[shard].outsider?.copy == outsider.copy { evictCopy(shard) }
+            }
+        }
+    }
+
+    private mutating func evictCopy(_ shard: Int) {
+        RareBranch.copyEvicted.reach()
+        emit(.evictCopy(shard))
+        output.evicted.append(shard)
+        if self[shard].outsider?.copy == .inTheWay { self[shard].outsider?.copy = .kept }
     }
 
     private mutating func quarantine(_ shard: Int, view: UInt64, erases: Bool) {
@@ -626,15 +689,46 @@ package struct ReplicationCoordinator: Sendable {
     // MARK: Recovery (R10)
 
     private mutating func recoverIfNeeded(_ shard: Int) {
-        guard self[shard].member == nil, let view = self[shard].view, known.wants(shard),
-            ShardRecovery.isNeeded(in: view, known)
+        guard self[shard].member == nil, let view = self[shard].view, ShardRecovery.isNeeded(in: view, known),
+            known.wants(shard) || hasDiskCopy(shard)
         else {
             self[shard].recovery = nil
+            if self[shard].outsider?.copy != .beingReloaded { self[shard].interruptedRecovery = nil }
             return
         }
-        var recovery = self[shard].recovery ?? ShardRecovery(view, of: shard, known)
+        let earlier = self[shard].interruptedRecovery
+        var recovery = self[shard].recovery ?? ShardRecovery(view, of: shard, continuing: earlier, known)
         for name in recovery.advance(known) { output.questions[name, default: []].append(shard) }
         self[shard].recovery = recovery
+        if self[shard].outsider?.copy == .beingReloaded { return }
+        self[shard].interruptedRecovery = recovery.needsDiskCopy(known) && hasDiskCopy(shard) ? recovery : nil
+    }
+
+    private func hasDiskCopy(_ shard: Int) -> Bool { lookUpCopy(shard)?.hasDiskCopy == true && known.keeps(.diskCopy) }
+
+    /// Loads the disk's consistent copy, once a new view has voided the reports of the inconsistent one (R9). If that
+    /// copy may lack writes, the newer records of the inconsistent one are quarantined first.
+    private mutating func reloadIfNeeded(_ shard: Int) {
+        guard let earlier = self[shard].interruptedRecovery, let view = self[shard].view,
+            view.number > earlier.view.number, self[shard].outsider?.isBusy == false, !self[shard].isCandidate,
+            ShardRecovery.isNeeded(in: view, known), let copy = lookUpCopy(shard), copy.hasDiskCopy
+        else { return }
+        self[shard].outsider?.copy = .beingReloaded
+        if !earlier.isDiskCopyLossless(known) {
+            let incarnation = known.roster.incarnation
+            emit(.quarantine(shard: shard, view: view.number, incarnation: incarnation, after: copy.position.version))
+        }
+        emit(.reload(shard: shard))
+    }
+
+    private mutating func reloadEnded(_ shard: Int) {
+        guard self[shard].outsider?.copy == .beingReloaded else { return }
+        let reported = self[shard].interruptedRecovery?.plan.copies[known.node]?.position.version
+        if lookUpCopy(shard)?.position.version != reported { hasLostEntries = true }
+        update(shard) {
+            $0.outsider?.copy = .kept
+            $0.interruptedRecovery = nil
+        }
     }
 
     private mutating func askForPositions() {
@@ -661,7 +755,7 @@ package struct ReplicationCoordinator: Sendable {
         guard response.incarnation > 0, known.roster.map != nil else { return response }
         for question in request.shards {
             guard let shard = existing(question.shard), self[shard].view?.number == question.view,
-                self[shard].member == nil, self[shard].outsider?.isQuarantining != true
+                self[shard].member == nil, self[shard].outsider?.isReportable != false
             else { continue }
             self[shard].isCandidate = true
             let copy = lookUpCopy(shard) ?? CopyState()
@@ -714,7 +808,10 @@ package struct ReplicationCoordinator: Sendable {
     }
 
     private mutating func cancelWriteOffs(of name: String) {
-        for index in replicas.indices { replicas[index].recovery?.cancelWriteOff(of: name) }
+        for index in replicas.indices {
+            replicas[index].recovery?.cancelWriteOff(of: name)
+            replicas[index].interruptedRecovery?.cancelWriteOff(of: name)
+        }
     }
 
     // MARK: A joining replica (S8, R9)

@@ -19,6 +19,11 @@ package enum ReplicationEvent: Sendable, Hashable {
     /// This node's copy of the shard may have records that the other replicas lack, and was backed up at `path`. The
     /// path is nil if the node has no disk for the backup.
     case quarantine(shard: Int, records: Int, path: String?)
+    /// This node has freed the memory of its old copies of these shards, and copies them completely.
+    case evicted(shards: [Int])
+    /// A recovery needs the consistent copies that the disk has kept of these shards. The text says why they could not
+    /// be read, or is nil if they were.
+    case reloaded(shards: [Int], failure: String?)
     case copyFailed(shard: Int, source: String, RPCError)
     case registryFailed(String)
     case registryBack
@@ -51,6 +56,8 @@ package struct RecordLoss: Sendable, Hashable {
         case .recentWrites:
             "recovered from the disks after a crash of \(nodes.listed); the last writes may be missing, unless they "
                 + "were durable"
+        case .savedWrites:
+            "lost acknowledged writes, because a disk was replaced by an older copy; \(nodes.listed) has saved them"
         case .olderCopy:
             "continued with older records from \(source), since \(nodes.listed) lost records; the latest writes may be "
                 + "missing"

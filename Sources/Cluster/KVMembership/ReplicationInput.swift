@@ -14,6 +14,8 @@ package enum ReplicationInput: Sendable {
     case registryAnswered(askedAt: MonotonicTime)
     /// Whether the cluster's durability level is `durable`.
     case level(isDurable: Bool)
+    /// The cluster's format.
+    case format(Int)
     /// The registry's response to the view changes that the action `replace` proposed.
     case replaced(Result<[RegistryOutcome], RegistryError>)
     /// A timer tick, expected about every 50 ms. `memoryPercent` is how full the node's memory for records is.
@@ -42,8 +44,12 @@ package enum ReplicationInput: Sendable {
     case answered(node: String)
     /// The condition of this node's disk has changed.
     case disk(DiskCondition)
-    /// The shard's kept copy has been saved as a backup.
-    case quarantine(shard: Int)
+    /// The action `quarantine` has ended. `isEmpty` says that it has found nothing to save.
+    case quarantine(shard: Int, isEmpty: Bool)
+    /// The action `reload` has ended, successfully or not.
+    case reloaded(shard: Int)
+    /// The node's records are close to their limit, or beyond it, so old copies must make room (R13).
+    case memoryIsShort(isOverLimit: Bool)
     /// The shard needs a view whose number is above this one. Only the primary acts on it.
     case raiseView(shard: Int, above: UInt64)
     /// The process is shutting down, and will exit by this time.
@@ -62,6 +68,8 @@ package enum ReplicationAction: Sendable {
     case drop(Int)
     /// Erase the shard's kept copy.
     case eraseCopy(Int)
+    /// Free the memory of the shard's kept copy. From format 6 on, the disk keeps it.
+    case evictCopy(Int)
     /// Publish a shard's new state. After this action, no request uses the old state.
     case publish(Int, ReplicaState)
     /// Sets the time at which the lease of these shards expires. Until then, reads need no other replica.
@@ -85,7 +93,10 @@ package enum ReplicationAction: Sendable {
     /// As a new primary, fetch the unreplicated writes of the replica on `node`.
     case gather(shard: Int, view: UInt64, node: String)
     /// Save a kept copy as a backup in a separate directory, because it has records that the shard lacks in this view.
-    case quarantine(shard: Int, view: UInt64, incarnation: UInt64)
+    /// If `after` is a version, save only the writes that follow it.
+    case quarantine(shard: Int, view: UInt64, incarnation: UInt64, after: Version? = nil)
+    /// Replace an inconsistent kept copy with the consistent one that the disk has kept (R9).
+    case reload(shard: Int)
 }
 
 /// How up to date a node's data for a shard is, whether it is a replica or a kept copy.
@@ -96,10 +107,22 @@ package struct CopyState: Sendable, Hashable {
     package var newest: Version
     /// The newest entry that a replica knows to be committed. It is `.none` for a kept copy.
     package var commit: Version
+    /// The newest entry that this node has ever known to be committed, also by its disk. The copy may lack it.
+    package var commitMark = Version.none
+    /// Whether the memory has records from an earlier membership that no catch-up has verified yet.
+    package var hasOldRecords = false
+    /// Whether the copy is inconsistent, while the disk still has the consistent one from before.
+    package var hasDiskCopy = false
 
     package init(position: CopyPosition = CopyPosition(), newest: Version = .none, commit: Version = .none) {
         self.commit = commit
         self.position = position
         self.newest = max(newest, position.version)
+    }
+
+    /// The newest entry that the shard may have lost with this copy. An inconsistent copy's records beyond its position
+    /// were on a member's disk too, so they count only if they were committed. A damaged copy has no position.
+    var lastOwnEntry: Version {
+        position.version.isNone && hasOldRecords ? newest : max(position.version, min(commitMark, newest))
     }
 }

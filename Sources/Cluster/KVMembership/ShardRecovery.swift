@@ -11,7 +11,7 @@ import KVSharding
 /// Writes resume once the shard has its minimum of members. A recovery loses the table that deduplicates retried
 /// writes, so the shard then refuses any write that could be a retry from before the recovery (rule S5).
 struct ShardRecovery: Sendable {
-    private let view: ShardView
+    let view: ShardView
     private let shard: Int
     /// The plan computed from the nodes' reports at the last `advance`.
     private(set) var plan: RecoveryPlan
@@ -26,9 +26,11 @@ struct ShardRecovery: Sendable {
 
     private static let retryMilliseconds: UInt64 = 100
 
-    init(_ view: ShardView, of shard: Int, _ known: ClusterState) {
+    /// - Parameter earlier: an interrupted recovery from the loss of the same members, whose write-offs still hold.
+    init(_ view: ShardView, of shard: Int, continuing earlier: ShardRecovery? = nil, _ known: ClusterState) {
         self.view = view
         self.shard = shard
+        if let earlier, earlier.view.members == view.members { writeOffs = earlier.writeOffs }
         plan = RecoveryPlan(view, of: shard, reports: [:], writeOffs: writeOffs, known)
     }
 
@@ -93,6 +95,24 @@ struct ShardRecovery: Sendable {
         // conflicts.
         let defers = winner.node != known.node && known.roster.owners(of: shard).contains(winner.node)
         return defers && known.now < (decidedSince ?? known.now) + 2 * known.times.lease ? nil : winner
+    }
+
+    /// Whether the consistent copy on this node's disk would serve the shard better than any that is reported (R9). It
+    /// does if it alone is known to have every write, or if the shard would otherwise go on with an inconsistent one.
+    func needsDiskCopy(_ known: ClusterState) -> Bool {
+        guard let own = reports[known.node]?.copy.position, own.isInconsistent, let winner = plan.winner,
+            winner.loss != nil
+        else { return false }
+        return isDiskCopyLossless(known)
+            || plan.awaited.isEmpty && plan.missingDisks.isEmpty && winner.position <= own.version
+                && plan.copies[winner.node]?.position.isInconsistent == true
+    }
+
+    /// Whether the consistent copy on this node's disk is known to have every acknowledged write.
+    func isDiskCopyLossless(_ known: ClusterState) -> Bool {
+        guard let version = reports[known.node]?.copy.position.version else { return false }
+        let copy = CopyState(position: CopyPosition(version: version))
+        return CopyEvidence(view, reports: reports, known).loss(with: copy) == nil
     }
 
     private func waits(_ known: ClusterState) -> Bool {

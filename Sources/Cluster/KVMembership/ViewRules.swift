@@ -46,6 +46,11 @@ struct ViewRules {
             let isRecovery = next.logStart != view.logStart
             if replica.hasSeenCommit, view.isDurable, !isRecovery { next.lastCommitted = view.number }
             next.needsPause = view.needsPause || isRecovery && replica.recovery?.plan.leavesOutReader == true
+            if isRecovery, known.hasDiskCopies, let plan = replica.recovery?.plan, !plan.leavesGap,
+                let winner = plan.winner
+            {
+                next.noteCut(at: winner.position)
+            }
         }
         return .change(next)
     }
@@ -70,6 +75,12 @@ struct ViewRules {
     private func decideReplicas() -> Decision {
         guard let view = replica.view, !view.members.isEmpty else { return decideWithoutMembers() }
         guard let recovery = replica.recovery else { return decideByRole(view) }
+        if replica.interruptedRecovery?.view.number == view.number {
+            var next = view
+            next.number = known.viewNumber(after: view.number)
+            next.joining.removeAll { $0.node == node }
+            return .change(next)
+        }
         if let winner = recovery.decision(known) { return recover(view, recovery.plan, with: winner) }
         guard !recovery.plan.hasLostAllMembers, case .change(let next) = decideByRole(view) else { return .wait }
         return .change(next)
@@ -79,6 +90,16 @@ struct ViewRules {
         var next = view
         next.number = known.viewNumber(after: view.number)
         switch replica.role {
+        case .outside(let outsider) where outsider.hasUnreportedLoss:
+            let wall = known.wall.milliseconds
+            next.loss = .init(
+                kind: .savedWrites,
+                view: view.number,
+                nodes: [node],
+                source: node,
+                wallMilliseconds: wall
+            )
+            return .change(next)
         case .outside(let outsider): return join(next, as: outsider)
         case .joining(let joiner): return decide(next, as: joiner)
         case .member: return decideAsMember(next, after: view)
@@ -156,7 +177,7 @@ struct ViewRules {
         }
         // Shorten the backoff if the shard already refuses writes, because another failed join cannot make that worse.
         let earliest = view.hasTooFewMembers ? replica.learnedAt + known.times.rejoin.lowerBound : .max
-        guard !outsider.isQuarantining, known.now >= min(earliest, outsider.joinAt) else { return .wait }
+        guard !outsider.isBusy, known.now >= min(earliest, outsider.joinAt) else { return .wait }
         var next = view
         if let earlier = view.member(node) {
             guard roster.hasExited(earlier.process) else { return .wait }
@@ -180,8 +201,10 @@ struct ViewRules {
 
     /// Whether this node should delay joining, to preserve a copy that a recovery may need. A copy is inconsistent
     /// while it catches up. So only as many such copies catch up as the next commit needs, the shortest first (R9).
+    /// From format 6 on, a node with a disk keeps the copy there, and need not wait.
     private func keepsSpareCopy(in view: ShardView, since start: MonotonicTime) -> Bool {
-        let spares = view.former.filter { ($0.isHolder || $0.leftIn > view.lastWritable) && roster.hasCopy($0.replica) }
+        if known.hasDiskCopies, roster.hasDisk(node) { return false }
+        let spares = view.spares.filter { roster.hasCopy($0.replica) }
         guard let place = spares.firstIndex(where: { $0.replica.node == node }), known.keeps(.spareCopy) else {
             return false
         }
@@ -201,9 +224,8 @@ struct ViewRules {
         guard let mine = view.joiner(node) else { preconditionFailure("the view names a joining replica") }
         var next = view
         next.joining.removeAll { $0 == mine }
-        if !known.wants(replica.shard) || joiner.progress == .outOfMemory || leavesForDisk(view) {
-            return .change(next)
-        }
+        let lacksMemory = joiner.progress == .outOfMemory || joiner.progress == .makingRoom
+        if !known.wants(replica.shard) || lacksMemory || leavesForDisk(view) { return .change(next) }
         guard joiner.progress == .complete else { return .stay }
         next.members.append(mine)
         return .change(next)
@@ -409,6 +431,12 @@ struct ViewRules {
 }
 
 extension ShardView {
+    /// The former replicas whose copies a recovery may need: holders (R18) and vouchers (R10).
+    var spares: [Former] { former.filter { $0.isHolder || $0.leftIn > lastWritable } }
+
+    /// Whether a recovery may need the copy that this node has had as a member.
+    func needsCopy(of node: String) -> Bool { member(node) != nil || spares.contains { $0.replica.node == node } }
+
     /// Whether this is the view of a recovery that may lose writes. Its winner becomes the only holder.
     fileprivate var recordsNewLoss: Bool { loss?.view == number }
 }

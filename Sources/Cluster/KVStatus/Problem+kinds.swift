@@ -65,9 +65,13 @@ extension Problem {
     package static func recordsLost(_ loss: RecordLoss, shards: [Int], isFresh: Bool, isAvoidable: Bool) -> Problem {
         let isMild = loss.kind == .recentWrites
         let repair =
-            isMild
-            ? "write them again if you need them (the level durable keeps them)"
-            : "restore a backup if you need them" + (isAvoidable ? " (servers with --data-dir keep them on disks)" : "")
+            switch loss.kind {
+            case .recentWrites: "write them again if you need them (the level durable keeps them)"
+            case .savedWrites: "bring them back with shardkv restore, as the notice about the saved writes says"
+            case .olderCopy, .inconsistentCopy, .everything:
+                "restore a backup if you need them"
+                    + (isAvoidable ? " (servers with --data-dir keep them on disks)" : "")
+            }
         return Problem(
             .recordsLost,
             isFresh ? isMild ? .warning : .critical : .notice,
@@ -125,6 +129,19 @@ extension Problem {
             "\(node) has quarantined records that the cluster may lack",
             remedy: "on its machine, shardkv restore --if-absent \(path)/set-aside-* brings them back, also deleted "
                 + "ones; then remove those directories"
+        )
+    }
+
+    package static func writesSaved(_ shards: [Int], at node: String, in path: String) -> Problem {
+        Problem(
+            .copyQuarantined,
+            .notice,
+            about: .shards,
+            nodes: [node],
+            shards: shards,
+            "\(node) has saved the last writes on its disk, which a recovery without it has left out",
+            remedy: "if you need them, shardkv restore \(path)/set-aside-*-after-* on its machine writes them again, "
+                + "over newer values unless you add --if-absent; then remove those directories"
         )
     }
 

@@ -5,7 +5,7 @@
 /// an operator runs `shardkv settings --upgrade-format`. A data directory's manifest follows the cluster's format.
 package enum DataFormat {
     package static let oldest = 5
-    package static let newest = 5
+    package static let newest = 6
 
     package static var supported: ClosedRange<Int> { oldest...newest }
 }

@@ -7,7 +7,7 @@ package enum LogEntry {
     case renewal(LogRenewal)
     case shard(Int, ShardEvent)
 
-    /// The entry's version, or `.none` if the entry erases a shard.
+    /// The entry's version, or `.none` if it has none.
     package var version: Version {
         switch self {
         case .record(let record): record.version
@@ -15,7 +15,7 @@ package enum LogEntry {
         case .shard(_, .isAt(let version)), .shard(_, .isInconsistent(let version)),
             .shard(_, .purgeVersion(let version)):
             version
-        case .shard(_, .isErased): .none
+        case .shard(_, .isErased), .shard(_, .isKept): .none
         }
     }
 }
@@ -44,8 +44,11 @@ package enum ShardEvent: Sendable, Hashable {
     case isAt(Version)
     /// The copy was at this version and is now catching up, so the following records may come in any order.
     case isInconsistent(Version)
-    /// The node has no copy any more.
+    /// The earlier records do not count any more. A copy that `isKept` outlasts this only if an `isInconsistent` with a
+    /// version follows.
     case isErased
+    /// If the copy is exact now, the disk keeps it until the next `isAt`, whatever follows (format 6).
+    case isKept
     /// The copy may lack tombstones up to this version.
     case purgeVersion(Version)
 }
@@ -56,7 +59,7 @@ extension LogEntry {
     /// The first byte of a control record's value. The other eight bytes hold a renewal's previous version, or a
     /// shard's number.
     private enum Control: UInt8 {
-        case renewal, isAt, isInconsistent, isErased, purgeVersion
+        case renewal, isAt, isInconsistent, isErased, purgeVersion, isKept
 
         static let valueBytes = 9
     }
@@ -81,6 +84,7 @@ extension LogEntry {
             case .isAt: self = .shard(Int(clamping: number), .isAt(version))
             case .isInconsistent: self = .shard(Int(clamping: number), .isInconsistent(version))
             case .isErased: self = .shard(Int(clamping: number), .isErased)
+            case .isKept: self = .shard(Int(clamping: number), .isKept)
             case .purgeVersion: self = .shard(Int(clamping: number), .purgeVersion(version))
             }
         }
@@ -106,6 +110,9 @@ extension LogEntry {
             number = UInt64(shard)
         case .shard(let shard, .isErased):
             control = .isErased
+            number = UInt64(shard)
+        case .shard(let shard, .isKept):
+            control = .isKept
             number = UInt64(shard)
         case .shard(let shard, .purgeVersion):
             control = .purgeVersion

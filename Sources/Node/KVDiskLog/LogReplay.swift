@@ -26,20 +26,25 @@ package final class LogReplay: Sendable {
 
     /// Reads the directory's manifest, without changing anything.
     /// - Parameter identity: the cluster and node that must own the data, or nil to accept any owner.
-    package init(
+    package convenience init(
         disk: any Disk,
         identity: LogIdentity?,
         configuration: RecordLog.Configuration = .init()
     ) throws(LogError) {
         precondition(identity?.isValid ?? true, "names of clusters and nodes are one line of at most 1,024 bytes")
-        self.disk = disk
-        self.configuration = configuration
         guard let manifest = try Manifest(disk) ?? identity.map({ Manifest(identity: $0) }) else { throw .noData }
         if let identity, manifest.identity != identity {
             throw .otherOwner(found: manifest.identity, expected: identity)
         }
-        self.manifest = manifest
         let isUnfinished = identity == nil && manifest.identity.node == LogIdentity.backupNode && !manifest.isClosed
+        self.init(disk: disk, manifest, configuration, isUnfinished: isUnfinished)
+    }
+
+    /// - Parameter isUnfinished: whether the directory is a backup that lacks an unknown part of its records.
+    init(disk: any Disk, _ manifest: Manifest, _ configuration: RecordLog.Configuration, isUnfinished: Bool) {
+        self.disk = disk
+        self.configuration = configuration
+        self.manifest = manifest
         state = Mutex(
             State(
                 outcomes: .init(repeating: nil, count: manifest.files.count),
@@ -48,6 +53,9 @@ package final class LogReplay: Sendable {
             )
         )
     }
+
+    /// Returns a replay of the same files, from their beginning.
+    package func restarted() -> LogReplay { LogReplay(disk: disk, manifest, configuration, isUnfinished: false) }
 
     /// An estimate of the number of bytes to read.
     package var bytes: Int { manifest.files.count * configuration.segmentBytes }

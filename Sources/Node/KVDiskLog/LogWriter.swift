@@ -180,6 +180,14 @@ struct LogWriter: Sendable {
             .reduce(0) { $0 + ($1.end ?? segment?.end ?? $1.start) - $1.start }
     }
 
+    /// The valid files, each with the end of its flushed part.
+    var flushedManifest: Manifest {
+        var manifest = catalog.manifest
+        if let segment { manifest.files[manifest.files.count - 1].end = segment.end }
+        manifest.files.removeAll(where: \.isProvisional)
+        return manifest
+    }
+
     /// Does one step of background work. Returns whether there is more to do.
     mutating func tidy() -> Bool {
         if catalog.manifest.damagedShards != .all, let name = catalog.missingFile {

@@ -157,6 +157,15 @@ package final class RecordLog: Sendable {
         }
     }
 
+    /// Flushes the log if it can, and returns a replay of all that the disk then has. The replay must end before the
+    /// next checkpoint is installed.
+    package func reread() -> LogReplay {
+        write { (writer, appenders) in
+            try? writer.flush(appenders)
+            return LogReplay(disk: disk, writer.flushedManifest, Configuration(), isUnfinished: false)
+        }
+    }
+
     /// Stops the process if the log's state is inconsistent. No other thread may use the log meanwhile.
     ///
     /// Every build also checks the writer's state after each of its operations, and the files before each manifest.
@@ -203,8 +212,11 @@ extension RecordLog {
     /// Whether a checkpoint is due, either to reclaim disk space or because records are missing or damaged.
     /// - Parameter liveBytes: the size of the records in memory. Disk usage peaks at about three times this size, and
     ///   each byte is written about twice.
-    package func wantsCheckpoint(liveBytes: Int) -> Bool {
-        let limit = max(liveBytes, segmentBytes)
+    /// - Parameter keepsOldRecords: whether the checkpoint would have to take over records of the present files. It
+    ///   would then free little, so the log may grow further.
+    package func wantsCheckpoint(liveBytes: Int, keepsOldRecords: Bool = false) -> Bool {
+        let usual = max(liveBytes, segmentBytes)
+        let limit = keepsOldRecords ? 2 * max(usual, lastCheckpointBytes.load(ordering: .relaxed)) : usual
         return switch state {
         // Either the log has outgrown the live data, or the last checkpoint has, as after many deletes.
         case .healthy:

@@ -55,6 +55,12 @@ package struct ReplayReport: Sendable {
     /// Whether the log was closed cleanly. If not, the last second of writes may be missing.
     package var wasClosed: Bool
 
+    /// The error of a read that may succeed at another time, if there was one.
+    package var readError: DiskError? {
+        for case .unreadable(let error) in faults { return error }
+        return nil
+    }
+
     /// Whether the directory holds everything that the node had in memory when it exited. It is false for a new
     /// directory.
     package var hasEverything: Bool { wasClosed && faults.isEmpty }

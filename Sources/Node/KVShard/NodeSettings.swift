@@ -59,6 +59,9 @@ package final class NodeSettings: Sendable {
     /// The size limit of a response or of a message between nodes. Any stored record fits within it.
     package var maxResponseBytes: Int { min(storedLimits.maxPayloadBytes, Limits.largestPayloadBytes) }
 
+    /// Whether a disk keeps its copy of a shard during a catch-up, and notes its commits (R9, R16).
+    package var hasDiskCopies: Bool { value.format >= ClusterSettings.diskCopyFormat }
+
     package var value: ClusterSettings { known.withLock { $0.value } }
 
     /// Why the registry's newest value is not in force, or nil if it is.

@@ -45,6 +45,11 @@ extension Logger {
         case .quarantine(let shard, let records, let path):
             let outcome = path.map { "shardkv restore reads them from \($0)" } ?? "without --data-dir they are lost"
             warning("shard \(shard) went on without this node's \(records) records, which are quarantined: \(outcome)")
+        case .evicted(let shards):
+            notice("\(shards.listedShards): the old records make room in memory, so all records are copied")
+        case .reloaded(let shards, nil): notice("\(shards.listedShards): loaded the copy from before the catch-up")
+        case .reloaded(let shards, let failure?):
+            error("\(shards.listedShards): cannot load the copy from before the catch-up: \(failure)")
         case .copyFailed(let shard, let source, let failure):
             notice("shard \(shard): copying from \(source) failed: \(failure.message)")
         case .registryFailed(let message): error("the registry fails, so no shard can fail over: \(message)")

@@ -22,6 +22,8 @@ package struct ClusterSettings: Sendable, Hashable {
     package static let key = "settings"
     /// The format of clusters and programs that name none.
     package static let firstFormat = 5
+    /// The format from which a disk keeps its copy during a catch-up, and notes its commits, and views list cuts.
+    package static let diskCopyFormat = 6
 
     /// The durability level of writes that do not specify one.
     package private(set) var durability: Durability

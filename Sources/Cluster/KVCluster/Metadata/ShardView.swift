@@ -83,6 +83,9 @@ package struct ShardView: Sendable, Hashable {
         package enum Kind: String, Sendable, CaseIterable {
             /// The shard's level was below `durable`, and its most recent writes may be missing.
             case recentWrites
+            /// A disk has returned with committed writes that a recovery without it has left out, and has saved them.
+            /// That recovery has trusted a disk that was rolled back (R16).
+            case savedWrites
             /// The shard was rolled back to a consistent but older copy.
             case olderCopy
             /// The shard continued with a copy that was damaged or catching up, so transactions may be torn.
@@ -145,12 +148,17 @@ package struct ShardView: Sendable, Hashable {
     package private(set) var hasEarlierLog = false
     /// The recoveries that may have left records behind, oldest first.
     package private(set) var gaps: [Gap] = []
+    /// The other recoveries, oldest first. Beyond their positions only uncommitted entries can exist, unless a disk was
+    /// rolled back. A copy that has such entries saves them, but still counts as evidence (R16).
+    package private(set) var cuts: [Gap] = []
     /// A possible data loss. Every later view carries it until an operator acknowledges it.
     package var loss: Loss?
     package var unknownFields = UnknownFields()
 
     /// The number of gaps that a view remembers. A copy that missed more recoveries catches up without a backup.
     private static let maxGaps = 8
+    /// The number of cuts that a view remembers, besides those that its former replicas have missed.
+    private static let maxCuts = 3
 
     /// The number at which the clock stops counting, in the year 2094. It leaves room for later views if a clock is far
     /// ahead.
@@ -200,6 +208,22 @@ package struct ShardView: Sendable, Hashable {
     package func hasAbandoned(_ newest: Version) -> Bool {
         if !hasEarlierLog { return !newest.isNone && newest.view < logStart }
         return gaps.contains { $0.position < newest && newest.view < $0.view }
+    }
+
+    /// Records that the recovery which makes this view has continued from `position`, and has left no gap.
+    package mutating func noteCut(at position: Version) {
+        // A cut that is newer than the winner's copy belongs to a replication log that is now given up itself.
+        let all = cuts.filter { $0.view <= position.view } + [Gap(view: number, position: position)]
+        let missed = former.compactMap { old in all.first { old.leftIn > 0 && $0.view >= old.leftIn } }
+        cuts = all.dropLast(Self.maxCuts).filter(missed.contains) + all.suffix(Self.maxCuts)
+    }
+
+    /// Returns the cut that has left out entries of a copy, if there is one.
+    /// - Parameters:
+    ///   - last: the last entry that the copy had while it was consistent, or a later one that it knew to be committed.
+    ///   - newest: the version of its newest record or entry.
+    package func cut(behind last: Version, newest: Version) -> Gap? {
+        cuts.first { $0.position < last && newest.view < $0.view }
     }
 
     package var replicas: [Replica] { joining.isEmpty ? members : members + joining }
@@ -261,6 +285,7 @@ extension ShardView: RegistryValue {
             hasEarlierLog = true
         }
         gaps = try fields.takeIfPresent("gaps") ?? []
+        cuts = try fields.takeIfPresent("cuts") ?? []
         loss = try fields.takeIfPresent("loss")
         guard Set(replicas.map(\.node)).count == replicas.count else {
             throw RegistryValueError("it names a node twice")
@@ -281,6 +306,7 @@ extension ShardView: RegistryValue {
         fields.put("streamStart", logStart)
         fields.put("restartedAt", hasEarlierLog ? base.rawValue : nil)
         fields.put("gaps", gaps.isEmpty ? nil : gaps)
+        fields.put("cuts", cuts.isEmpty ? nil : cuts)
         fields.put("loss", loss)
     }
 }

@@ -162,7 +162,9 @@ package final class Node: Sendable {
         membership.updateClock()
         membership.step(.tick(memoryPercent: context.memoryPercent))
         forwarder.tick()
-        if !context.hasRoom { reporter.reportFullMemory() }
+        membership.memory.makeRoom(membership)
+        replicas.saveCommitMarksIfDue()
+        if !membership.memory.hasRoom { reporter.reportFullMemory() }
         budget.tick(now: environment.now)
         budget.peerHasCrowdedCalls.store(membership.read { $0.peerHasCrowdedCalls }, ordering: .relaxed)
         if let log {
@@ -302,13 +304,20 @@ package final class Node: Sendable {
     package func flushLog() -> Bool { disk.flushLog() }
 
     /// Does one step of the disk's background work, and blocks meanwhile. It scrubs the files at their pace. Then it
-    /// saves a copy with writes that its shard lost in a recovery, or advances a checkpoint.
+    /// saves a copy with writes that its shard lost in a recovery, loads copies for a recovery, or advances a
+    /// checkpoint.
     /// - Parameter isWanted: start a checkpoint however short the write-ahead log is.
     /// - Returns: whether there is more to do now.
     package func advanceCheckpoint(isWanted: Bool = false) -> Bool {
         damage.scrub()
-        guard let shard = quarantine.writeNext() else { return checkpointer?.advance(isWanted: isWanted) ?? false }
-        membership.step(.quarantine(shard: shard))
+        if let (shard, isEmpty) = quarantine.writeNext() {
+            membership.step(.quarantine(shard: shard, isEmpty: isEmpty))
+        } else if membership.loader.isDue, quarantine.isIdle {
+            checkpointer?.cancel()
+            membership.loader.load(for: membership)
+        } else {
+            return checkpointer?.advance(isWanted: isWanted) ?? false
+        }
         return true
     }
 

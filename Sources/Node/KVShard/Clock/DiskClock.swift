@@ -86,6 +86,17 @@ package final class DiskClock: Sendable {
     @inline(__always)
     package static func isRelative(_ diskDeadline: UInt64) -> Bool { diskDeadline & 1 == 1 }
 
+    /// Returns the inverse of `convert`, for any deadline that is now on the disk. Its results are never early. The
+    /// clock must be started.
+    package func makeReader() -> (_ diskDeadline: UInt64) -> UInt64 {
+        let (absolute, relative) = state.withLock { ($0.used?.lowerBound ?? inherited.absolute, $0.relative) }
+        return { deadline in
+            guard deadline != 0, let offset = (Self.isRelative(deadline) ? relative : nil) ?? absolute ?? relative
+            else { return deadline }
+            return min(TimeToLive.latest, UInt64(max(1, Int64(min(deadline, TimeToLive.latest)) - offset)))
+        }
+    }
+
     // MARK: Following the agreed time
 
     /// Starts the clock. Call `follow` next.

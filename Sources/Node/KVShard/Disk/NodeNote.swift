@@ -16,11 +16,13 @@ package enum NodeNote {
     /// See `RegistryCopy`. The prefix is followed by a key of the registry.
     package static let generation = "generation"
     package static let registryPrefix = "registry/"
+    /// See `CommitMarks`.
+    package static let commits = "commits"
     /// About how many records each shard has.
     package static let recordCounts = "record-counts"
 
     package static func bytes(_ numbers: [UInt64]) -> [UInt8] {
-        numbers.flatMap { number in withUnsafeBytes(of: number.littleEndian) { Array($0) } }
+        numbers.map(\.littleEndian).withUnsafeBytes { Array($0) }
     }
 
     package static func numbers(_ bytes: [UInt8]) -> [UInt64] {

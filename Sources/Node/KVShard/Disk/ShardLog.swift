@@ -1,6 +1,6 @@
 package import KVCluster
-import KVCore
-import KVDiskLog
+package import KVCore
+package import KVDiskLog
 import KVSharding
 
 /// Appends one shard's changes to the node's write-ahead log. Use it under the shard's lock, right after the change in
@@ -36,6 +36,13 @@ struct ShardLog {
         appender.takeUnretainedValue().append(together: entries, of: shard)
     }
 
+    /// Puts the events into one log frame, so that a crash leaves all of them or none.
+    func append(together events: [ShardEvent]) {
+        appender.takeUnretainedValue().append(together: events.map { .shard(shard, $0) }, of: shard)
+    }
+
+    func append(_ entry: LogEntry) { appender.takeUnretainedValue().append(entry: entry, of: shard) }
+
     func flushSoon() { log.takeUnretainedValue().flushSoon() }
 
     private func entry(_ record: ReplicationEntry.Record, _ version: Version) -> LogEntry {
@@ -60,6 +67,12 @@ struct ShardLog {
 }
 
 extension ShardEvent {
+    /// The events after which the earlier records of a shard are only on the disk, as its kept copy (R9).
+    /// - Parameter version: the position of the copy in memory.
+    package static func eviction(at version: Version) -> [ShardEvent] {
+        [.isKept, .isErased, .isInconsistent(version)]
+    }
+
     package init(_ position: CopyPosition) {
         self = position.isInconsistent ? .isInconsistent(position.version) : .isAt(position.version)
     }

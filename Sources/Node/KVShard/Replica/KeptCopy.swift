@@ -36,14 +36,37 @@ package struct KeptCopy: Sendable {
     package let position: CopyPosition
     /// The version of the copy's newest record or entry.
     let newest: Version
-    package var catchUpPoint: CatchUpPoint
+    /// Nil if the records were evicted, so that the next replica copies all of them.
+    package var catchUpPoint: CatchUpPoint?
+    /// If the copy is inconsistent, the position of the consistent one that the disk should still have (R9).
+    package var diskCopy: Version?
 
-    package init(store: ShardStore, position: CopyPosition, newest: Version, catchUpPoint: CatchUpPoint) {
+    package init(
+        store: ShardStore,
+        position: CopyPosition,
+        newest: Version,
+        catchUpPoint: CatchUpPoint?,
+        diskCopy: Version? = nil
+    ) {
+        self.diskCopy = diskCopy
         self.store = store
         self.position = position
         self.newest = newest
         self.catchUpPoint = catchUpPoint
     }
 
-    package var state: CopyState { CopyState(position: position, newest: newest) }
+    package var state: CopyState {
+        var state = CopyState(position: position, newest: newest)
+        state.hasOldRecords = catchUpPoint != nil
+        state.hasDiskCopy = diskCopy != nil
+        return state
+    }
+
+    /// Returns what remains of the copy when its memory is freed, or nil if the disk does not keep it.
+    /// - Parameter store: an empty one.
+    package func evicted(to store: @autoclosure () -> ShardStore, _ settings: ReplicaSettings) -> KeptCopy? {
+        guard let diskCopy = diskCopy ?? settings.diskCopy(at: position) else { return nil }
+        let position = CopyPosition(version: position.version, isInconsistent: true)
+        return KeptCopy(store: store(), position: position, newest: newest, catchUpPoint: nil, diskCopy: diskCopy)
+    }
 }

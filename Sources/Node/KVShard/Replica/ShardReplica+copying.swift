@@ -1,6 +1,6 @@
 import KVCluster
 package import KVCore
-import KVDiskLog
+package import KVDiskLog
 package import KVMembership
 package import KVStorage
 package import KVWire
@@ -29,7 +29,10 @@ extension ShardReplica {
         guard let store else { return nil }
         // A joining replica may have copied records before it has received any entry from the primary.
         let least = last.isNone && store.statistics.liveCount > 0 ? Version(view: view, count: 0) : .none
-        return CopyState(position: position, newest: max(last, least), commit: commit)
+        var state = CopyState(position: position, newest: max(last, least), commit: commit)
+        state.hasOldRecords = catchUpPoint != nil && !hasAllPages
+        state.hasDiskCopy = hasDiskCopy
+        return state
     }
 
     /// The current value for `CatchUpPoint.callCeiling`. It is nil unless the replica is in sync and has applied the
@@ -93,4 +96,10 @@ extension ShardReplica {
 
     /// Logs that the node has erased its kept copy of the shard (R14).
     package func logErasure() { if keeps(.erasedRecord) { log?.append(.isErased) } }
+
+    /// Logs that the node's kept copy, which is at this position, has left the memory but stays on the disk (R13).
+    package func logEviction(at version: Version) { log?.append(together: ShardEvent.eviction(at: version)) }
+
+    /// Logs a part of the kept copy again, while the node loads it from the disk (R9).
+    package func logReloaded(_ entry: LogEntry) { log?.append(entry) }
 }

@@ -9,7 +9,7 @@ package import KVWire
 import Synchronization
 
 /// The inputs that the calling thread passes to each operation on a replica.
-package struct ReplicaContext {
+package struct ReplicaContext: Sendable {
     package let now: MonotonicTime
 
     package init(now: MonotonicTime) { self.now = now }
@@ -70,6 +70,12 @@ package final class ReplicaSettings: Sendable {
     /// Whether snapshots may save another record. The limit always leaves room for one record of the maximum size.
     package var hasRoomForSnapshots: Bool {
         budget.snapshots.load(ordering: .relaxed) < budget.maxSnapshotBytes + maxEntryBytes
+    }
+
+    /// The position of the copy that the disk keeps if a copy at `position` becomes inconsistent now, if any (R9).
+    func diskCopy(at position: CopyPosition) -> Version? {
+        guard log != nil, !position.isInconsistent, !position.version.isNone, cluster.hasDiskCopies else { return nil }
+        return position.version
     }
 
     /// The cluster's wall clock at a moment of the monotonic one.
@@ -149,6 +155,8 @@ package struct ShardReplica: ~Copyable {
     /// How up to date the store's existing records were when this replica was created.
     private let startPosition: CopyPosition
     private var phase = Phase.unchanged
+    /// The position of the consistent copy that the disk keeps until this replica is complete (R9).
+    private var keptOnDisk: Version?
 
     private var flushes = Flushes()
     /// A replica waits for the replication or the commit of this version, so the primary announces them at once,
@@ -192,7 +200,8 @@ package struct ShardReplica: ~Copyable {
                 store: store,
                 position: state.position,
                 newest: state.newest,
-                catchUpPoint: catchUpPointAtEnd
+                catchUpPoint: catchUpPointAtEnd,
+                diskCopy: phase == .flushing && keptOnDisk != nil ? last : diskCopy
             )
         }
         countBytes(isEnding: true)
@@ -205,6 +214,7 @@ package struct ShardReplica: ~Copyable {
             position: copy?.position ?? CopyPosition()
         )
         next.catchUpPoint = copy?.catchUpPoint
+        next.keptOnDisk = copy?.diskCopy
         // Wake the waiting event loops, so that they fail the answers that they hold for the old replica (S4).
         next.loops = loops
         next.loops.notifyWaiting()
@@ -286,6 +296,9 @@ package struct ShardReplica: ~Copyable {
         }
     }
 
+    /// The position of the consistent copy that only the disk has, while `loggedPosition` is inconsistent.
+    package var diskCopy: Version? { isExact ? nil : keptOnDisk }
+
     @inline(__always)
     private var isExact: Bool { phase == .exact || phase == .flushing }
 
@@ -294,6 +307,8 @@ package struct ShardReplica: ~Copyable {
     package mutating func markInconsistent() -> Bool {
         guard phase == .unchanged else { return phase == .inconsistent }
         phase = .inconsistent
+        keptOnDisk = keptOnDisk ?? settings.diskCopy(at: startPosition)
+        if keptOnDisk != nil { log?.append(.isKept) }
         if keeps(.inconsistentRecord) { log?.append(.isInconsistent(startPosition.version)) }
         return true
     }
@@ -310,6 +325,9 @@ package struct ShardReplica: ~Copyable {
     }
 
     package mutating func completionIsFlushed() { if phase == .flushing { phase = .exact } }
+
+    /// Whether the disk may have a consistent copy that the memory lacks, whether or not a better one is being flushed.
+    var hasDiskCopy: Bool { keptOnDisk != nil && phase != .exact }
 
     // MARK: Views
 

@@ -88,6 +88,8 @@ struct RecordArchive: Sendable {
         var survey = Survey()
         for index in disks.indices {
             var directory = Directory()
+            // An eviction keeps the earlier records until a catch-up completes (docs/log.md).
+            var evictions: [Int: (number: Int, earlier: Int?)] = [:]
             let logReplay = try replay(index) { entry in
                 survey.greatestVersion = max(survey.greatestVersion, entry.version)
                 switch entry {
@@ -100,7 +102,16 @@ struct RecordArchive: Sendable {
                         }
                     }
                 case .renewal: directory.recordCount += 1
-                case .shard(let shard, .isErased): directory.erasures[shard] = directory.recordCount
+                case .shard(let shard, .isErased):
+                    evictions[shard] = (directory.recordCount, directory.erasures[shard])
+                    directory.erasures[shard] = directory.recordCount
+                case .shard(let shard, .isInconsistent(let version)):
+                    if version.isNone { evictions[shard] = nil }
+                    if let eviction = evictions[shard] { directory.erasures[shard] = eviction.earlier }
+                case .shard(let shard, .isAt):
+                    if let eviction = evictions.removeValue(forKey: shard) {
+                        directory.erasures[shard] = eviction.number
+                    }
                 case .shard: break
                 }
             }

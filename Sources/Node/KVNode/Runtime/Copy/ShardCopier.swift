@@ -15,6 +15,7 @@ struct ShardCopier: Sendable {
     typealias Step = @Sendable (@escaping Completion) -> Void
     /// Returns how many members the shard has now, and whether it is under-replicated. Both set the copy's priority.
     typealias Urgency = @Sendable () -> (members: Int, lacksReplica: Bool)
+    typealias Admission = @Sendable () -> JoinMemory.Admission
 
     /// The estimated work of one slice of a scan over local records, in nanoseconds.
     static let sliceBudget = 300_000
@@ -22,6 +23,10 @@ struct ShardCopier: Sendable {
     /// How long to delay a page while the disk is behind. Otherwise a fast network would overflow the write-ahead log's
     /// buffer.
     private static let busyDiskMilliseconds: UInt64 = 5
+    /// How long to delay the rest of a page while memory is being freed.
+    private static let memoryMilliseconds: UInt64 = 20
+    /// About what a record takes in memory besides its key and its value.
+    private static let recordOverheadBytes = 48
 
     let handle: ReplicaHandle
     private let source: String
@@ -31,6 +36,7 @@ struct ShardCopier: Sendable {
     private let id: UInt64
     private let copies: Copies
     private let urgency: Urgency
+    private let admission: Admission
 
     private var node: NodeContext { handle.node }
     private var shard: Int { handle.shard }
@@ -41,7 +47,8 @@ struct ShardCopier: Sendable {
         view: UInt64,
         id: UInt64,
         copies: Copies,
-        urgency: @escaping Urgency
+        urgency: @escaping Urgency,
+        admission: @escaping Admission
     ) {
         self.handle = handle
         self.source = source
@@ -49,6 +56,7 @@ struct ShardCopier: Sendable {
         self.id = id
         self.copies = copies
         self.urgency = urgency
+        self.admission = admission
     }
 
     /// Whether this is still the shard's latest copy. Another may replace it, for example if the source is dropped.
@@ -117,32 +125,46 @@ struct ShardCopier: Sendable {
             copy: part
         )
         node.environment.send(request, to: source, timeoutMilliseconds: UInt32(node.times.bulk)) { result in
-            do throws(RPCError) {
-                let page = try result.get()
-                guard isCurrent else { throw .replicaEnded }
-                try take(page)
-                visit(page)
-                let bytes = page.values.reduce(0) { $0 + $1.key.count + $1.value.count }
-                copies.count(keys: page.values.count, bytes: bytes, of: shard)
-                let (members, isRepair) = urgency()
-                @Sendable func next() {
-                    guard !page.nextPageToken.isEmpty else { return completion(.success(())) }
-                    // After its first page, a full copy waits for one of the few slots for long copies. Other transfers
-                    // are small, so they skip that queue.
-                    guard token.isEmpty, part.part == .records, part.since.isNone, part.buckets.isEmpty else {
-                        return copy(part, from: page.nextPageToken, visit: visit, completion)
-                    }
-                    copies.takeTurn(members: members) {
-                        copy(part, from: page.nextPageToken, visit: visit) { result in
-                            copies.endTurn()
-                            completion(result)
-                        }
-                    }
+            switch result {
+            case .failure(let error): completion(.failure(error))
+            case .success(let page):
+                merge(page, node.replicaContext) { result in
+                    guard case .success = result else { return completion(result) }
+                    visit(page)
+                    goOn(with: part, after: page, isFirst: token.isEmpty, visit: visit, completion)
                 }
-                let pause = copies.pause(after: bytes, isRepair: isRepair, now: node.environment.now)
-                if pause == 0 { next() } else { node.environment.after(milliseconds: pause, next) }
-            } catch { completion(.failure(error)) }
+            }
         }
+    }
+
+    /// Fetches the pages that follow a merged one, when the rate limit allows it.
+    private func goOn(
+        with part: ShardCopy,
+        after page: GetShardContentsResponse,
+        isFirst: Bool,
+        visit: @escaping @Sendable (GetShardContentsResponse) -> Void,
+        _ completion: @escaping Completion
+    ) {
+        let bytes = page.values.reduce(0) { $0 + $1.key.count + $1.value.count }
+        copies.count(keys: page.values.count, bytes: bytes, of: shard)
+        let (members, isRepair) = urgency()
+        let token = page.nextPageToken
+        @Sendable func next() {
+            guard !token.isEmpty else { return completion(.success(())) }
+            // After its first page, a full copy waits for one of the few slots for long copies. Other transfers are
+            // small, so they skip that queue.
+            guard isFirst, part.part == .records, part.since.isNone, part.buckets.isEmpty else {
+                return copy(part, from: token, visit: visit, completion)
+            }
+            copies.takeTurn(members: members) {
+                copy(part, from: token, visit: visit) { result in
+                    copies.endTurn()
+                    completion(result)
+                }
+            }
+        }
+        let pause = copies.pause(after: bytes, isRepair: isRepair, now: node.environment.now)
+        if pause == 0 { next() } else { node.environment.after(milliseconds: pause, next) }
     }
 
     /// Copies all records. The source's tombstone purge version is adopted only with the
@@ -161,28 +183,46 @@ struct ShardCopier: Sendable {
         return isRaised == nil ? .failure(.replicaEnded) : .success(())
     }
 
-    /// Merges a page into the replica. For each key, the greater version wins.
-    func take(_ page: GetShardContentsResponse) throws(RPCError) {
-        if !page.calls.isEmpty {
+    /// Merges a page into the replica, from the record at `first` on. For each key, the greater version wins.
+    /// - Parameter context: that of the page's arrival, from which its times to live count.
+    private func merge(
+        _ page: GetShardContentsResponse,
+        from first: Int = 0,
+        _ context: ReplicaContext,
+        _ completion: @escaping Completion
+    ) {
+        guard isCurrent, handle.exists else { return completion(.failure(.replicaEnded)) }
+        if first == 0, !page.calls.isEmpty {
             let isMerged = handle.replicas.withReplica(shard) { replica in
                 replica.replicaID == handle.replicaID && replica.merge(callPage: page.calls)
             }
-            guard isMerged else { throw .replicaEnded }
+            guard isMerged else { return completion(.failure(.replicaEnded)) }
         }
-        let context = node.replicaContext
-        let pool = node.pool
-        for value in page.values {
-            // Let the copy exceed the memory limit by 12.5 %. The source may be slightly over its own limit, and a full
-            // shard could otherwise never be copied (R13).
-            let hasRoom = pool.allocatedBytes < pool.limitBytes + pool.limitBytes / 8
-            guard let isStored = handle.change({ $0.put(value, in: $1, ignoresLimit: hasRoom, context) }) else {
-                throw .replicaEnded
+        // The decision about memory is dear when that is short, so it covers several records.
+        var admittedBytes = 0
+        for (index, value) in zip(first..., page.values[first...]) {
+            switch admittedBytes > 0 ? .now : admission() {
+            case .now: if admittedBytes <= 0 { admittedBytes = node.pool.limitBytes / 512 }
+            case .later:
+                RareBranch.copyWaitsForMemory.reach()
+                return node.environment.after(milliseconds: Self.memoryMilliseconds) {
+                    merge(page, from: index, context, completion)
+                }
+            case .never: return completion(.failure(lackOfMemory()))
             }
-            if isStored { continue }
-            RareBranch.noMemoryForCopy.reach()
-            let message = "the memory limit of \(pool.limitBytes) bytes is reached: raise --max-memory"
-            throw RPCError(.resourceExhausted, message, reason: .memoryFull)
+            admittedBytes -= value.key.count + value.value.count + Self.recordOverheadBytes
+            guard let isStored = handle.change({ $0.put(value, in: $1, ignoresLimit: true, context) }) else {
+                return completion(.failure(.replicaEnded))
+            }
+            if !isStored { return completion(.failure(lackOfMemory())) }
         }
+        completion(.success(()))
+    }
+
+    private func lackOfMemory() -> RPCError {
+        RareBranch.noMemoryForCopy.reach()
+        let message = "the memory limit of \(node.pool.limitBytes) bytes is reached: raise --max-memory"
+        return RPCError(.resourceExhausted, message, reason: .memoryFull)
     }
 
     /// Runs asynchronous steps in order, until one fails.

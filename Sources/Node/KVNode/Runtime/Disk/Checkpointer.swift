@@ -1,5 +1,7 @@
+import KVCluster
 import KVCore
 import KVDiskLog
+import KVMembership
 import KVShard
 import KVSharding
 import KVStorage
@@ -25,11 +27,18 @@ package struct CheckpointSlices: Sendable {
 
 /// Writes checkpoints: snapshots of all records, after which the older part of the write-ahead log can be deleted. It
 /// works shard by shard, in short slices, while requests continue.
+///
+/// The last consistent copy of a shard that is catching up is only in the files that a checkpoint replaces. So the
+/// checkpoint first carries those copies over (rule R9 of docs/replication.md).
 final class Checkpointer: Sendable {
     /// A checkpoint in progress.
     private struct CheckpointRun {
         let files: Checkpoint
         let appender: LogAppender
+        /// The position of each disk copy when the checkpoint began.
+        let diskCopies: [Int: Version]
+        /// The reader of those copies, until they are carried over.
+        var reader: DiskCopyReader?
         /// The shard that is being written, or 0 before the first.
         var shard = 0
         /// That shard's store, or nil once it is written. If the shard gets a new store meanwhile, the checkpoint can
@@ -38,19 +47,27 @@ final class Checkpointer: Sendable {
         var cursor = ScanCursor.start
     }
 
-    /// The pause after a checkpoint that did not fit on the disk.
+    private enum State {
+        case idle
+        /// The checkpoint will begin once the disk copies at these positions are found in the files.
+        case surveying(DiskCopyReader, [Int: Version])
+        case writing(CheckpointRun)
+    }
+
+    /// The pause after a checkpoint that did not fit on the disk, or could not read the old files.
     private static let retryMilliseconds: UInt64 = 5000
 
     private let node: NodeContext
     private let log: NodeLog
     private let replicas: LocalReplicas
     private let membership: MembershipDriver
-    private let current = Mutex<CheckpointRun?>(nil)
+    private let state = Mutex(State.idle)
     private let sliceTimes = Mutex(CheckpointSlices())
     /// The records' memory use when `noteRecordCounts` last saved the counts.
     private let countedAtBytes = Atomic(0)
-    /// The size of the last checkpoint if it did not fit, and when the next one may start.
-    private let shortage = Mutex<(bytes: Int, retryAt: MonotonicTime)?>(nil)
+    /// The size of the last checkpoint if it did not fit.
+    private let shortage = Mutex<Int?>(nil)
+    private let retryAt = Atomic(MonotonicTime.zero)
 
     /// Returns nil if the node has no disk.
     init?(_ node: NodeContext, replicas: LocalReplicas, membership: MembershipDriver) {
@@ -64,56 +81,128 @@ final class Checkpointer: Sendable {
     var slices: CheckpointSlices { sliceTimes.withLock { $0 } }
 
     /// The size of the checkpoint that does not fit on the disk, or nil if there is none.
-    var blockedBytes: Int? { shortage.withLock { $0?.bytes } }
+    var blockedBytes: Int? { shortage.withLock { $0 } }
 
     /// Writes one slice, or starts a checkpoint if one is due. It blocks on the disk.
     /// - Parameter isWanted: start a checkpoint however short the write-ahead log is.
     /// - Returns: whether there is more to do now.
     func advance(isWanted: Bool) -> Bool {
-        current.withLock { run in
+        state.withLock { state in
             noteRecordCounts()
-            if run == nil {
-                run = beginCheckpoint(isWanted: isWanted)
-                return run != nil
+            switch exchange(&state, with: .idle) {
+            case .idle: state = prepare(isWanted: isWanted)
+            case .surveying(let reader, let diskCopies): state = survey(reader, diskCopies)
+            case .writing(let run): state = write(run)
             }
-            do throws(DiskError) {
-                if try !advance(&run!) { return true }
-                // The checkpoint may contain part of a multi-key write that is still being applied. Taking each shard's
-                // lock waits until all of that write is in the write-ahead log.
-                for shard in 1...node.shardCount { replicas.withReplica(shard) { _ in } }
-                try run!.files.finish()
-                log.clock.checkpointIsInstalled()
-            } catch {
-                run!.files.cancel()
-                failed(error)
-            }
-            run = nil
-            return false
+            if case .idle = state { return false }
+            return true
         }
     }
 
-    private func beginCheckpoint(isWanted: Bool) -> CheckpointRun? {
-        let isWorthIt = log.records.wantsCheckpoint(liveBytes: node.pool.allocatedBytes)
-        if let shortage = shortage.withLock({ $0 }), node.environment.now < shortage.retryAt { return nil }
-        guard isWanted || isWorthIt || log.clock.needsCheckpoint else {
+    /// Abandons the checkpoint in progress, if there is one.
+    func cancel() { if case .writing(let run) = state.withLock({ exchange(&$0, with: .idle) }) { run.files.cancel() } }
+
+    private func prepare(isWanted: Bool) -> State {
+        guard node.environment.now >= retryAt.load(ordering: .relaxed) else { return .idle }
+        let bytes = node.pool.allocatedBytes
+        guard isWanted || log.records.wantsCheckpoint(liveBytes: bytes) || log.clock.needsCheckpoint else {
             shortage.withLock { $0 = nil }
-            return nil
+            return .idle
         }
+        let diskCopies = diskCopies
+        if diskCopies.isEmpty { return begin(nil, diskCopies) }
+        guard isWanted || log.records.wantsCheckpoint(liveBytes: bytes, keepsOldRecords: true) else { return .idle }
+        // Where the room does not suffice, only the copies stay that a recovery may need (R15).
+        let isShort = blockedBytes != nil
+        let shards = diskCopies.keys.filter { shard in
+            !node.ablations.contains(.carriedCopy) && (!isShort || membership.read { $0.needsCopy(of: shard) })
+        }
+        if shards.count < diskCopies.count { RareBranch.diskCopyGivenUp.reach() }
+        return .surveying(DiskCopyReader(shards: shards, log, routing: node.cluster.routing), diskCopies)
+    }
+
+    private func survey(_ reader: DiskCopyReader, _ diskCopies: [Int: Version]) -> State {
+        var reader = reader
+        do {
+            return try reader.surveyNext() ? .surveying(reader, diskCopies) : begin(reader, diskCopies)
+        } catch {
+            retryAt.store(node.environment.now + Self.retryMilliseconds, ordering: .relaxed)
+            return .idle
+        }
+    }
+
+    private func begin(_ reader: DiskCopyReader?, _ diskCopies: [Int: Version]) -> State {
+        let bytes = (reader?.copies.values.reduce(0) { $0 + $1.bytes } ?? 0) + checkpointBytes
         log.clock.checkpointBegins()
         do throws(DiskError) {
-            let files = try log.records.beginCheckpoint(bytes: checkpointBytes)
-            shortage.withLock { $0 = nil }
-            return CheckpointRun(files: files, appender: files.makeAppender())
+            let files = try log.records.beginCheckpoint(bytes: bytes)
+            var run = CheckpointRun(
+                files: files,
+                appender: files.makeAppender(),
+                diskCopies: diskCopies,
+                reader: reader
+            )
+            // A copy that was erased meanwhile must not come back.
+            run.reader?.keepOnly { membership.copy(of: $0)?.diskCopy == diskCopies[$0] }
+            return .writing(run)
         } catch {
-            failed(error)
-            return nil
+            failed(error, bytes: bytes)
+            return .idle
         }
     }
 
-    private func failed(_ error: DiskError) {
+    private func write(_ run: CheckpointRun) -> State {
+        var run = run
+        do throws(DiskError) {
+            if run.reader != nil {
+                try carryDiskCopies(&run)
+                return .writing(run)
+            }
+            if try !advance(&run) { return .writing(run) }
+            // The checkpoint may contain part of a multi-key write that is still being applied. Taking each shard's
+            // lock waits until all of that write is in the write-ahead log.
+            for shard in 1...node.shardCount { replicas.withReplica(shard) { _ in } }
+            try run.files.finish()
+            shortage.withLock { $0 = nil }
+            // The copies that were carried over have their old deadlines.
+            if run.diskCopies.isEmpty { log.clock.checkpointIsInstalled() }
+        } catch {
+            run.files.cancel()
+            failed(error, bytes: checkpointBytes)
+        }
+        return .idle
+    }
+
+    private func failed(_ error: DiskError, bytes: Int) {
         guard error.isFull else { return }
-        let bytes = checkpointBytes
-        shortage.withLock { $0 = (bytes, node.environment.now + Self.retryMilliseconds) }
+        shortage.withLock { $0 = bytes }
+        retryAt.store(node.environment.now + Self.retryMilliseconds, ordering: .relaxed)
+    }
+
+    /// The positions of the consistent copies that only the disk has, by shard.
+    private var diskCopies: [Int: Version] {
+        (1...node.shardCount).reduce(into: [:]) { $0[$1] = membership.copy(of: $1)?.diskCopy }
+    }
+
+    /// Carries over the disk copies' records in one of the old files. After the last file it evicts the copies, so that
+    /// a replay has freed them before it meets the records from memory.
+    private func carryDiskCopies(_ run: inout CheckpointRun) throws(DiskError) {
+        var failure: DiskError?
+        let hasRead = try run.reader!.readNext { [files = run.files, appender = run.appender] entry, shard in
+            guard failure == nil else { return }
+            appender.append(entry: entry, of: shard)
+            do throws(DiskError) { if !files.hasRoom { try files.write() } } catch { failure = error }
+        }
+        if let failure { throw failure }
+        if hasRead { return }
+        for (shard, copy) in run.reader!.copies.sorted(by: { $0.key < $1.key }) {
+            RareBranch.diskCopyCarried.reach()
+            for event in [.isAt(copy.position)] + ShardEvent.eviction(at: copy.position) {
+                run.appender.append(event, of: shard)
+            }
+        }
+        run.appender.endFrame()
+        run.reader = nil
     }
 
     /// The estimated size of a checkpoint. No statistic has the key lengths of tombstones, so those are a guess.
@@ -166,6 +255,9 @@ final class Checkpointer: Sendable {
         // during the scan. The position (the copy's last version) may be read at any time, because a restart replays
         // every position logged since the checkpoint began.
         if let copy = membership.copy(of: run.shard) {
+            guard copy.diskCopy == nil || copy.diskCopy == run.diskCopies[run.shard] else {
+                throw DiskError("finish the checkpoint", "shard \(run.shard) has begun to catch up")
+            }
             run.appender.append(ShardEvent(copy.loggedPosition), of: run.shard)
             run.appender.append(.purgeVersion(copy.store.purgeVersion), of: run.shard)
             run.appender.endFrame()
@@ -181,16 +273,19 @@ extension LogAppender {
 
     /// Appends the next records of a shard's store. Call it inside `LocalReplicas.withStores`.
     /// - Parameter provisional: the deadlines that await their correction, and stay absolute on disk.
+    /// - Parameter isChosen: selects the records.
     /// - Returns: where the next slice starts, or nil if the store is completely written or was erased.
     func appendSlice(
         of store: ShardStore,
         _ shard: Int,
         from cursor: ScanCursor,
         _ log: NodeLog,
-        provisional: LoadedDeadlines.Provisional? = nil
+        provisional: LoadedDeadlines.Provisional? = nil,
+        where isChosen: (RecordView) -> Bool = { _ in true }
     ) -> ScanCursor? {
         if store.isRetired.load(ordering: .sequentiallyConsistent) { return nil }
         return store.scan(from: cursor, maxBytes: Self.sliceBytes, budget: Self.sliceBudget) {
+            guard isChosen($0) else { return false }
             let deadline = provisional?.absoluteDeadline(of: $0) ?? log.clock.convert($0.expiresAt)
             append(
                 LogRecord(key: $0.key, value: $0.value, version: $0.version, deadline: deadline, kind: $0.kind),

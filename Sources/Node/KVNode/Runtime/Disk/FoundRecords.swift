@@ -10,28 +10,6 @@ import KVWire
 ///
 /// A copy is the data of one shard, and its position is the version of the last write that it reflects.
 package struct FoundRecords: Sendable {
-    /// The state of one shard at the current point of the replay.
-    private struct Trace {
-        /// How up to date the copy is, or nil if the node has no copy.
-        var position: CopyPosition?
-        /// The greatest version of the copy's records and positions.
-        var newest = Version.none
-        var hasDeadlines = false
-
-        mutating func noteRecord(_ version: Version, deadline: UInt64) {
-            if deadline != 0 { hasDeadlines = true }
-            newest = max(newest, version)
-            // A checkpoint stores a shard's position after its records, so the copy counts as inconsistent until then.
-            let known = position ?? CopyPosition(isInconsistent: true)
-            position = known.isInconsistent ? known : CopyPosition(version: max(known.version, version))
-        }
-
-        mutating func note(_ next: CopyPosition) {
-            position = next
-            newest = max(newest, next.version)
-        }
-    }
-
     /// The loaded copies, by shard. A copy may have a position and no records.
     let copies: [Int: KeptCopy]
     /// The incarnation (registration number) of the last process that wrote to the disk, or 0 if none has.
@@ -64,46 +42,15 @@ package struct FoundRecords: Sendable {
             if index < counts.count { store.expect(min(Int(clamping: counts[index]), logReplay.bytes / 8)) }
             return store
         }
-        var traces = [Trace](repeating: Trace(), count: shardCount)
+        var traces = [CopyTrace](repeating: CopyTrace(), count: shardCount)
         var loader = BulkLoader(stores: (0..<shardCount).map(makeStore), pool: pool)
         while loader.isComplete, !loader.isOverLimit,
             logReplay.loadNext({ entry in
-                switch entry {
-                case .record(let record):
-                    let index = routing.shard(of: record.key) - 1
-                    traces[index].noteRecord(record.version, deadline: record.deadline)
-                    if record.kind == .live { loader.stores[index].bookmarkIfRoot(record.key, kind: .live) }
-                    loader.add(
-                        to: index,
-                        key: record.key,
-                        value: record.value,
-                        version: record.version,
-                        expiresAt: record.deadline,
-                        kind: record.kind
-                    )
-                case .renewal(let renewal):
-                    let index = routing.shard(of: renewal.key) - 1
-                    traces[index].noteRecord(renewal.version, deadline: renewal.deadline)
-                    loader.renew(
-                        in: index,
-                        key: renewal.key,
-                        from: renewal.previous,
-                        to: renewal.version,
-                        expiresAt: renewal.deadline
-                    )
-                case .shard(let shard, let event):
-                    let index = shard - 1
-                    guard traces.indices.contains(index) else { return }
-                    switch event {
-                    case .isAt(let version): traces[index].note(CopyPosition(version: version))
-                    case .isInconsistent(let version):
-                        traces[index].note(CopyPosition(version: version, isInconsistent: true))
-                    case .purgeVersion(let version): loader.stores[index].raisePurgeVersion(to: version)
-                    case .isErased:
-                        traces[index] = Trace()
-                        loader.replaceStore(at: index, with: makeStore(at: index))
-                    }
-                }
+                let index = routing.shard(of: entry) - 1
+                guard traces.indices.contains(index) else { return }
+                traces[index].note(entry)
+                loader.replay(entry, at: index)
+                if case .shard(_, .isErased) = entry { loader.replaceStore(at: index, with: makeStore(at: index)) }
             })
         {}
         if loader.isOverLimit { throw .overLimit(bytes: pool.limitBytes) }
@@ -122,13 +69,14 @@ package struct FoundRecords: Sendable {
                 store: loader.stores[index],
                 position: position,
                 newest: trace.newest,
-                catchUpPoint: catchUpPoint
+                catchUpPoint: catchUpPoint,
+                diskCopy: position.isInconsistent && !isDamaged ? trace.consistent?.position : nil
             )
         }
         let stop =
             report.wasClosed && report.damagedShards != .all ? CleanStop(logReplay.notes[NodeNote.cleanStop]) : nil
         for (shard, ceiling) in zip(1..., stop?.callCeilings ?? []) {
-            copies[shard]?.catchUpPoint.callCeiling = ceiling
+            copies[shard]?.catchUpPoint?.callCeiling = ceiling
         }
         self.copies = copies
         incarnation = DiskLabel(logReplay.notes[NodeNote.label])?.incarnation ?? 0

@@ -109,9 +109,10 @@ final class NodeDisk: Sendable {
     /// reject later writes as possible retries (S5).
     func noteCleanStop() {
         guard let log else { return }
+        replicas.saveCommitMarks()
         let stop = membership.withCoordinator { coordinator in
             let ceilings = (1...node.shardCount).map {
-                replicas.keptCopy(of: $0)?.catchUpPoint.callCeiling ?? replicas.withReplica($0) { $0.callCeiling }
+                replicas.keptCopy(of: $0)?.catchUpPoint?.callCeiling ?? replicas.withReplica($0) { $0.callCeiling }
             }
             return coordinator.intactSince.map { CleanStop(intactSince: $0, callCeilings: ceilings) }
         }

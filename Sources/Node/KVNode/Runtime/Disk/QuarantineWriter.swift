@@ -1,11 +1,13 @@
 import KVCluster
-import KVCore
+package import KVCore
 package import KVDiskLog
 import KVMembership
+import KVRedis
 import KVShard
 import KVSharding
 import KVStatus
 import KVStorage
+import KVWire
 import Synchronization
 
 /// The folder in which a node quarantines a shard's old data if it contains writes that were lost in a recovery.
@@ -22,21 +24,25 @@ package protocol QuarantineFolder: Sendable {
     func rename(_ name: String, to newName: String) throws(DiskError)
 }
 
-/// The name of a directory with a copy that was quarantined, such as `set-aside-3-1800-17`.
+/// The name of a directory with a copy that was quarantined, such as `set-aside-3-1800-17`. If it has only the writes
+/// after some version, the name goes on with `-after-` and that version.
 package struct QuarantineName: Sendable, Hashable {
     private static let prefix = "set-aside-"
     /// The temporary name of a directory while it is being written.
     fileprivate static let unfinished = "setting-aside"
 
     package let shard: Int
+    /// The version after which the directory has the writes, or nil if it has the whole copy.
+    package let after: Version?
     package let text: String
 
     /// - Parameters:
     ///   - view: the number of the replica list with which the shard continued without the copy.
     ///   - incarnation: this process's registration number, which makes the name unique.
-    init(shard: Int, view: UInt64, incarnation: UInt64) {
+    init(shard: Int, view: UInt64, incarnation: UInt64, after: Version?) {
         self.shard = shard
-        text = "\(Self.prefix)\(shard)-\(view)-\(incarnation)"
+        self.after = after
+        text = "\(Self.prefix)\(shard)-\(view)-\(incarnation)" + (after.map { "-after-\($0.rawValue)" } ?? "")
     }
 
     /// Returns nil if `text` is not such a name.
@@ -44,6 +50,7 @@ package struct QuarantineName: Sendable, Hashable {
         let numbers = text.dropFirst(Self.prefix.count).split(separator: "-")
         guard text.hasPrefix(Self.prefix), let shard = numbers.first.flatMap({ Int($0) }) else { return nil }
         self.shard = shard
+        after = numbers.dropLast().last == "after" ? numbers.last.flatMap { UInt64($0) }.map(Version.init) : nil
         self.text = text
     }
 }
@@ -78,19 +85,23 @@ final class QuarantineWriter: Sendable {
     /// Queues a kept copy for `writeNext`.
     /// - Returns: false if nothing will be written, because the copy is empty or the node has no disk.
     func enqueue(_ name: QuarantineName) -> Bool {
-        let count = replicas.keptCopy(of: name.shard)?.store.statistics.liveCount ?? 0
-        guard count > 0 else { return false }
+        guard let copy = replicas.keptCopy(of: name.shard) else { return false }
+        let count = copy.store.statistics.liveCount
+        guard count > 0 || copy.diskCopy != nil || name.after != nil else { return false }
         guard folder != nil else {
-            node.report(.quarantine(shard: name.shard, records: count, path: nil))
+            if name.after == nil { node.report(.quarantine(shard: name.shard, records: count, path: nil)) }
             return false
         }
         work.withLock { $0.queue.append(name) }
         return true
     }
 
+    var isIdle: Bool { work.withLock { $0.queue.isEmpty } }
+
     /// Writes the next queued copy, and blocks on the disk meanwhile.
-    /// - Returns: the copy's shard, or nil if no copy was due or the write failed.
-    func writeNext() -> Int? {
+    /// - Returns: the copy's shard, and whether the copy had no change to save; nil if no copy was due or the write
+    ///   failed.
+    func writeNext() -> (shard: Int, isEmpty: Bool)? {
         guard let folder, let log = node.log else { return nil }
         let now = node.environment.now
         if now >= work.withLock({ $0.listAt }), let names = try? folder.names() {
@@ -102,49 +113,69 @@ final class QuarantineWriter: Sendable {
         guard let name = work.withLock({ now >= $0.failure?.retryAt ?? .zero ? $0.queue.first : nil }) else {
             return nil
         }
-        if let store = replicas.keptCopy(of: name.shard)?.store {
+        var isEmpty = true
+        if let copy = replicas.keptCopy(of: name.shard) {
+            let changes = Changes(of: copy, after: name.after, replicas)
+            isEmpty = !changes.hasValues && !changes.hasDeletes
             do {
-                try write(store, name, to: folder, log)
+                if changes.hasValues { try write(changes, of: copy, name, to: folder, log) }
             } catch {
                 work.withLock { $0.failure = ("\(error)", node.environment.now + Self.retryMilliseconds) }
                 return nil
             }
-            let path = "\(folder.path)/\(name.text)"
-            node.report(.quarantine(shard: name.shard, records: store.statistics.liveCount, path: path))
         }
         work.withLock {
             $0.queue = Array($0.queue.dropFirst())
             $0.failure = nil
             $0.listAt = .zero
         }
-        return name.shard
+        return (name.shard, isEmpty)
     }
 
-    private func write(_ store: ShardStore, _ name: QuarantineName, to folder: any QuarantineFolder, _ log: NodeLog)
-        throws
-    {
+    private func write(
+        _ changes: Changes,
+        of copy: KeptCopy,
+        _ name: QuarantineName,
+        to folder: any QuarantineFolder,
+        _ log: NodeLog
+    ) throws {
         let disk = try folder.open(QuarantineName.unfinished)
         for file in try disk.names() { try disk.remove(file) }
         var configuration = RecordLog.Configuration()
         configuration.reservedSegments = 0
-        configuration.segmentBytes = min(configuration.segmentBytes, max(64 << 10, store.statistics.liveBytes))
+        configuration.segmentBytes = min(configuration.segmentBytes, max(64 << 10, changes.bytes))
         let identity = LogIdentity(cluster: node.cluster.name, node: LogIdentity.backupNode)
         let logReplay = try LogReplay(disk: disk, identity: identity, configuration: configuration)
         while logReplay.loadNext({ _ in }) {}
         let backup = try logReplay.start(now: 0)
         let appender = backup.makeAppender()
-        var cursor: ScanCursor? = .start
-        while let position = cursor {
-            cursor = replicas.withStores {
-                appender.appendSlice(of: store, name.shard, from: position, log)
-            }
-            guard cursor == nil || backup.backlog(now: 0).bytes >= Self.flushBytes else { continue }
+        var failure: String?
+        func flush(beyond bytes: Int) {
+            guard failure == nil, backup.bufferedBytes >= bytes else { return }
             backup.flush(now: 0)
-            if let reason = backup.state.reason { throw DiskError("write \(name.text)", reason) }
+            failure = backup.state.reason
         }
+        // The memory may lack the records that the disk has kept. They come first, so that the newer ones win.
+        if changes.includesDiskCopy {
+            var reader = DiskCopyReader(shards: [name.shard], log, routing: node.cluster.routing)
+            while try reader.surveyNext() {}
+            while try reader.readNext({ entry, shard in
+                if entry.version > name.after ?? .none { appender.append(entry: entry, of: shard) }
+                flush(beyond: Self.flushBytes)
+            }) {}
+        }
+        var cursor: ScanCursor? = .start
+        while let position = cursor, failure == nil {
+            cursor = replicas.withStores {
+                appender.appendSlice(of: copy.store, name.shard, from: position, log, where: changes.includes)
+            }
+            flush(beyond: cursor == nil ? 0 : Self.flushBytes)
+        }
+        if let failure { throw DiskError("write \(name.text)", failure) }
         try backup.close()
         backup.giveBackRoom()
         try folder.rename(QuarantineName.unfinished, to: name.text)
+        node.report(.quarantine(shard: name.shard, records: changes.valueCount, path: "\(folder.path)/\(name.text)"))
     }
 
     /// Reports a failed write, and the saved copies that the operator has not removed yet.
@@ -152,9 +183,58 @@ final class QuarantineWriter: Sendable {
         guard let folder else { return [] }
         let work = work.withLock { $0 }
         let failed = work.failure.map { Problem.cannotQuarantine(work.queue.map(\.shard), at: node.name, $0.reason) }
-        let shards = Array(Set(work.names.map(\.shard)))
-        return [failed, shards.isEmpty ? nil : .copiesQuarantined(shards, at: node.name, in: folder.path)].compactMap(
-            \.self
-        )
+        let whole = Array(Set(work.names.filter { $0.after == nil }.map(\.shard)))
+        let partial = Array(Set(work.names.filter { $0.after != nil }.map(\.shard)))
+        return [
+            failed, whole.isEmpty ? nil : .copiesQuarantined(whole, at: node.name, in: folder.path),
+            partial.isEmpty ? nil : .writesSaved(partial, at: node.name, in: folder.path),
+        ].compactMap(\.self)
+    }
+}
+
+/// The records of a kept copy that are worth saving: all of them, or those that were written after some version.
+private struct Changes {
+    private let after: Version
+    /// The large Redis collections with such a record. A part of one would be useless, so they are saved completely.
+    private var trees: Set<TreeID> = []
+    private(set) var valueCount = 0
+    private(set) var bytes = 0
+    private(set) var hasDeletes: Bool
+    /// Whether the consistent copy that only the disk has may have such records too.
+    let includesDiskCopy: Bool
+
+    var hasValues: Bool { valueCount > 0 || includesDiskCopy }
+
+    init(of copy: KeptCopy, after version: Version?, _ replicas: LocalReplicas) {
+        let after = version ?? .none
+        self.after = after
+        includesDiskCopy = copy.diskCopy ?? .none > after
+        // A replay keeps no tombstones.
+        hasDeletes = copy.store.purgeVersion > after
+        var cursor: ScanCursor? = .start
+        while let position = cursor {
+            cursor = replicas.withStores {
+                if copy.store.isRetired.load(ordering: .sequentiallyConsistent) { return nil }
+                return copy.store.scan(from: position, since: after, maxBytes: .max, budget: ShardCopier.sliceBudget) {
+                    if $0.version > after { note($0) }
+                    return false
+                }
+            }
+        }
+    }
+
+    private mutating func note(_ record: RecordView) {
+        if record.kind == .live { valueCount += 1 } else { hasDeletes = true }
+        bytes += record.key.count + record.value.count
+        if !after.isNone, let tree = Self.tree(of: record) { trees.insert(tree) }
+    }
+
+    func includes(_ record: RecordView) -> Bool {
+        record.version > after || !trees.isEmpty && Self.tree(of: record).map(trees.contains) == true
+    }
+
+    /// The large collection whose key, root or page the record is.
+    private static func tree(of record: RecordView) -> TreeID? {
+        TreeRecordKey(record.key)?.id ?? TreeID(head: record.value)
     }
 }

@@ -26,6 +26,8 @@ final class MembershipDriver: Sendable {
     }
 
     let gate: RegistryGate
+    let memory: JoinMemory
+    let loader: DiskCopyLoader
     private let node: NodeContext
     private let replicas: LocalReplicas
     private let copies: Copies
@@ -49,6 +51,8 @@ final class MembershipDriver: Sendable {
         self.copies = copies
         self.quarantine = quarantine
         gate = RegistryGate(node, copy: registry)
+        memory = JoinMemory(node, reclamation: replicas.reclamation)
+        loader = DiskCopyLoader(node, replicas: replicas)
         coordinator = Mutex(
             ReplicationCoordinator(
                 node: node.name,
@@ -76,14 +80,16 @@ final class MembershipDriver: Sendable {
         coordinator.withLock { body(&$0) }
     }
 
-    /// The store of the shard's replica or kept copy, and the position that the write-ahead log has for it. Read its
-    /// records only inside `LocalReplicas.withStores`, and only while it is not retired.
-    func copy(of shard: Int) -> (store: ShardStore, loggedPosition: CopyPosition)? {
+    /// The store of the shard's replica or kept copy, the position that the write-ahead log has for it, and that of the
+    /// consistent copy which only the disk has. Read its records only inside `LocalReplicas.withStores`, and only while
+    /// it is not retired.
+    func copy(of shard: Int) -> (store: ShardStore, loggedPosition: CopyPosition, diskCopy: Version?)? {
         coordinator.withLock { _ in
-            replicas.keptCopy(of: shard).map { ($0.store, $0.position) }
+            replicas.keptCopy(of: shard).map { ($0.store, $0.position, $0.diskCopy) }
                 ?? replicas.withReplica(shard) { replica in
                     let position = replica.loggedPosition
-                    return replica.store.map { ($0, position) }
+                    let diskCopy = replica.diskCopy
+                    return replica.store.map { ($0, position, diskCopy) }
                 }
         }
     }
@@ -112,6 +118,7 @@ final class MembershipDriver: Sendable {
     private func apply(_ entries: [RegistryEntry]) {
         node.settings.take(entries)
         step(.level(isDurable: node.settings.durability == .durable))
+        step(.format(node.settings.value.format))
         step(.registry(entries))
     }
 
@@ -207,19 +214,21 @@ final class MembershipDriver: Sendable {
         switch action {
         case .host(let shard): replicas.host(shard)
         case .eraseCopy(let shard): replicas.eraseCopy(shard)
+        case .evictCopy(let shard): replicas.evictCopy(shard)
         case .drop(let shard): replicas.drop(shard)
         case .publish(let shard, let replicaState): replicas.publish(shard, replicaState)
         case .lease(let shards, let until):
             for shard in shards { replicas.table.setLease(of: shard, until: until) }
         case .answerHeartbeat(var response):
             response.wallMilliseconds = node.environment.wall.milliseconds
-            response.hasRoom = node.hasRoom
+            response.hasRoom = memory.hasRoom
             response.callsCrowded = node.budget.hasCrowdedCalls
             response.flushMilliseconds = Int(clamping: node.log?.flushMilliseconds(now: node.environment.now) ?? 0)
             outcome.heartbeat = response
         case .answerPositions(let response): outcome.positions = response
         case .answerRecover(let response): outcome.recovery = response
-        case .report, .askForGrant, .askForPositions, .replace, .readRegistry, .findEnded, .copy, .gather, .quarantine:
+        case .report, .askForGrant, .askForPositions, .replace, .readRegistry, .findEnded, .copy, .gather, .quarantine,
+            .reload:
             return false
         }
         return true
@@ -256,10 +265,12 @@ final class MembershipDriver: Sendable {
             }
         case .copy(let shard, let joined, let source, let id): copy(shard, joined: joined, from: source, id: id)
         case .gather(let shard, let view, let name): gather(shard, view: view, from: name)
-        case .quarantine(let shard, let view, let incarnation):
-            let name = QuarantineName(shard: shard, view: view, incarnation: incarnation)
-            if !quarantine.enqueue(name) { step(.quarantine(shard: shard)) }
-        case .host, .eraseCopy, .drop, .publish, .lease, .answerHeartbeat, .answerPositions, .answerRecover: break
+        case .quarantine(let shard, let view, let incarnation, let after):
+            let name = QuarantineName(shard: shard, view: view, incarnation: incarnation, after: after)
+            if !quarantine.enqueue(name) { step(.quarantine(shard: shard, isEmpty: true)) }
+        case .reload(let shard): loader.enqueue(shard)
+        case .host, .eraseCopy, .evictCopy, .drop, .publish, .lease, .answerHeartbeat, .answerPositions, .answerRecover:
+            break
         }
     }
 
@@ -269,8 +280,10 @@ final class MembershipDriver: Sendable {
     /// (S8).
     func copy(_ shard: Int, joined: UInt64, from source: String, id: UInt64) {
         let urgency: ShardCopier.Urgency = { self.read { $0.urgency(of: shard) } }
-        ShardCopier(handle(shard), from: source, view: joined, id: id, copies: copies, urgency: urgency)
-            .fill { self.step(.copied(shard: shard, id: id, $0)) }
+        let copier = ShardCopier(handle(shard), from: source, view: joined, id: id, copies: copies, urgency: urgency) {
+            self.memory.admission(to: shard, self)
+        }
+        copier.fill { self.step(.copied(shard: shard, id: id, $0)) }
     }
 
     /// As the new primary of `view`, fetches the entries that another replica has and this one lacks (S7).

@@ -68,6 +68,9 @@ final class EpochReclamation: Sendable {
         }
     }
 
+    /// Whether a retired store waits to be freed.
+    var hasWork: Bool { state.withLock { !$0.retired.isEmpty } }
+
     /// Frees retired stores for about `budget` nanoseconds. Returns true if none is left.
     func release(budget: Int) -> Bool {
         let next: Retired? = state.withLock { state in

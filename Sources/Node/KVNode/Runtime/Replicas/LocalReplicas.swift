@@ -26,15 +26,18 @@ final class LocalReplicas: Sendable {
     /// The number of buckets in each store's digests.
     private let bucketCount: Int
     private let kept: KeptCopies
+    private let commitMarks: CommitMarks
     /// The read section that keeps stores alive during `withStores`. All threads that are not event loops share it.
     private let readSection: Mutex<EpochReclamation.ReadSection>
     private let housekeepingAt = Atomic(MonotonicTime.zero)
+    private let commitMarksAt = Atomic(MonotonicTime.zero)
 
     /// - Parameter copies: the copies that were recovered from the disk, by shard.
     init(_ node: NodeContext, copies: [Int: KeptCopy], bucketCount: Int) {
         self.node = node
         self.bucketCount = bucketCount
         kept = KeptCopies(copies)
+        commitMarks = CommitMarks(shardCount: node.shardCount, log: node.log)
         deadlines = LoadedDeadlines(node, copies: copies)
         directory = ShardDirectory(node: node.name, shardCount: node.shardCount)
         readSection = Mutex(reclamation.makeReadSection())
@@ -74,13 +77,17 @@ final class LocalReplicas: Sendable {
     /// detect such a change.
     func replicaID(of shard: Int) -> UInt64 { withReplica(shard) { $0.replicaID } }
 
+    func makeStore() -> ShardStore {
+        ShardStore(pool: node.pool, shardCount: node.shardCount, bucketCount: bucketCount)
+    }
+
     // MARK: The life of a replica
 
     /// Creates a replica of the shard, from the kept copy if there is one, and otherwise empty.
     func host(_ shard: Int) {
         deadlines.update(in: self, isNeeded: true)
         let copy = kept[shard]
-        let store = copy?.store ?? ShardStore(pool: node.pool, shardCount: node.shardCount, bucketCount: bucketCount)
+        let store = copy?.store ?? makeStore()
         let old = withReplica(shard) { $0.replace(with: store, from: copy) }
         precondition(old == nil, "a shard has one replica")
         kept.set(nil, of: shard)
@@ -100,6 +107,7 @@ final class LocalReplicas: Sendable {
     /// Drops the shard's replica, and keeps its records as a copy (R15).
     func drop(_ shard: Int) {
         table.setLease(of: shard, until: .zero)
+        commitMarks.raise(shard, to: withReplica(shard) { $0.commit })
         guard let copy = withReplica(shard, { $0.replace(with: nil) }) else { return }
         // Wait for the reads that hold one of the store's locks. Later reads check under that lock whether the store is
         // still in the table.
@@ -113,7 +121,11 @@ final class LocalReplicas: Sendable {
     func keptCopy(of shard: Int) -> KeptCopy? { kept[shard] }
 
     /// How up to date the shard's replica or kept copy is, or nil if the node has neither.
-    func copyState(of shard: Int) -> CopyState? { kept[shard]?.state ?? withReplica(shard) { $0.copyState } }
+    func copyState(of shard: Int) -> CopyState? {
+        guard var state = kept[shard]?.state ?? withReplica(shard, { $0.copyState }) else { return nil }
+        state.commitMark = max(state.commit, commitMarks[shard])
+        return state
+    }
 
     /// Erases a kept copy. `LoopMaintenance` frees its records later, in slices.
     func eraseCopy(_ shard: Int) {
@@ -123,7 +135,49 @@ final class LocalReplicas: Sendable {
         withReplica(shard) { $0.logErasure() }
     }
 
+    /// Frees the memory of a kept copy. Unless the disk can keep the copy, that erases it (R13).
+    func evictCopy(_ shard: Int) {
+        guard let copy = kept[shard] else { return }
+        guard let rest = copy.evicted(to: makeStore(), table.settings) else { return eraseCopy(shard) }
+        kept.set(rest, of: shard)
+        reclamation.retire(copy.store)
+        withReplica(shard) { $0.logEviction(at: copy.position.version) }
+    }
+
+    /// Replaces an evicted copy with the disk's consistent one, whose records the write-ahead log has got again (R9).
+    func keep(_ store: ShardStore, of shard: Int, at version: Version) {
+        guard let evicted = kept[shard] else { return reclamation.retire(store) }
+        let catchUpPoint = CatchUpPoint(version: version, hasDiskDeadlines: true)
+        let position = CopyPosition(version: version)
+        kept.set(KeptCopy(store: store, position: position, newest: version, catchUpPoint: catchUpPoint), of: shard)
+        reclamation.retire(evicted.store)
+        withReplica(shard) { $0.logReloaded(.shard(shard, .isAt(version))) }
+    }
+
+    /// Records that the disk has no consistent copy behind the kept one after all.
+    func forgetDiskCopy(of shard: Int) {
+        var copy = kept[shard]
+        copy?.diskCopy = nil
+        kept.set(copy, of: shard)
+    }
+
     // MARK: Timers
+
+    /// Notes in the write-ahead log how far the replicas know their shards to be committed (R16).
+    func saveCommitMarks() {
+        guard node.log != nil, node.settings.hasDiskCopies else { return }
+        for shard in 1...node.shardCount where table.store(shard) != nil {
+            commitMarks.raise(shard, to: withReplica(shard) { $0.commit })
+        }
+        commitMarks.save()
+    }
+
+    func saveCommitMarksIfDue() {
+        let now = node.environment.now
+        guard now >= commitMarksAt.load(ordering: .relaxed) else { return }
+        commitMarksAt.store(now + CommitMarks.period, ordering: .relaxed)
+        saveCommitMarks()
+    }
 
     /// Runs the timers of all replicas, and calls `step` when a shard needs a new view.
     func tick(notifying step: (ReplicationInput) -> Void) {
