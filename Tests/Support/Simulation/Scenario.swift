@@ -1,3 +1,4 @@
+internal import KVDiskLog
 package import KVHistory
 package import KVMembership
 import KVNode
@@ -105,6 +106,9 @@ package struct Scenario: Sendable {
     var loadEndsWithFaults = false
     var thresholds = Thresholds()
     var population: Population?
+    /// The cluster's format, and when an operator raises it, from the begin of the faults.
+    package var format = DataFormat.newest
+    var upgradeMilliseconds: UInt64?
     package var ablations: Set<Ablation> = []
 
     /// Two of three seeds give the reference cluster: planned, durable, with tokens and three replicas of each shard.
@@ -162,6 +166,14 @@ package struct Scenario: Sendable {
         drawFaultsOfOldClusters()
         drawWork()
         drawSizes()
+        drawFormat()
+    }
+
+    private mutating func drawFormat() {
+        var random = SeededRandom.stream(61, of: seed)
+        guard random.chance(0.25) else { return }
+        format = DataFormat.oldest
+        if random.chance(0.5) { upgradeMilliseconds = UInt64(random.number(1...milliseconds)) }
     }
 
     private mutating func drawFaults(isReference: Bool) {
@@ -252,6 +264,7 @@ package struct Scenario: Sendable {
     package var lines: [String] {
         [
             "seed \(seed), \(milliseconds) ms, lease \(leaseMilliseconds) ms, \(nodes.count) nodes, \(shardCount) shards"
+                + ", format \(format)"
                 + (isLocal ? ", one machine" : "") + (hasDisks ? isDurable ? ", durable" : ", logged" : "")
                 + (minMembers.map { ", at least \($0) members" } ?? ""),
             "\(load)", "also \(work)\(hashTags ? ", with hash tags" : "")\(usesRedis ? " and Redis" : "")",

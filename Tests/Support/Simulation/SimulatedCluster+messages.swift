@@ -22,7 +22,6 @@ extension SimulatedCluster {
         let (request, timeoutMilliseconds) = limitingCopies(request, timeoutMilliseconds)
         let there = Network.Packet(link: Link(sender, name), request: request, isAnswer: false)
         let back = Network.Packet(link: Link(name, sender), request: request, isAnswer: true)
-        let sentAt = now
         var isDone = false
         func finish(_ result: Result<Request.Response, RPCError>) {
             if isDone { return }
@@ -92,7 +91,7 @@ extension SimulatedCluster {
                 ) { [self] result in
                     guard isFirst else { return }
                     observe(request, result)
-                    if isClientWrite { checkers?.memory?.noteAnswer(result, sentAt: sentAt) }
+                    if isClientWrite { checkers?.memory?.noteAnswer(result) }
                     if let lock { locks?.noteAnswer(to: lock, result) }
                     switch result {
                     case .success(let response) where Request.method == .get || Self.writes.contains(Request.method):

@@ -1,5 +1,6 @@
 package import KVCluster
 package import KVCore
+internal import KVDiskLog
 package import KVHistory
 package import KVMembership
 import KVNode
@@ -51,6 +52,9 @@ package final class SimulatedCluster: @unchecked Sendable {
     package var hasDisks = false
     /// Where there are disks, the cluster begins with the level `durable`, and not `logged`.
     package var isDurableByDefault = true
+    /// The format with which the cluster begins.
+    package var firstFormat = DataFormat.newest
+    var isUpgraded = false
     /// The last one.
     var levelChange: LevelChange?
     /// How many event loops each process has.
@@ -337,7 +341,7 @@ package final class SimulatedCluster: @unchecked Sendable {
             loopCount: loopCount,
             times: times,
             ablations: ablations,
-            durability: durability,
+            settings: settings(durability),
             hasTokens: hasTokens,
             environment: environment,
             report: { [unowned self] event in

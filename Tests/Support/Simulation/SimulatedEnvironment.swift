@@ -59,8 +59,7 @@ final class SimulatedEnvironment: NodeEnvironment, ReplicaObserver, @unchecked S
                 }
                 if Request.method == .getShardContents { self.cluster.onMoment?(.page, self.name) }
                 if Request.method == .getPositions { self.cluster.onMoment?(.recoveryReport, node) }
-                if Request.method == .heartbeat, case .success(let answer) = result {
-                    self.cluster.checkers?.memory?.note(answer as! HeartbeatResponse, of: node, at: self.process)
+                if Request.method == .heartbeat, case .success = result {
                     self.cluster.checkers?.clocks.noteAnswer(of: node, to: self.process, after: self.cluster.now - sent)
                 }
                 completion(result)

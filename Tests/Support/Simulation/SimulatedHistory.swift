@@ -65,6 +65,7 @@ package struct SimulatedHistory: Sendable {
         cluster.flushMilliseconds = scenario.flushMilliseconds
         cluster.maxCopyPageBytes = scenario.hasSmallPages ? 1 : nil
         cluster.thresholds = scenario.thresholds
+        cluster.firstFormat = scenario.format
         for name in scenario.nodes { cluster.memoryLimits[name] = scenario.population?.limitBytes }
         if isLogging { for line in scenario.lines { cluster.log(line) } }
         return run(cluster)
@@ -86,6 +87,7 @@ package struct SimulatedHistory: Sendable {
         load.start()
         calls.start()
         faults.start(population)
+        if let delay = scenario.upgradeMilliseconds { cluster.after(delay, cluster.upgradeFormat) }
         checkers.progress.start()
         checkers.commits.start()
         if let standstill = scenario.standstill { run(through: standstill, cluster, load, faults) }

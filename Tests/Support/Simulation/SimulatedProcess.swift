@@ -62,7 +62,7 @@ package final class SimulatedProcess {
         loopCount: Int,
         times: ReplicationTimes,
         ablations: Set<Ablation>,
-        durability: ClusterSettings.Durability,
+        settings: ClusterSettings,
         hasTokens: Bool,
         environment: any NodeEnvironment,
         report: @escaping @Sendable (ReplicationEvent) -> Void
@@ -76,7 +76,7 @@ package final class SimulatedProcess {
             name: name,
             process: number,
             cluster: cluster,
-            settings: ClusterSettings(durability: durability),
+            settings: settings,
             pool: pool,
             serverVersion: "simulated",
             times: times,

@@ -57,7 +57,9 @@ import Testing
 
     @Test func theKindsOfLossKeepTheirReleasedNames() {
         #expect(
-            ShardView.Loss.Kind.allCases.map(\.rawValue) == ["recentWrites", "olderCopy", "mixedCopy", "everything"]
+            ShardView.Loss.Kind.allCases.map(\.rawValue) == [
+                "recentWrites", "savedWrites", "olderCopy", "mixedCopy", "everything",
+            ]
         )
     }
 }

@@ -74,12 +74,15 @@ import Testing
             let renewal = LogRenewal(key: $0.key, previous: Version(rawValue: 2), version: version, deadline: 9)
             appender.append(together: [LogEntry.renewal(renewal)])
         }
-        let events: [ShardEvent] = [.isAt(version), .isInconsistent(version), .isErased, .purgeVersion(version)]
+        let events: [ShardEvent] = [
+            .isAt(version), .isInconsistent(version), .isErased, .purgeVersion(version), .isKept,
+        ]
         for event in events { appender.append(event, of: 7) }
         try log.close()
         let file = try #require(try disk.names().first { $0.hasPrefix("log") })
         let starts: [[UInt8]] = [
             [7, 9, 5, 9, 107, 0, 2], [3, 9, 0, 9, 1, 7], [3, 9, 0, 0, 2, 7], [3, 9, 5, 0, 3, 7], [3, 9, 5, 0, 4, 7],
+            [3, 9, 5, 0, 5, 7],
         ]
         let expected = starts.flatMap { $0 + [UInt8](repeating: 0, count: 7) }
         #expect(disk.contents(of: file)?.dropFirst(4096 + 64).starts(with: expected) == true)

@@ -122,6 +122,19 @@ struct HostPartsTests {
         batches = erased.batches(try erased.read())
         #expect(try await batches.next()?.records.map { $0.key + $0.value + [UInt8($0.deadline)] } == [[1, 2, 7]])
 
+        // An eviction erases the records only once the catch-up is complete.
+        for (name, ending, count) in [("n5", [], 3), ("n6", [ShardEvent.isAt(Version(rawValue: 9))], 1)] {
+            try write(name, (0..<3).map { ($0, 2, .live) }) { log, appender in
+                log.setNote("routing", to: [2] + [UInt8](repeating: 0, count: 15))
+                let shard = [UInt8]([0]).withUnsafeBytes(KeyRouting(shardCount: 2).shard(of:))
+                let eviction = [ShardEvent.isKept, .isErased, .isInconsistent(Version(rawValue: 2))]
+                for event in eviction + ending { appender.append(event, of: shard) }
+            }
+            let evicted = try RecordArchive(["\(folder)/\(name)"])
+            batches = evicted.batches(try evicted.read())
+            #expect(try await batches.next()?.records.count == count)
+        }
+
         // A data directory brings its quarantined copies, once.
         try write("n3", [(0, 2, .live)])
         try write("n3/set-aside-1-2-3", [(1, 1, .live), (2, 1, .live)])

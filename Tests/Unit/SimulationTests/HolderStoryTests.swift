@@ -14,8 +14,12 @@ import Testing
     private var all: [String] { Self.all }
 
     /// The shard has acknowledged a write of "key", which the disk of `lagging` lacks.
-    private func story(lagging: Set<String> = [], without rule: Ablation? = nil) throws -> Story {
-        let story = try Story(all, without: rule) { ($0.hasDisks, $0.unaskedCheckpoints) = (true, []) }
+    private func story(lagging: Set<String> = [], without rule: Ablation? = nil, format: Int = 6) throws -> Story {
+        let story = try Story(all, without: rule) {
+            $0.hasDisks = true
+            $0.unaskedCheckpoints = []
+            $0.firstFormat = format
+        }
         story.cluster.hungDisks = lagging
         #expect(story.cluster.set("key", "precious", on: "n1") == "done", story.log)
         return story
@@ -74,10 +78,10 @@ import Testing
         #expect(outcome(on: all, story) == (rule == nil ? "precious" : "nothing"), story.log)
     }
 
-    /// The winner n1 loses its disk while the others catch up.
+    /// At format 5 the winner n1 loses its disk while the others catch up.
     @Test(arguments: [nil, Ablation.spareCopy], ["n2", "n3"])
     func theShortestCopyCatchesUpFirst(without rule: Ablation?, lagging: String) throws {
-        let story = try story(lagging: [lagging], without: rule)
+        let story = try story(lagging: [lagging], without: rule, format: 5)
         story.hold(.getShardContents)
         crashAll(thenStart: all, story)
         story.waitForMembers(["n1"])

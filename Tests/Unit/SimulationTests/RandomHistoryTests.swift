@@ -28,8 +28,7 @@ import Testing
 
     /// The repair of a known failure keeps its history here, and expects no finding at all.
     @Test(arguments: [
-        (Fault.returnAfterTurnover, 2138 as UInt64, KnownFailure.catchUpFillsMemory),
-        (.noNewConnections, 2041, .needsNewConnection), (.rolledBackDisk, 2020, .unnoticedRollback),
+        (Fault.noNewConnections, 2041 as UInt64, KnownFailure.needsNewConnection)
     ])
     func oneFaultShowsAKnownFailure(fault: Fault, seed: UInt64, failure: KnownFailure) {
         var scenario = Scenario(seed: seed)

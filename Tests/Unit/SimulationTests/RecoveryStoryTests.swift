@@ -13,8 +13,12 @@ import Testing
 @Suite struct RecoveryStoryTests {
     private let all = ["n1", "n2", "n3"]
 
-    private func story(isDurable: Bool = true, without rule: Ablation? = nil) throws -> Story {
-        try Story(all, without: rule) { ($0.hasDisks, $0.isDurableByDefault) = (true, isDurable) }
+    private func story(isDurable: Bool = true, without rule: Ablation? = nil, format: Int = 6) throws -> Story {
+        try Story(all, without: rule) {
+            $0.hasDisks = true
+            $0.isDurableByDefault = isDurable
+            $0.firstFormat = format
+        }
     }
 
     private func set(_ key: String, _ story: Story) {
@@ -80,9 +84,9 @@ import Testing
 
     // MARK: A second fault during a recovery
 
-    /// The winner loses its disk while the others catch up.
+    /// At format 5 the winner loses its disk while the others catch up.
     @Test func oneCopyStaysExactUntilTheShardHasItsMinimum() throws {
-        let story = try story()
+        let story = try story(format: 5)
         let cluster = story.cluster
         set("key", story)
         story.hold(.getShardContents)
@@ -100,7 +104,7 @@ import Testing
     }
 
     @Test func aJoiningReplicaThatHangsDoesNotKeepTheSpareCopyOut() throws {
-        let story = try story()
+        let story = try story(format: 5)
         let cluster = story.cluster
         story.hold(.getShardContents)
         crashAll(thenStart: all, story)

@@ -65,7 +65,6 @@ final class Checkers {
     func note(_ view: ShardView, of shard: Int, after old: ShardView?, by author: UInt64?) {
         self[shard].note(view, by: author)
         clocks.note(view)
-        memory?.note(view, of: shard)
         if let old { progress.note(view, of: shard, after: old) }
     }
 

@@ -4,10 +4,6 @@
 package enum KnownFailure: String, Sendable, CaseIterable {
     /// A node drops its tombstones when it loads its disk, so a watcher that is only a moment behind must begin again.
     case restartForgetsDeletes
-    /// A returning node copies the new records before it drops the old ones, fills up, and its shards refuse writes.
-    case catchUpFillsMemory
     /// Forwarding or a failover waits for a new connection, although the two nodes have an open one.
     case needsNewConnection
-    /// A recovery trusts a disk that was replaced by its snapshot. The lost writes are neither saved nor reported.
-    case unnoticedRollback
 }

@@ -155,9 +155,6 @@ struct LogTree {
         }
     }
 
-    /// Whether a key has a value after the newest entry.
-    func isLive(_ key: [UInt8]) -> Bool { keyIndices[key].flatMap { entries[tip]?.state[$0] }?.isNone == false }
-
     /// The version of a key's value, unless that expires.
     func lasting(_ key: Int, in state: State) -> Version {
         values[Record(key: key, version: state[key])]?.earliestEnd == .max ? state[key] : .none

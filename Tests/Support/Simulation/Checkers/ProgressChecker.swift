@@ -94,8 +94,7 @@ final class ProgressChecker {
             guard cluster.now + lease / 10 < deadline else {
                 let begin = deadline - Self.callLeases * lease
                 let lacksConnection = lacksConnection(node, for: isWrite ? .set : .get, of: shard, since: begin)
-                let cause =
-                    lacksConnection ? .needsNewConnection : cluster.checkers?.memory?.cause(of: error, since: begin)
+                let cause: KnownFailure? = lacksConnection ? .needsNewConnection : nil
                 return verdict.report(.lateCall, "\(text); faulty: \(ledger.faultyNodes)", cause: cause)
             }
             promised[deadline] = (node, shard)

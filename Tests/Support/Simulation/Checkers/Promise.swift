@@ -22,7 +22,7 @@ package struct Finding: Sendable, CustomStringConvertible {
         case lateCall, lateCommit, droppedHealthyNode
         case exceededPermissions, stolenCallID
         case unhealed
-        case unaskedLoss, unreportedLoss, avoidableLoss, unsavedWrite
+        case unaskedLoss, unreportedLoss, avoidableLoss, unsavedWrite, falseAlarm
         case needlessDoubt, needlessRestart, lateExpiryReport
         case missedChange, overtakenWaiter, needlessRefusal
 
@@ -36,7 +36,7 @@ package struct Finding: Sendable, CustomStringConvertible {
             case .droppedHealthyNode: .membership
             case .exceededPermissions, .stolenCallID: .isolation
             case .unhealed: .convergence
-            case .unaskedLoss, .unreportedLoss, .avoidableLoss, .unsavedWrite: .noSilentLoss
+            case .unaskedLoss, .unreportedLoss, .avoidableLoss, .unsavedWrite, .falseAlarm: .noSilentLoss
             case .missedChange, .needlessRestart: .watches
             case .lateExpiryReport: .expiries
             case .needlessDoubt: .failedWrites

@@ -10,8 +10,8 @@ struct Rollback {
     /// The entries after `reachable`, up to `erased`, were on the replaced disk, and are on no disk that takes part.
     private let reachable: Version
     private let erased: Version
-    /// The positions of the absent nodes' disks.
-    private let absent: [String: Version]
+    /// The absent nodes' disks, with their positions.
+    private let absent: [String: (disk: SimulatedDisk, position: Version)]
 
     /// Returns nil unless the recovery that `author` begins after the view `old` is such a one.
     init?(
@@ -31,12 +31,17 @@ struct Rollback {
                 && (cluster.processes[name]?.isHung != false || !ledger.areConnected(author, name, since: since))
         }
         self.erased = erased
-        self.absent = absent
+        self.absent = absent.reduce(into: [:]) { $0[$1.key] = (cluster.disks[$1.key]!, $1.value) }
         reachable = positions.filter { absent[$0.key] == nil }.values.max() ?? .none
         guard reachable < min(erased, disks.newestTold) else { return nil }
     }
 
     func explains(lossOf version: Version) -> Bool { reachable < version && version <= erased }
 
-    func absentHolders(of version: Version) -> [String] { absent.filter { $0.value >= version }.keys.sorted() }
+    /// The nodes that were absent with a write, and still have the same undamaged disk.
+    func absentHolders(of version: Version, in cluster: SimulatedCluster) -> [String] {
+        absent.filter { name, old in
+            old.position >= version && cluster.disks[name] === old.disk && !old.disk.hasFlippedBits
+        }.keys.sorted()
+    }
 }

@@ -103,6 +103,12 @@ final class ShardChecker {
             for member in view.members where old.joining.contains(member) { checkCopy(of: member) }
         }
         for member in view.members { lastStart = max(lastStart, cluster.starts[member.process] ?? 0) }
+        if view.loss?.kind == .savedWrites, ledger.rolledBackDisks.isEmpty, ledger.isTolerated {
+            fail(
+                .falseAlarm,
+                "reports that \(view.loss?.source ?? "") has saved lost writes, but no disk was rolled back"
+            )
+        }
         if view.durableCopies > 0 { loweredAt = nil }
         if let old = newestView, old.isDurable, !view.isDurable, ledger.mayLackDisks(in: old) {
             loweredAt = loweredAt ?? cluster.instant()
@@ -143,13 +149,16 @@ final class ShardChecker {
         for node in nodes { holders.giveUp(node) }
     }
 
-    /// Whether the shard must resume by itself once the nodes with intact disks run. It need not if one disk is lost
-    /// while another one is catching up.
+    /// Whether the shard must resume by itself once the nodes with intact disks run. At format 5 it need not if one
+    /// disk is lost while another one is catching up.
     var mustRecover: Bool {
         guard ledger.promisesDurability, !isGivenUp else { return false }
+        if hasDiskCopies { return true }
         let intact = Set(cluster.disks.keys).subtracting(ledger.harmedDisks)
         return ledger.harmedDisks.isEmpty || !intact.contains { holders.isCatchingUp($0, in: cluster) }
     }
+
+    private var hasDiskCopies: Bool { cluster.firstFormat >= ClusterSettings.diskCopyFormat }
 
     func noteWaitForOperator() {
         if mustRecover { fail(.needlessWait, "waits for an operator; lost disks: \(ledger.harmedDisks.sorted())") }
@@ -183,10 +192,6 @@ final class ShardChecker {
     }
 
     var liveBytes: Int { tree.liveBytes }
-
-    func hasRemovedSessions(among values: [ObservedRecord]) -> Bool {
-        values.contains { SimulatedPopulation.owns($0.key) && !tree.isLive($0.key) }
-    }
 
     /// The watched keys in which a watcher's copy differs from the shard after its newest entry.
     func differences(of copy: [[UInt8]: Version], where isWatched: ([UInt8]) -> Bool) -> [String] {
@@ -355,7 +360,7 @@ final class ShardChecker {
                 }
                 guard let (symptom, reason) = objection(toLossOf: write, circumstances) else { return true }
                 if let rollback = circumstances.rollback, rollback.explains(lossOf: write.version) {
-                    checkSaved(write, by: rollback.absentHolders(of: write.version))
+                    checkSaved(write, by: rollback.absentHolders(of: write.version, in: cluster), after: recovery)
                 } else {
                     fail(symptom, "loses \(describe(write)) in the recovery of view \(recovery.logStart), \(reason)")
                 }
@@ -371,12 +376,17 @@ final class ShardChecker {
         if !keys.isEmpty { fail(.wrongCopy, "differs in the end from its history in \(tree.names(of: keys))") }
     }
 
-    /// A snapshot has cost a write. One of the nodes that were absent with it must have quarantined its copy.
-    private func checkSaved(_ write: Acknowledgement, by nodes: [String]) {
-        let saved = nodes.flatMap { (try? cluster.keysQuarantined(on: $0)) ?? [] }
-        if saved.contains(where: { cluster.shard(of: Array($0.utf8)) == shard }) { return }
-        let text = "shard \(shard) loses \(describe(write)) to a snapshot, and none of \(nodes) saves it"
-        verdict.report(.unsavedWrite, text, cause: .unnoticedRollback)
+    /// A snapshot has cost a write. From format 6 on, the nodes that were absent with it must have saved its values,
+    /// unless later writes have replaced those.
+    private func checkSaved(_ write: Acknowledgement, by nodes: [String], after recovery: Recovery) {
+        guard hasDiskCopies, let state = tree.entries[recovery.oldTip]?.state else { return }
+        let keys = (tree.entries[write.version]?.keys ?? []).filter { state[$0] == write.version }
+        for node in nodes {
+            verdict.count(.noSilentLoss)
+            let saved = (try? cluster.keysQuarantined(on: node)) ?? []
+            if keys.allSatisfy({ saved.contains(String(decoding: tree.keys[$0], as: UTF8.self)) }) { continue }
+            fail(.unsavedWrite, "loses \(describe(write)) to a snapshot, and \(node) does not save it")
+        }
     }
 
     private func objection(toLossOf write: Acknowledgement, _ circumstances: Circumstances) -> (

@@ -14,7 +14,7 @@ extension ShardView {
         guard let loss, loss.view == number else { return .nothing }
         return switch loss.kind {
         case .recentWrites: .recentWrites
-        case .olderCopy: .olderCopy
+        case .olderCopy, .savedWrites: .olderCopy
         case .inconsistentCopy: .inconsistentCopy
         case .everything: .everything
         }

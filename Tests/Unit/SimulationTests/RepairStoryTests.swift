@@ -1,0 +1,254 @@
+import KVCluster
+import KVCore
+import KVMembership
+import KVNode
+import KVSharding
+import KVStatus
+import KVStorage
+import KVWire
+import Simulation
+import Testing
+
+/// R9, R13, R16: a repair harms neither the healthy nodes nor the last copy.
+@Suite struct RepairStoryTests {
+    private static let all = ["n1", "n2", "n3"]
+    private var all: [String] { Self.all }
+
+    private func story(without rule: Ablation? = nil, _ configure: (SimulatedCluster) -> Void = { _ in }) throws
+        -> Story
+    {
+        try Story(all, without: rule) {
+            $0.hasDisks = true
+            $0.unaskedCheckpoints = []
+            configure($0)
+        }
+    }
+
+    private func cutPower(replacing lost: [String] = [], thenStart names: [String], _ story: Story) {
+        for name in all { story.cluster.crash(name, isDark: true) }
+        for name in lost { story.cluster.replaceDisk(name) }
+        story.cluster.hungDisks = []
+        for name in names { story.cluster.start(name) }
+    }
+
+    /// Returns what a Get finds once these nodes are the members, or "waits" if they do not get there in time.
+    private func outcome(on names: [String], within milliseconds: UInt64 = 10_000, _ story: Story) -> String {
+        let before = story.view
+        let resumes = story.cluster.run(atMost: milliseconds) {
+            story.view > before && Set(story.members) == Set(names)
+        }
+        guard resumes else { return "waits" }
+        story.cluster.run(milliseconds: 500)
+        return story.cluster.get("key", on: names[0])
+    }
+
+    private func problems(on name: String, _ story: Story) -> [Problem] {
+        story.cluster.processes[name]?.node.problems ?? []
+    }
+
+    // MARK: The disk's copy (R9)
+
+    /// Only n1 and n2 have flushed "key". After a power cut n1 has won, and the others have begun to catch up.
+    private func catchingUp(without rule: Ablation? = nil) throws -> Story {
+        let story = try story(without: rule)
+        story.cluster.hungDisks = ["n3"]
+        #expect(story.cluster.set("key", "precious", ttlMilliseconds: 100_000, on: "n1") == "done", story.log)
+        story.hold(.getShardContents)
+        cutPower(thenStart: all, story)
+        for name in ["n2", "n3"] { story.waitForJoining(name) }
+        story.cluster.run(milliseconds: 1000)
+        #expect(story.members == ["n1"], story.log)
+        return story
+    }
+
+    @Test(arguments: [nil, Ablation.diskCopy], [false, true])
+    func aDiskThatWasCatchingUpRecoversTheShard(without rule: Ablation?, keepsRunning: Bool) throws {
+        let story = try catchingUp(without: rule)
+        let cluster = story.cluster
+        if keepsRunning {
+            cluster.crash("n1")
+            cluster.replaceDisk("n1")
+            cluster.start("n1")
+        } else {
+            cutPower(replacing: ["n1"], thenStart: all, story)
+        }
+        cluster.network.holds = { _ in false }
+        #expect(outcome(on: all, story) == (rule == nil ? "precious" : "waits"), story.log)
+        guard rule == nil else { return }
+        #expect(cluster.view(of: 1)?.loss == nil && all.allSatisfy { problems(on: $0, story).isEmpty }, story.log)
+        // The value has kept its deadline.
+        cluster.run(milliseconds: 80_000)
+        #expect(cluster.get("key", on: "n1") == "precious", story.log)
+        cluster.run(milliseconds: 20_000)
+        #expect(cluster.get("key", on: "n1") == "nothing", story.log)
+    }
+
+    @Test(arguments: [nil, Ablation.carriedCopy]) func aCheckpointKeepsThatCopy(without rule: Ablation?) throws {
+        let story = try catchingUp(without: rule)
+        for _ in 1...2 {
+            let node = try #require(story.cluster.processes["n2"]?.node)
+            var goesOn = node.advanceCheckpoint(isWanted: true)
+            while goesOn { goesOn = node.advanceCheckpoint() }
+        }
+        story.cluster.network.holds = { _ in false }
+        cutPower(replacing: ["n1"], thenStart: all, story)
+        #expect(outcome(on: all, story) == (rule == nil ? "precious" : "waits"), story.log)
+    }
+
+    /// n3 was away during some writes. The power fails, and again while the nodes catch up.
+    @Test(arguments: all) func thePowerMayFailAtAnyMomentOfACatchUpAndAnyDiskBeLost(lost: String) throws {
+        for moment in 0... {
+            let story = try story { $0.maxCopyPageBytes = 1 }
+            let cluster = story.cluster
+            for key in ["a", "b", "c", "key"] { #expect(cluster.set(key, "old", on: "n1") == "done") }
+            cluster.exit("n3")
+            story.waitForMembers(["n1", "n2"])
+            #expect(cluster.delete("b", on: "n1") == "done" && cluster.set("key", "precious", on: "n1") == "done")
+            cutPower(thenStart: all, story)
+            #expect(cluster.run(atMost: 5000) { cluster.view(of: 1)?.joining.isEmpty == false }, story.log)
+            cluster.run(milliseconds: UInt64(4 * moment))
+            let isOver = cluster.view(of: 1)?.members.count ?? 0 > 1
+            cluster.cutPower(all)
+            cutPower(replacing: [lost], thenStart: all, story)
+            #expect(outcome(on: all, story) == "precious" && cluster.get("b", on: "n3") == "nothing", story.log)
+            #expect(cluster.view(of: 1)?.loss == nil, story.log)
+            if isOver { return #expect(moment > 2) }
+        }
+    }
+
+    /// Both members lose their disks while n3 has copied a part of what it had missed.
+    @Test func anOperatorGetsTheConsistentCopyAndTheRestIsSaved() throws {
+        let story = try story()
+        let cluster = story.cluster
+        #expect(cluster.set("key", "old", on: "n1") == "done")
+        cluster.exit("n3")
+        story.waitForMembers(["n1", "n2"])
+        #expect(cluster.set("key", "missed", on: "n1") == "done")
+        story.hold(.getShardContents)
+        cluster.start("n3")
+        story.waitForJoining("n3")
+        #expect(cluster.set("other", "newest", on: "n1") == "done", story.log)
+        cluster.run(milliseconds: 1000)
+        cluster.network.holds = { _ in false }
+        cutPower(replacing: ["n1", "n2"], thenStart: all, story)
+        #expect(outcome(on: all, within: 3000, story) == "waits", story.log)
+        _ = cluster.recover(1, without: "", on: "n3")
+        #expect(outcome(on: all, story) == "old" && cluster.get("other", on: "n1") == "nothing", story.log)
+        #expect(cluster.view(of: 1)?.loss?.kind == .olderCopy)
+        #expect(try cluster.keysQuarantined(on: "n3") == ["other"])
+    }
+
+    // MARK: Memory (R13)
+
+    /// Sessions fill over half of the memory. While n3 is away, those of shard 1 make way for those of shard 2.
+    @Test(arguments: [nil, Ablation.makingRoom], [5, 6])
+    func aNodeThatReturnsAfterATurnoverStopsNoWrite(without rule: Ablation?, format: Int) throws {
+        let limit = 3 << 20
+        let (cluster, map) = try makeCluster([all, all]) { cluster in
+            cluster.hasDisks = true
+            cluster.unaskedCheckpoints = []
+            cluster.firstFormat = format
+            cluster.ablations = rule.map { [$0] } ?? []
+            cluster.maxCopyPageBytes = 1
+            for name in all { cluster.memoryLimits[name] = limit }
+        }
+        func keys(of shard: Int) -> [String] {
+            Array((0...).lazy.map { "session\($0)" }.filter { cluster.shard(of: Array($0.utf8)) == shard }.prefix(32))
+        }
+        let session = String(repeating: "x", count: 60_000)
+        for key in keys(of: 1) { #expect(cluster.set(key, session, on: "n1") == "done") }
+        cluster.exit("n3")
+        cluster.run(milliseconds: 3000)
+        for key in keys(of: 1) { #expect(cluster.delete(key, on: "n1") == "done") }
+        for key in keys(of: 2) { #expect(cluster.set(key, session, on: "n1") == "done") }
+        // Shard 1 is the last to learn that its sessions are gone.
+        cluster.network.holds = { ($0.request as? GetShardContentsRequest)?.shard == 1 }
+        cluster.start("n3")
+        var peak = 0
+        var outcomes: Set<String> = []
+        let end = cluster.now + 3000
+        while cluster.now < end {
+            outcomes.insert(cluster.set("login\(cluster.now)", "", on: "n1"))
+            peak = max(peak, cluster.processes["n3"]?.node.pool.allocatedBytes ?? 0)
+        }
+        let log = Comment(rawValue: cluster.events.suffix(60).joined(separator: "\n"))
+        #expect((outcomes == ["done"] && peak < limit) == (rule == nil), "\(outcomes) \(peak)")
+        cluster.release()
+        #expect(cluster.run(atMost: 20_000) { cluster.isSettled(map) }, log)
+        for shard in 1...2 { #expect(cluster.contents(of: shard, on: "n3") == cluster.contents(of: shard, on: "n1")) }
+    }
+
+    @Test func aNodeThatIsTooSmallStopsNoWrite() throws {
+        let story = try Story(["n1", "n2"], others: ["n3"]) { $0.memoryLimits["n3"] = 2 << 20 }
+        let cluster = story.cluster
+        let session = String(repeating: "x", count: 60_000)
+        for index in 1...36 { #expect(cluster.set("session\(index)", session, on: "n1") == "done") }
+        cluster.publish(try makeMap([all]))
+        let end = cluster.now + 3000
+        while cluster.now < end {
+            #expect(cluster.set("login\(cluster.now)", "", on: "n1") == "done", story.log)
+            cluster.run(milliseconds: 50)
+        }
+        #expect(story.members == ["n1", "n2"], story.log)
+    }
+
+    // MARK: Returning disks (R16)
+
+    /// n3 is in maintenance when the power fails. n1's disk is replaced by its snapshot, and n2 boots late.
+    @Test(arguments: [(nil, 1), (nil, 6), (Ablation.savedWrites, 1)])
+    func aDiskThatReturnsAfterARollbackSavesItsWritesAndReportsTheLoss(without rule: Ablation?, powerCuts: Int) throws {
+        let story = try story(without: rule)
+        let cluster = story.cluster
+        #expect(cluster.set("untouched", "old", on: "n1") == "done")
+        cluster.exit("n3")
+        story.waitForMembers(["n1", "n2"])
+        cluster.run(milliseconds: 2000)
+        let rollBack = cluster.snapshotDisk(of: "n1")
+        #expect(cluster.set("key", "precious", on: "n1") == "done")
+        cluster.run(milliseconds: 2000)
+        cutPower(thenStart: [], story)
+        rollBack()
+        for _ in 1...powerCuts {
+            cutPower(thenStart: ["n1", "n3"], story)
+            #expect(outcome(on: ["n1", "n3"], within: 45_000, story) == "nothing", story.log)
+        }
+        cluster.start("n2")
+        #expect(outcome(on: all, story) == "nothing", story.log)
+        cluster.run(milliseconds: 1000)
+        #expect(try cluster.keysQuarantined(on: "n2") == (rule == nil ? ["key"] : []))
+        guard rule == nil else { return }
+        #expect(problems(on: "n1", story).map(\.kind) == [.recordsLost], story.log)
+        #expect(problems(on: "n2", story).contains { $0.remedy.contains("shardkv restore data/set-aside-*-after-*") })
+    }
+
+    /// Only n1 has flushed a write, which nobody was told of, when the power fails. It boots late.
+    @Test func anUncommittedWriteIsSavedWithoutAnAlarm() throws {
+        let story = try story()
+        let cluster = story.cluster
+        #expect(cluster.set("key", "precious", on: "n1") == "done")
+        cluster.run(milliseconds: 1000)
+        cluster.hungDisks = ["n2", "n3"]
+        let answer = story.ask(story.request("doubtful", "value"), "n1")
+        cluster.run(milliseconds: 1500)
+        #expect(answer.response == nil)
+        cutPower(thenStart: ["n2", "n3"], story)
+        #expect(outcome(on: ["n2", "n3"], within: 45_000, story) == "precious", story.log)
+        cluster.start("n1")
+        #expect(outcome(on: all, story) == "precious", story.log)
+        cluster.run(milliseconds: 1000)
+        #expect(try cluster.keysQuarantined(on: "n1") == ["doubtful"])
+        #expect(problems(on: "n1", story).map(\.severity) == [.notice] && cluster.view(of: 1)?.loss == nil, story.log)
+    }
+
+    @Test func aDiskWithoutLostWritesSavesNothing() throws {
+        let story = try story()
+        let cluster = story.cluster
+        #expect(cluster.set("key", "precious", on: "n1") == "done")
+        cluster.run(milliseconds: 1000)
+        cutPower(thenStart: ["n2", "n3"], story)
+        #expect(outcome(on: ["n2", "n3"], within: 45_000, story) == "precious", story.log)
+        cluster.start("n1")
+        #expect(outcome(on: all, story) == "precious", story.log)
+        #expect(all.allSatisfy { problems(on: $0, story).isEmpty }, story.log)
+    }
+}
