@@ -101,6 +101,11 @@ class Process:
         return int(Path(f"/proc/{self.id}/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE")
 
     @property
+    def peak_resident_bytes(self) -> int:
+        status = Path(f"/proc/{self.id}/status").read_text()
+        return int(status.partition("VmHWM:")[2].split()[0]) << 10
+
+    @property
     def written_bytes(self) -> int:
         """The bytes that it has written to files since its start, as the kernel counts them."""
         return int(Path(f"/proc/{self.id}/io").read_text().partition("\nwrite_bytes:")[2].split()[0])

@@ -16,6 +16,7 @@ from time import monotonic
 
 import report
 import steps
+import turnover
 import upgrade
 import window
 from access import Access, connect_redis
@@ -48,6 +49,7 @@ def parse_options() -> argparse.Namespace:
     )
     parser.add_argument("--small", action="store_true")
     parser.add_argument("--without-disks", action="store_true")
+    parser.add_argument("--turnover", action="store_true")
     parser.add_argument("--size", type=size)
     for option in ("--clients", "--rate", "--threads", "--shards"):
         parser.add_argument(option, type=positive)
@@ -87,6 +89,8 @@ def run(drill: Drill) -> None:
         actions = steps.WITHOUT_DISKS if drill.options.without_disks else with_disks
         if drill.options.upgrade_to:
             actions = upgrade.STEPS
+        if drill.options.turnover:
+            actions = turnover.STEPS
         for action in actions:
             with step(drill, action.__doc__):
                 drill.load.resume(drill.cluster)
@@ -105,7 +109,7 @@ def run(drill: Drill) -> None:
         if failures:
             raise HarnessError("\n".join(f"{count} calls have failed: {why}" for why, count in failures.most_common(9)))
         return
-    for action in steps.AFTERWARDS:
+    for action in [] if drill.options.turnover else steps.AFTERWARDS:
         with step(drill, action.__doc__):
             action(drill)
 

@@ -51,7 +51,9 @@ class Drill:
 
     def __init__(self, options: Namespace, backup: Path) -> None:
         self.options, self.backup = options, backup
-        self.bulk, self.ledger = Bulk(options.size), Ledger()
+        self.bulk, self.ledger = Bulk(options.size // 16 if options.turnover else options.size), Ledger()
+        self.batch_count = 0
+        """How many batches of sessions the turnover's database has."""
         self.data_bytes = 0
         self.violations: dict[tuple[Kind, bytes], Violation] = {}
         """The first one of each kind for each key."""
@@ -65,6 +67,8 @@ class Drill:
     def new_cluster(self, name: str) -> Cluster:
         """The reference cluster, with the departures that the command line asks for."""
         options = {each: value for each in ("threads", "durability") if (value := getattr(self.options, each))}
+        if self.options.turnover:
+            options["max_memory"] = self.options.size
         policy = {"shards": self.options.shards} if self.options.shards else None
         cluster = Cluster(options=options, policy=policy, redis=True, disks=not self.options.without_disks)
         cluster.callback(_keep_logs, cluster, LOGS / name)

@@ -28,6 +28,7 @@ def page(drill: Drill, failure: Exception | None) -> str:
     departures = [
         f"`--{name} {value}`" for name in ("threads", "shards", "durability") if (value := vars(options)[name])
     ] + ["`--without-disks`"] * options.without_disks
+    departures += [f"`--max-memory {options.size >> 20}MiB`"] * options.turnover
     events = ", ".join(f"{count:,} {name}" for name, count in sorted(drill.ledger.counts.items()))
     about = f"""[The drill](../testing.md#the-drill) ran on the reference cluster{" with " * bool(departures)}\
 {", ".join(departures)}. It loaded {drill.bulk.count:,} sessions of {drill.data_bytes / 2**20:,.0f} MiB in all, and a \
@@ -36,7 +37,7 @@ sorted set of {options.window_size:,} members that keeps changing. Then \
 and clients shared one machine. Violations are counted once for each key."""
     verdict = "**It passed.**" if has_passed(drill, failure) else "**It failed.**"
     parts = [
-        "# Upgrade and rollback" if options.upgrade_to else "# The drill",
+        "# Upgrade and rollback" if options.upgrade_to else "# Turnover" if options.turnover else "# The drill",
         textwrap.fill(f"{verdict} {about}", 120),
         *([f"A step did not end:\n```\n{failure}\n```"] if failure else []),
         _table(["", "result", "target", ""], ([*each[:3], "met" if each.is_met else "**missed**"] for each in figures)),

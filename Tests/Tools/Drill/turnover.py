@@ -1,0 +1,118 @@
+"""The steps of the drill with --turnover: one Redis database fills the nodes, and all of its sessions are replaced."""
+
+from __future__ import annotations
+
+import itertools
+import random
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+import redis
+from access import LONG_TTL_SECONDS, connect_redis
+from drill import Drill
+from harness import HarnessError
+from ledger import Kind, Violation
+from steps import MIB, Step
+
+DATABASE, BATCH, SHARE = 1, 200, 0.85
+TOMBSTONE_SECONDS = 75
+"""After so long, the members have forgotten which keys were deleted."""
+
+
+def _sessions(generation: str, batch: int, percent: int = 100) -> dict[bytes, bytes]:
+    """Sessions of 200 B to 4 KiB, or larger ones. Each generation has the same sizes."""
+    sizes = random.Random(batch)
+    keys = (f"{generation}:{batch}:{number}".encode() for number in range(BATCH))
+    return {key: (key * 1000)[: sizes.randint(200, 4096) * percent // 100] for key in keys}
+
+
+def _store(client: redis.Redis, sessions: dict[bytes, bytes]) -> None:
+    pipeline = client.pipeline(transaction=False)
+    for key, value in sessions.items():
+        pipeline.set(key, value, ex=LONG_TTL_SECONDS)
+    pipeline.execute()
+
+
+def _share(drill: Drill) -> float:
+    node = drill.cluster.nodes["n1"]
+    return node.metric("memory_limited_bytes") / node.metric("memory_limit_bytes")
+
+
+def fill(drill: Drill) -> None:
+    """sessions of one Redis database fill the records' share to 85 %"""
+    with connect_redis(drill.cluster, DATABASE) as client:
+        while drill.batch_count % 5 or _share(drill) < SHARE:
+            _store(client, _sessions("old", drill.batch_count))
+            drill.batch_count += 1
+
+
+def return_after_a_turnover(drill: Drill) -> None:
+    """a node returns after all those sessions have been replaced"""
+    drill.cluster.stop("n3")
+    with connect_redis(drill.cluster, DATABASE) as client:
+        for batch in range(drill.batch_count):
+            client.delete(*_sessions("old", batch))
+            _store(client, _sessions("new", batch))
+    time.sleep(TOMBSTONE_SECONDS)
+    _return(drill, "after the turnover", "n3")
+    _check(drill, "new", range(drill.batch_count))
+
+
+def restart_after_growth(drill: Drill) -> None:
+    """the sessions grow by 9 %, and a node is killed"""
+    count = drill.batch_count * 100 // 109
+    with connect_redis(drill.cluster, DATABASE) as client:
+        for batch in range(count, drill.batch_count):
+            client.delete(*_sessions("new", batch))
+        for batch in range(count):
+            _store(client, _sessions("new", batch, 109))
+    drill.cluster.kill("n3")
+    _return(drill, "after the growth", "n3")
+    _check(drill, "new", range(count), 109)
+
+
+def _return(drill: Drill, when: str, name: str) -> None:
+    """Starts a node, while logins go to the full database too."""
+    share, is_over, logins, refusals = _share(drill), threading.Event(), itertools.count(), []
+
+    def log_in() -> None:
+        with connect_redis(drill.cluster, DATABASE) as client:
+            while not is_over.wait(0.01):
+                try:
+                    client.set(f"login:{next(logins)}", bytes(200), ex=5)
+                except redis.OutOfMemoryError as error:
+                    refusals.append(str(error))
+
+    with ThreadPoolExecutor(1) as pool:
+        caller = pool.submit(log_in)
+        try:
+            drill.cluster.start(name)
+            drill.wait_ready()
+            drill.run_load()
+        finally:
+            is_over.set()
+        caller.result()
+    drill.ledger.record(drill.load.pause())
+    drill.load.resume(drill.cluster)
+    refused = len(refusals) + sum(count for why, count in drill.ledger.failures.items() if "memory" in why.lower())
+    title = f"{when}, with {share:.0%} of the records' share in use"
+    drill.measured(f"{title}: writes refused for lack of memory", f"{refused:,}", "0", refused == 0)
+    peak, budget = drill.cluster.nodes[name].process.peak_resident_bytes, drill.options.size
+    result = f"{peak / MIB:,.0f} MiB beside {budget / MIB:,.0f} MiB: {peak / budget:.2f} ×"
+    title = "the same: that node's peak resident memory beside `--max-memory`"
+    drill.measured(title, result, "1.33 ×", 3 * peak <= 4 * budget)
+    if refused:
+        raise HarnessError(f"{refused} writes were refused for lack of memory: {refusals[:1]}")
+
+
+def _check(drill: Drill, generation: str, batches: range, percent: int = 100) -> None:
+    """The drill's own check then finds out from `status` whether the replicas differ."""
+    with connect_redis(drill.cluster, DATABASE) as client:
+        for batch in batches:
+            expected = dict.fromkeys(_sessions("old", batch)) | _sessions(generation, batch, percent)
+            found = zip(expected.items(), client.mget(expected), strict=True)
+            drill.note(Violation(Kind.LOST_WRITE, key, "differs") for (key, value), got in found if got != value)
+
+
+STEPS: list[Step] = [fill, return_after_a_turnover, restart_after_growth]
