@@ -191,7 +191,7 @@ final class RedisConnection: PortPeer {
         }
         if header.code != 0 {
             let error = RPCError(header: header, payload: payload)
-            checkers.memory?.noteAnswer(Result<Void, RPCError>.failure(error), sentAt: request.takenAt)
+            checkers.memory?.noteAnswer(Result<Void, RPCError>.failure(error))
         } else if let entry = request.entry {
             checkers[entry.shard].noteAnswer(to: entry.call, by: process)
             cluster.onMoment?(.answer, outbound.packet.link.to)
