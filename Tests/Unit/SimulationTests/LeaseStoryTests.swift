@@ -2,6 +2,7 @@ import KVCluster
 import KVMembership
 import KVNode
 import KVSharding
+import KVWire
 import Simulation
 import Testing
 
@@ -56,6 +57,33 @@ import Testing
         cluster.publish(try makeMap([["n1", "n2", "n3"]]))
         #expect(cluster.run(atMost: 5000) { cluster.view(of: 1)?.member("n3") != nil })
         #expect(cluster.view(of: 1)?.member("n2") == nil && !isN2Stale(cluster, afterViews: 0))
+    }
+
+    /// S6: the registry is away, so the others cannot know whether they have dropped n1, and grant it nothing.
+    @Test func aPrimaryWithoutALeaseServesPages() throws {
+        let story = try Story(["n1", "n2", "n3"])
+        let cluster = story.cluster
+        #expect(cluster.set("key", "old", on: "n1") == "done")
+        cluster.network.holds = { $0.method == .heartbeat && $0.link.from == "n1" && !$0.isAnswer }
+        cluster.registry.cutOff = nil
+        cluster.run(milliseconds: 3000)
+        #expect(cluster.processes["n1"]?.node.hasLease(1) == false && story.members.first == "n1")
+        for name in ["n1", "n2"] {
+            #expect(story.ask(ScanRequest(), name).response?.items.map(\.key) == [Array("key".utf8)], story.log)
+        }
+        #expect(story.ask(GetShardContentsRequest(shard: 1), "n1").response?.values.count == 1)
+    }
+
+    /// S6: n1 does not know that it was replaced, and lacks a key.
+    @Test(arguments: [nil, Ablation.emptyEntry]) func aReplacedPrimaryServesNoPage(without rule: Ablation?) throws {
+        let story = try Story(["n1", "n2", "n3"], without: rule)
+        story.isolate("n1")
+        #expect(story.cluster.run(atMost: 20_000) { !story.members.contains("n1") })
+        #expect(story.cluster.set("key", "new", on: "n2") == "done")
+        let page = story.ask(ScanRequest(), "n1")
+        let contents = story.ask(GetShardContentsRequest(shard: 1), "n1")
+        story.cluster.run(milliseconds: 2000)
+        #expect((page.response != nil) == (rule != nil) && (contents.response != nil) == (rule != nil))
     }
 
     /// R9: n1 does not hear that n2 joins, and goes on alone for a while.

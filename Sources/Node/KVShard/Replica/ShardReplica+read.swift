@@ -1,4 +1,4 @@
-import KVCore
+package import KVCore
 import KVMembership
 package import KVStorage
 package import KVWire
@@ -112,6 +112,16 @@ extension ShardReplica {
         // `expire` stops early only once it may append no more. If it still may afterwards, it has handled every key.
         expire(expired, context)
         guard mayAppend else { throw refusalToAppend }
+        append(context)
+        return last
+    }
+
+    /// Returns the version whose commit proves that a client's page, if it is read from now on, lacks no acknowledged
+    /// write. That is `.none` under a lease. A primary without one appends an empty entry, as it does for a Get.
+    /// - Returns: nil if this replica cannot serve the page.
+    package mutating func confirmPage(_ context: ReplicaContext) -> Version? {
+        if hasLease(at: context.now) || role.isPrimary && !keeps(.emptyEntry) { return Version.none }
+        guard mayAppend else { return nil }
         append(context)
         return last
     }

@@ -34,16 +34,19 @@ struct ContentsService {
         if request.copy != nil, loop.access.verdict(on: .appendEntries, of: frame.connection) != .allowed {
             throw loop.access.denial(ofNonMember: frame.connection, "\(frame.method.name) with the field copy")
         }
-        let (store, dependency, view, isMember) = loop.withReplica(shard) {
+        let (store, empty, view, isMember) = loop.withReplica(shard) {
             ($0.store, $0.dependencyOfEmptyPage(for: request), $0.view, $0.role.isMember)
         }
+        var dependency = empty
         if let copy = request.copy {
             // The source of a copy must be in sync, and must already know the view (replica list) that added the
             // joining replica. Otherwise it could lack writes that were never sent to that replica (R9).
             guard isMember, view >= copy.view, !node.replicas.deadlines.isCorrecting(shard) else {
                 throw node.directory.notReady(shard)
             }
-        } else if !mayShow(request, isRouted: frame.isRouted, now: now) {
+        } else if let proof = confirm(request, isRouted: frame.isRouted, now: now) {
+            dependency.include(proof)
+        } else {
             guard frame.isRouted else {
                 throw store == nil ? refusal(.notHosted(shard: shard)) : node.directory.notReady(shard)
             }
@@ -56,7 +59,7 @@ struct ContentsService {
         }
         guard let store else { throw node.directory.notReady(shard) }
         if request.snapshot, request.copy == nil {
-            try answerFromSnapshot(request, replicaID: dependency.replicaID, exchange)
+            try answerFromSnapshot(request, after: dependency, exchange)
             return nil
         }
         let cursor = try cursor(request.pageToken, of: shard, replicaID: dependency.replicaID)
@@ -70,18 +73,21 @@ struct ContentsService {
         return ContentsAnswer(loop, request, store: store, dependency: dependency, from: cursor)
     }
 
-    /// Whether this replica may serve a client's page request itself, instead of forwarding or refusing it (S6).
-    private func mayShow(_ request: GetShardContentsRequest, isRouted: Bool, now: MonotonicTime) -> Bool {
-        let isStale = request.staleAllowed && loop.withReplica(request.shard) { $0.role.isMember }
-        guard isStale || loop.table.hasLease(request.shard, now: now) else { return false }
-        // A page token is valid only at the replica that issued it. So requests that nodes may forward (routed ones)
-        // are always answered by the primary.
-        return !isRouted || loop.withReplica(request.shard) { $0.role.isPrimary }
+    /// Returns a version that a client's page must wait for besides its records, or nil if this replica must forward or
+    /// refuse the request (S6).
+    private func confirm(_ request: GetShardContentsRequest, isRouted: Bool, now: MonotonicTime) -> Version? {
+        loop.withReplica(request.shard) { replica in
+            // A page token is valid only at the replica that issued it. So requests that nodes may forward (routed
+            // ones) are always answered by the primary.
+            guard !isRouted || replica.role.isPrimary else { return nil }
+            return request.staleAllowed && replica.role.isMember
+                ? Version.none : replica.confirmPage(ReplicaContext(now: now))
+        }
     }
 
     /// Answers with a page of a snapshot. The page token has the snapshot's id and the number of pages so far. Each
     /// token is valid only once, because the snapshot frees the records that it has returned.
-    private func answerFromSnapshot(_ request: GetShardContentsRequest, replicaID: UInt64, _ exchange: Exchange)
+    private func answerFromSnapshot(_ request: GetShardContentsRequest, after empty: Dependency, _ exchange: Exchange)
         throws(RPCError)
     {
         let now = exchange.now
@@ -89,7 +95,7 @@ struct ContentsService {
         let maxBytes = min(request.maxPageBytes == 0 ? .max : request.maxPageBytes, loop.settings.maxResponseBytes / 2)
         var response = GetShardContentsResponse()
         let dependency = try loop.withReplica(request.shard) { replica -> Result<Dependency, RPCError> in
-            guard replica.replicaID == replicaID else { return .failure(.stalePage(of: request.shard)) }
+            guard replica.replicaID == empty.replicaID else { return .failure(.stalePage(of: request.shard)) }
             if token == nil, !replica.settings.hasRoomForSnapshots { return .failure(Overload.error) }
             let owner = exchange.request.pointee.caller.id
             let found =
@@ -111,7 +117,7 @@ struct ContentsService {
                 response.nextPageToken = next.bytes
             }
             if snapshot.hasOverflowed { return .failure(overflowed(request.shard)) }
-            var dependency = replica.dependencyOfEmptyPage(for: request)
+            var dependency = empty
             dependency.include(snapshot.version)
             return .success(dependency)
         }.get()

@@ -53,11 +53,14 @@ struct ScanService {
     /// a token from another table restarts the shard.
     func scanPlace(_ token: ScanToken, now: MonotonicTime) -> ScanAnswer.Place? {
         loop.withReplica(token.shard) { replica in
-            guard let store = replica.store, loop.table.hasLease(token.shard, now: now) else { return nil }
+            guard let store = replica.store else { return nil }
             let isOwn = token.isOfTable(process: node.process, replicaID: replica.replicaID)
-            guard isOwn || replica.role.isPrimary else { return nil }
+            guard isOwn || replica.role.isPrimary, let proof = replica.confirmPage(ReplicaContext(now: now)) else {
+                return nil
+            }
             let cursor = isOwn ? token.page?.cursor : nil
-            let dependency = replica.dependencyOfEmptyPage(rule: .holdPage)
+            var dependency = replica.dependencyOfEmptyPage(rule: .holdPage)
+            dependency.include(proof)
             return .init(shard: token.shard, store: store, dependency: dependency, cursor: cursor ?? .start)
         }
     }
