@@ -27,7 +27,7 @@ groups:
           summary: "{{ $labels.instance }} is not ready: it is still copying its shards, or cannot serve"
       # Every node reports the problems of the whole cluster, so these alerts leave out the instance.
       - alert: ShardKVNetwork
-        expr: max by (job, kind, nodes) (shardkv_problem{kind=~"link_down|link_unstable|minority"})
+        expr: max by (job, kind, nodes) (shardkv_problem{kind=~"link_down|cannot_connect|link_unstable|minority"})
         for: 1m
         labels: { severity: warning }
         annotations:

@@ -15,6 +15,7 @@ extension Problem {
         case wrongPeer = "wrong_peer"
         case nodeDown = "node_down"
         case linkDown = "link_down"
+        case cannotConnect = "cannot_connect"
         case linkUnstable = "link_unstable"
         case nodeSlow = "node_slow"
         case hiddenFromCaller = "hidden_from_caller"
@@ -483,6 +484,17 @@ extension Problem {
     }
 
     /// Another program answers at a node's address, or TLS fails.
+    /// The problem's nodes are the two ends, in that order.
+    package static func cannotConnect(from node: String, to peer: String, _ reason: String) -> Problem {
+        Problem(
+            .cannotConnect,
+            .warning,
+            nodes: [node, peer],
+            "\(node) cannot open new connections to \(peer), and works with those that it has: \(reason)",
+            remedy: "check DNS, firewalls, certificates and clocks before you restart any node"
+        )
+    }
+
     package static func wrongPeer(at node: String, _ peer: String, _ reason: String, lacksAuthority: Bool) -> Problem {
         Problem(
             .wrongPeer,

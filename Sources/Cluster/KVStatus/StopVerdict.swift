@@ -15,7 +15,9 @@ package struct StopVerdict: Sendable {
 
     package init(node: String, in cluster: ClusterStatus) {
         self.node = node
-        objections = Self.objectionsOfShards(to: node, cluster) + Self.objectionsOfRegistry(to: node, cluster)
+        objections =
+            Self.objectionsOfShards(to: node, cluster) + Self.objectionsOfRegistry(to: node, cluster)
+            + Self.objectionsOfConnections(to: node, cluster)
     }
 
     package var mayStop: Bool { objections.isEmpty }
@@ -62,6 +64,14 @@ package struct StopVerdict: Sendable {
             return cluster.settings?.durability ?? .memory != .memory
         }
         return status.hasDisk && !status.reports(.diskFails)
+    }
+
+    /// Objects if new connections fail between two other nodes. The loss of their open ones would then be a second
+    /// failure, and the stopped node might not reach them again. A node at which all those failures meet may stop.
+    private static func objectionsOfConnections(to node: String, _ cluster: ClusterStatus) -> [String] {
+        let links = cluster.statuses.flatMap(\.problems)
+            .filter { $0.kind == Problem.Kind.cannotConnect.rawValue && !$0.nodes.contains(node) }
+        return links.first.map { ["new connections fail between \($0.nodes.listed)"] } ?? []
     }
 
     /// Objects if the registry fails at another node. The other replicas could then not record that the stopped node

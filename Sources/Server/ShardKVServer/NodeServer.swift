@@ -234,7 +234,8 @@ package final class NodeServer: Sendable {
         let neighbours = SecurityReloader.Neighbours(
             host: addresses[node.name]?.host,
             hasOtherNodes: addresses.count > 1,
-            wrongPeers: environment.dialer.wrongPeers
+            wrongPeers: environment.dialer.wrongPeers,
+            failingDials: environment.dialer.failingDials
         )
         node.setProblems(security.refresh(neighbours), from: "security")
     }

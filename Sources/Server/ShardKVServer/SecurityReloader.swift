@@ -17,6 +17,8 @@ final class SecurityReloader: Sendable {
         var hasOtherNodes: Bool
         /// For each node whose address is reachable but fails the handshake, the reason for the failure.
         var wrongPeers: [String: String]
+        /// For each node that answers only on connections that are open already, why new ones fail.
+        var failingDials: [String: String] = [:]
     }
 
     private static let warningSeconds = 14 * 86_400
@@ -70,6 +72,7 @@ final class SecurityReloader: Sendable {
             let problems =
                 state.faults.sorted { $0.key < $1.key }.map { Problem.fileRefused(at: node, files: $0, $1) }
                 + expiryProblems + connectionProblems(neighbours)
+                + neighbours.failingDials.sorted { $0.key < $1.key }.map { .cannotConnect(from: node, to: $0, $1) }
             for problem in problems where !state.problems.contains(problem) {
                 logger.log(level: problem.severity == .notice ? .notice : .error, "\(problem.text)")
             }

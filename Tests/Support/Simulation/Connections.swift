@@ -1,31 +1,29 @@
 internal import KVCluster
 internal import KVCore
+internal import KVServing
 internal import KVWire
 
-/// The connections between nodes. As in the server's `LoopDialer`, each kind of request and each caller has its own,
-/// which the first request opens.
+/// The connections between nodes. As in the server's `LoopDialer`, each `Lane` has its own, which the first request
+/// opens, and a request whose connection does not open takes the lane's detour.
 struct Connections {
     struct Connection: Hashable {
-        enum Kind { case heartbeats, replication, pages, waits, others }
-
         let link: Link
         private let dialer: UInt64
         private let listener: UInt64
-        fileprivate var kind: Kind
-        fileprivate var caller: CallerID
+        fileprivate var lane: Lane
 
         init<Request: RequestMessage>(for request: Request, from: SimulatedProcess, to: SimulatedProcess) {
             link = Link(from.name, to.name)
             dialer = from.number
             listener = to.number
-            caller = request.onBehalfOf
-            kind =
-                switch Request.method {
-                case .appendEntries, .reportFlushes: .replication
-                case .heartbeat, .getCommits: .heartbeats
-                case .gather, .getShardContents, .scan, .getTop: .pages
-                default: Request.method.mayWait ? .waits : .others
-                }
+            lane = Lane(of: Request.method, for: request.onBehalfOf)
+        }
+
+        /// The connection of another lane between the same processes.
+        fileprivate func of(_ lane: Lane) -> Connection {
+            var other = self
+            other.lane = lane
+            return other
         }
     }
 
@@ -42,13 +40,11 @@ struct Connections {
     private var states: [Connection: State] = [:]
     /// How many faults keep each link from opening connections.
     var blocks: [Link: Int] = [:]
-    /// When a request last failed for lack of a new connection, although the link's heartbeats had an open one.
-    private var needlessDials: [Link: [Method: UInt64]] = [:]
 
     init(lease: UInt64) { lossMilliseconds = lease * 2 / 5 }
 
     /// Opens the connection if necessary. Returns nil if it works, or else how and when the request fails.
-    mutating func use(_ connection: Connection, for method: Method, now: UInt64) -> (error: RPCError, at: UInt64)? {
+    mutating func use(_ connection: Connection, now: UInt64) -> (error: RPCError, at: UInt64)? {
         if states[connection] == .open { return nil }
         if states[connection] == .dead { states[connection] = .ending(now + lossMilliseconds) }
         if case .ending(let end) = states[connection], now < end {
@@ -56,18 +52,24 @@ struct Connections {
         }
         guard blocks[connection.link, default: 0] > 0 else {
             states[connection] = .open
+            if connection.lane == .heartbeats { states[connection.of(.spare)] = .open }
             return nil
         }
-        var heartbeats = connection
-        heartbeats.kind = .heartbeats
-        heartbeats.caller = .unrestricted
-        if states[heartbeats] == .open { needlessDials[connection.link, default: [:]][method] = now }
-        return (RPCError(.unavailable, "no new connection to \(connection.link.to)"), now + 1)
+        // The dialer takes a dead connection for open until it has given it up.
+        states = states.filter { if case .ending(let end) = $0.value { now < end } else { true } }
+        let open = states.keys.filter { $0 == connection.of($0.lane) }.map(\.lane)
+        switch connection.lane.detour(among: open, hasDialFailed: true, isIdle: { _ in true }) {
+        case nil: return (RPCError(.unavailable, "no new connection to \(connection.link.to)"), now + 1)
+        case .share(let lane): return use(connection.of(lane), now: now)
+        case .move(let source, let target):
+            states[connection.of(target)] = states.removeValue(forKey: connection.of(source))
+            return use(connection.of(target), now: now)
+        }
     }
 
     /// Closes the connections that a server closes when they are idle.
     mutating func closeIdle(on links: [Link]) {
-        states = states.filter { !links.contains($0.key.link) || [.heartbeats, .replication].contains($0.key.kind) }
+        states = states.filter { !links.contains($0.key.link) || $0.key.lane.staysOpen }
     }
 
     /// The open connections lose all packets from now on.
@@ -80,10 +82,5 @@ struct Connections {
     mutating func heal() {
         blocks = [:]
         states = states.filter { $0.value == .open }
-    }
-
-    /// Recognizes `KnownFailure.needsNewConnection`: whether such a request has failed on the link since that time.
-    func hasDialledNeedlessly(_ link: Link, for method: Method, since time: UInt64) -> Bool {
-        needlessDials[link]?[method] ?? 0 >= time
     }
 }

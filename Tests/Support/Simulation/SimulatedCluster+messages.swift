@@ -46,13 +46,7 @@ extension SimulatedCluster {
             if !darkMachines.contains(name) { fail(.refused, "\(name) refuses the connection") }
             return
         }
-        if let asker,
-            let failure = connections?.use(
-                .init(for: request, from: asker, to: connected),
-                for: Request.method,
-                now: now
-            )
-        {
+        if let asker, let failure = connections?.use(.init(for: request, from: asker, to: connected), now: now) {
             checkers?.ledger.noteLoss(on: there.link)
             return after(failure.at - now) { finish(.failure(failure.error)) }
         }

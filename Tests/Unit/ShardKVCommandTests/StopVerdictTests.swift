@@ -16,6 +16,16 @@ import Testing
         #expect(!StopVerdict(node: "n1", in: cluster.status).mayStop)
     }
 
+    @Test func onlyTheNodeThatCannotBeDialledMayStop() throws {
+        var cluster = try ObservedCluster(nodes: 3)
+        cluster.setMembers(["n1", "n2", "n3"])
+        for name in ["n1", "n2"] {
+            cluster.statuses[name]?.problems = [Problem.cannotConnect(from: name, to: "n3", "no route").report]
+        }
+        #expect(StopVerdict(node: "n1", in: cluster.status).objections == ["new connections fail between n2 and n3"])
+        #expect(StopVerdict(node: "n3", in: cluster.status).mayStop && !cluster.status.isReady)
+    }
+
     @Test func aNodeThatDrainsCannotStandIn() throws {
         var cluster = try ObservedCluster(nodes: 3)
         cluster.setMembers(["n1", "n2", "n3"])

@@ -26,16 +26,13 @@ import Testing
         #expect(report.faults[fault] == 1 && report.checks[.progress] != nil)
     }
 
-    /// The repair of a known failure keeps its history here, and expects no finding at all.
-    @Test(arguments: [
-        (Fault.noNewConnections, 2041 as UInt64, KnownFailure.needsNewConnection)
-    ])
-    func oneFaultShowsAKnownFailure(fault: Fault, seed: UInt64, failure: KnownFailure) {
-        var scenario = Scenario(seed: seed)
-        scenario.pauses = scenario.pauses.filter { $0.key == fault }
+    /// The repair of a known failure keeps its history here. In this one, calls waited for new connections.
+    @Test func theOpenConnectionsAreEnough() {
+        var scenario = Scenario(seed: 2041)
+        scenario.pauses = scenario.pauses.filter { $0.key == .noNewConnections }
         let report = SimulatedHistory(scenario).run()
-        #expect(report.findings.isEmpty, "\(report.findings)")
-        #expect(Array(report.knownFailures.keys) == [failure])
+        #expect(report.findings.isEmpty && report.knownFailures.isEmpty, "\(report.findings)")
+        #expect(report.faults[.noNewConnections] != nil && report.checks[.progress] != nil)
     }
 
     @Test func aSeedDecidesTheWholeHistory() {

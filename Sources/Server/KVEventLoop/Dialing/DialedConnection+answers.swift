@@ -35,7 +35,7 @@ extension DialedConnection {
         }
         silentSince = pendingCount > 0 || !isOpen ? Dialer.now : nil
         if input.count > Self.largeFrameBytes { noteTransfer() }
-        if isRetired && pendingCount == 0 { end(Self.closed) }
+        if isRetired && pendingCount == 0 { resumeOrEnd() }
         return !isEnded
     }
 

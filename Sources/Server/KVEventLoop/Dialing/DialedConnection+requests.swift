@@ -9,7 +9,7 @@ extension DialedConnection {
 
     func send(_ request: any DialedRequest) {
         loop.planTimeout(at: request.deadline)
-        guard isOpen else { return waiting.append(request) }
+        guard isOpen else { return waitUntilOpen(request) }
         let now = Dialer.now
         guard now < request.deadline else { return loop.fail(request, Self.notReached) }
         let queuedBytes = output.count - sentBytes
@@ -44,6 +44,20 @@ extension DialedConnection {
         usedAt = now
         if silentSince == nil { silentSince = now }
         loop.planTimeout(at: now + loop.shared.options.lossMilliseconds)
+    }
+
+    @inline(never)
+    private func waitUntilOpen(_ request: any DialedRequest) {
+        waiting.append(request)
+        divertWaiting(now: Dialer.now)
+    }
+
+    /// Sends the requests that have waited long enough for the connection by another way, if they have one.
+    func divertWaiting(now: LoopTime) {
+        guard now >= detourAt else { return loop.planTimeout(at: detourAt) }
+        // All have the same lane, so the others have a way if the first has one.
+        guard let first = waiting.first, loop.hasDetour(for: first) else { return }
+        for request in exchange(&waiting, with: []) { loop.divert(request, orFail: Self.notReached) }
     }
 
     /// Appends a request frame to `output`, and returns the size of the payload that `payload` wrote.

@@ -14,13 +14,18 @@ extension DialedConnection {
     /// The least interval between timeout checks, so that one scan of the pending requests expires many of them.
     private static let timeoutGrainMilliseconds: UInt64 = 5
 
-    /// Unless it is for heartbeats or replication, a connection is closed after this long without a request.
+    /// A silent connection with more unsent bytes is closed instead of suspended.
+    private static let maxSuspendedBytes = 16 << 20
+
+    /// A connection is closed after this long without a request, if its loop can do without it.
     private static let idleMilliseconds: UInt64 = 60_000
 
     /// Fails the requests that have timed out. It drains the socket first, because the delay may be a stall of this
     /// process and not of the peer.
     func expire(now: LoopTime) {
-        if isOpen, endIfIdleOrLossy(now: now) { return }
+        if isSuspended || isOpen && endIfIdleOrLossy(now: now) { return }
+        if !waiting.isEmpty { divertWaiting(now: now) }
+        if isEnded { return }
         guard nextDeadline <= now else { return loop.planTimeout(at: nextDeadline) }
         if case .connecting = phase { finishConnecting() }
         switch phase {
@@ -57,16 +62,34 @@ extension DialedConnection {
             if max(silentSince + lossMilliseconds, transferEndsAt) <= now, linux_is_retransmitting(socket) {
                 end(afterSilenceOf: lossMilliseconds)
             }
-        } else if account != .replication, usedAt + Self.idleMilliseconds <= now {
+        } else if usedAt + Self.idleMilliseconds <= now, loop.mayClose(self) {
             end(Self.closed)
         }
-        return isEnded
+        return isEnded || isSuspended
     }
 
     /// Gives the connection up. Its requests fail as timed out, because that is how their senders notice a link that
     /// takes new connections but loses some messages (R8 of docs/replication.md).
+    ///
+    /// The socket stays open if possible: the peer may only be paused, and no new connection may reach it afterwards.
     private func end(afterSilenceOf milliseconds: UInt64) {
-        end(RPCError(.deadlineExceeded, "silent for \(milliseconds) ms"))
+        let error = RPCError(.deadlineExceeded, "silent for \(milliseconds) ms")
+        guard isOpen, !isRetired, output.count - sentBytes <= Self.maxSuspendedBytes, loop.suspend(self) else {
+            return end(error)
+        }
+        isRetired = true
+        isSuspended = true
+        flushedCount = appendedCount
+        failPending(error)
+    }
+
+    /// Handles a retired connection that has received bytes, and has no pending request.
+    @inline(never)
+    func resumeOrEnd() {
+        guard isSuspended, !isEnded else { return end(Self.closed) }
+        isRetired = false
+        isSuspended = false
+        if !loop.resume(self) { end(Self.closed) }
     }
 
     /// Returns the silence limit that the connection has exceeded, in milliseconds, or nil if it may stay open.

@@ -32,11 +32,15 @@ final class DialedConnection {
     let address: NodeAddress
     /// On whose account the other node serves the connection.
     let account: Account
+    /// The lane that the connection serves, or has served last.
+    var lane: Lane
     let token: UInt64
     unowned(unsafe) let loop: LoopDialer
     let lookup: HostLookup
     /// When the queued requests fail if the connection is still not open.
     var connectDeadline: LoopTime
+    /// From this time on, requests wait for the connection to open only if they have no other way.
+    var detourAt: LoopTime
     @exclusivity(unchecked) var phase = Phase.resolving
     /// The host's addresses that were not tried yet, and whether all those tried so far refused the connection.
     var untried: [[UInt8]] = []
@@ -47,6 +51,8 @@ final class DialedConnection {
     @exclusivity(unchecked) var maxPayloadBytes = 0
     /// Whether the connection has stopped accepting requests, and will close after the last response.
     @exclusivity(unchecked) var isRetired = false
+    /// Whether the connection was retired for its silence, and takes requests again if it answers after all.
+    var isSuspended = false
 
     /// Requests that wait until the connection is open.
     var waiting: [any DialedRequest] = []
@@ -69,14 +75,16 @@ final class DialedConnection {
     /// No request times out before this time, because a large message is moving.
     @exclusivity(unchecked) var transferEndsAt = LoopTime.zero
 
-    init(to node: String, at address: NodeAddress, account: Account, token: UInt64, loop: LoopDialer) {
+    init(to node: String, at address: NodeAddress, lane: Lane, token: UInt64, loop: LoopDialer) {
         self.node = node
         self.address = address
-        self.account = account
+        self.lane = lane
+        account = lane.account
         self.token = token
         self.loop = loop
         lookup = HostLookup(address, waking: loop.mailbox)
         connectDeadline = Dialer.now + loop.shared.options.connectTimeoutMilliseconds
+        detourAt = Dialer.now + loop.shared.options.detourMilliseconds
         loop.planTimeout(at: connectDeadline)
     }
 
@@ -84,6 +92,8 @@ final class DialedConnection {
 
     var isOpen: Bool { if case .open = phase { true } else { false } }
     var isEnded: Bool { if case .ended = phase { true } else { false } }
+    /// Whether the peer has answered all requests, including those that have timed out.
+    var isIdle: Bool { freeSlots.count == slots.count }
 
     /// Stops accepting requests, and closes the connection once the pending ones are answered.
     func retire(_ error: RPCError) {
@@ -98,14 +108,26 @@ final class DialedConnection {
         if !isOpen { loop.noteAttempt(of: self, failure: error) }
         phase = .ended
         closeSocket()
+        failPending(error)
+        loop.forget(self)
+        for request in exchange(&waiting, with: []) { loop.divert(request, orFail: error) }
+    }
+
+    /// Gives up an attempt to connect that is no longer needed, and returns the requests that have waited for it.
+    func abandon() -> [any DialedRequest] {
+        phase = .ended
+        closeSocket()
+        loop.forget(self)
+        return exchange(&waiting, with: [])
+    }
+
+    func failPending(_ error: RPCError) {
         var lost = error
         lost.reason = .indeterminate
         lost.message += "; the request may or may not have been executed"
         for (request, order) in takeRequests(where: { _ in true }) {
             loop.fail(request, order < flushedCount ? lost : error)
         }
-        for request in exchange(&waiting, with: []) { loop.fail(request, error) }
-        loop.forget(self)
     }
 
     func closeSocket() {

@@ -1,5 +1,6 @@
 internal import KVCore
 internal import KVWire
+internal import Synchronization
 
 /// A request to another node, with its completion handler. One thread at a time owns it.
 protocol DialedRequest: AnyObject, Sendable {
@@ -47,4 +48,59 @@ final class TypedRequest<Request: RequestMessage>: DialedRequest, @unchecked Sen
             completion(.success(try Request.Response(decoding: result.get())))
         } catch { completion(.failure(error)) }
     }
+}
+
+/// A request with its outcome, whose completion has yet to run.
+struct EndedRequest: Sendable {
+    let request: any DialedRequest
+    let result: Result<[UInt8], RPCError>
+
+    func complete() {
+        switch result {
+        case .success(let payload): payload.withUnsafeBytes { request.complete(.success($0)) }
+        case .failure(let error): request.complete(.failure(error))
+        }
+    }
+}
+
+/// A request that the first loop sends for another loop. Its completion still runs in that other loop.
+final class HandedOverRequest: DialedRequest {
+    private let request: any DialedRequest
+    private let origin: ReturnedRequests
+
+    init(_ request: any DialedRequest, returningTo origin: ReturnedRequests) {
+        self.request = request
+        self.origin = origin
+    }
+
+    var node: String { request.node }
+    var method: Method { request.method }
+    var caller: CallerID { request.caller }
+    var deadline: LoopTime { request.deadline }
+
+    func moveMessage(to output: OutputBuffer) { request.moveMessage(to: output) }
+
+    func complete(_ result: Result<UnsafeRawBufferPointer, RPCError>) {
+        origin.add(EndedRequest(request: request, result: result.map { Array($0) }))
+    }
+}
+
+/// The requests that a loop has handed over, and that have ended since.
+final class ReturnedRequests: Sendable {
+    private let requests = Mutex<[EndedRequest]>([])
+    private let mailbox: LoopMailbox
+    private let dialer: Dialer
+
+    init(to mailbox: LoopMailbox, of dialer: Dialer) {
+        self.mailbox = mailbox
+        self.dialer = dialer
+    }
+
+    func add(_ request: EndedRequest) {
+        requests.withLock { $0.append(request) }
+        dialer.revision.add(1, ordering: .releasing)
+        mailbox.wake()
+    }
+
+    func take() -> [EndedRequest] { requests.withLock { exchange(&$0, with: []) } }
 }

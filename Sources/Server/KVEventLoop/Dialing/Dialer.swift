@@ -9,8 +9,8 @@ internal import Synchronization
 /// Sends requests to other nodes, on connections that live in the server's loops.
 ///
 /// A request from a loop's thread uses that loop's connections, and is written at the end of the loop's iteration. A
-/// request from any other thread goes through the first loop. The completion runs on the thread of that loop, and never
-/// inside `send`. After the server has stopped, no completion runs.
+/// request from any other thread goes through the first loop, and so does every heartbeat. The completion runs on the
+/// thread of that loop, and never inside `send`. After the server has stopped, no completion runs.
 package final class Dialer: Sendable {
     /// The request that authenticates a new connection, and a check of its response, which returns nil if it is valid.
     package typealias Introduction = (request: IntroduceRequest, fault: @Sendable (IntroduceResponse) -> RPCError?)
@@ -18,6 +18,10 @@ package final class Dialer: Sendable {
     package struct Options: Sendable {
         /// The timeout for the TCP connection, and for a request's wait until the peer has authenticated.
         package var connectTimeoutMilliseconds: UInt64 = 1000
+        /// How long a request waits for its lane's new connection, before it takes one that is open.
+        package var detourMilliseconds: UInt64 = 100
+        /// How often the spare connection to a node is replaced. A failed attempt is repeated five times as soon.
+        package var renewalMilliseconds: UInt64 = 5000
         /// How long a peer that owes responses may transfer no bytes before its connection is closed.
         package var silenceMilliseconds: UInt64 = 5000
         /// Replaces `silenceMilliseconds` while TCP reports packet loss on the connection.
@@ -39,7 +43,8 @@ package final class Dialer: Sendable {
     private struct State {
         var addresses: [String: NodeAddress] = [:]
         var wrongPeers: [String: (message: String, seenAt: LoopTime)] = [:]
-        /// Requests from threads that run no event loop. The first loop sends them.
+        var failingDials: [String: (message: String, times: ClosedRange<LoopTime>)] = [:]
+        /// The requests that the first loop sends for other threads.
         var queued: [any DialedRequest] = []
         var firstLoop: LoopMailbox?
     }
@@ -55,7 +60,7 @@ package final class Dialer: Sendable {
     }()
 
     let options: Options
-    /// Incremented when the addresses change or another thread queues a request, so that loops can poll without a lock.
+    /// Incremented when the addresses change or a request changes its thread, so that loops can poll without a lock.
     let revision = Atomic(1)
     private let state = Mutex(State())
 
@@ -76,6 +81,16 @@ package final class Dialer: Sendable {
         }
     }
 
+    /// The errors, by node, of new connections that keep failing while the node answers heartbeats on an open one.
+    package var failingDials: [String: String] {
+        let now = Self.now
+        return state.withLock { $0.failingDials }.compactMapValues { message, times in
+            let isRepeated = times.lowerBound + options.renewalMilliseconds / 10 <= times.upperBound
+            return isRepeated && now < times.upperBound + options.renewalMilliseconds + options.silenceMilliseconds
+                ? message : nil
+        }
+    }
+
     /// Sends a request. It fails with DEADLINE_EXCEEDED after its timeout, and with UNAVAILABLE when the node cannot be
     /// reached or the connection closes. The reason is `indeterminate` if the node may have executed it.
     package func send<Request: RequestMessage>(
@@ -89,12 +104,7 @@ package final class Dialer: Sendable {
             let loop = Unmanaged<LoopDialer>.fromOpaque(pointer).takeUnretainedValue()
             if loop.shared === self { return loop.send(request) }
         }
-        let loop = state.withLock { state in
-            state.queued.append(request)
-            return state.firstLoop
-        }
-        revision.add(1, ordering: .releasing)
-        loop?.wake()
+        queue(request)
     }
 
     // MARK: For the loops
@@ -104,6 +114,25 @@ package final class Dialer: Sendable {
     var addresses: [String: NodeAddress] { state.withLock { $0.addresses } }
 
     func attach(firstLoop: LoopMailbox) { state.withLock { $0.firstLoop = firstLoop } }
+
+    /// Has the first loop send a request.
+    func queue(_ request: any DialedRequest) {
+        let loop = state.withLock { state in
+            state.queued.append(request)
+            return state.firstLoop
+        }
+        revision.add(1, ordering: .releasing)
+        loop?.wake()
+    }
+
+    /// - Parameter failure: nil if the attempt has succeeded, or heartbeats fail too.
+    func noteDial(of node: String, failingBesideHeartbeats failure: RPCError?) {
+        let now = Self.now
+        state.withLock { state in
+            let since = state.failingDials[node]?.times.lowerBound ?? now
+            state.failingDials[node] = failure.map { ($0.message, since...now) }
+        }
+    }
 
     func takeQueued() -> [any DialedRequest] { state.withLock { exchange(&$0.queued, with: []) } }
 

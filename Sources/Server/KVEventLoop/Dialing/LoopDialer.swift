@@ -7,52 +7,13 @@ internal import KVWire
 internal import Synchronization
 
 /// The connections that one loop has made to other nodes. Only the loop's thread uses it.
+///
+/// Each `Lane` has its own connection. If that does not open, the first loop sends the request on another one, and the
+/// other loops hand it to the first. So the first loop alone sends heartbeats, and keeps a spare connection beside
+/// theirs. It renews the spare every few seconds, which also shows whether new connections work.
 final class LoopDialer {
-    /// Each kind of request has a connection of its own, so that it never waits behind another kind. So has each
-    /// caller, so that the other node can let the callers take turns.
-    private struct Lane: Hashable {
-        enum Kind { case heartbeats, replication, pages, waits, others }
-
-        let kind: Kind
-        let caller: CallerID
-
-        init(_ request: any DialedRequest) {
-            caller = request.caller
-            kind =
-                switch request.method {
-                case .appendEntries, .reportFlushes: .replication
-                case .heartbeat, .getCommits: .heartbeats
-                case .gather, .getShardContents, .scan, .getTop: .pages
-                default: request.method.mayWait ? .waits : .others
-                }
-        }
-
-        var account: Account {
-            switch kind {
-            case .heartbeats, .replication: .replication
-            // Shards are copied on the nodes' account, also in a cluster that has no tokens.
-            case .pages where caller == .unrestricted: .caller(.nodes)
-            case .pages, .waits, .others: .caller(caller)
-            }
-        }
-    }
-
-    private final class Peer {
-        let address: NodeAddress
-        var lanes: [Lane: DialedConnection] = [:]
-        /// The connection of the lane `replication` too, which then needs no hashing.
-        var replication: DialedConnection?
-        var failedAttempts = 0
-        /// The error of the last attempt to connect. Until `retryAt`, requests without a connection fail with it.
-        var failure: (error: RPCError, retryAt: LoopTime)?
-
-        init(_ address: NodeAddress) { self.address = address }
-    }
-
     /// The epoll tokens of dialled connections have this bit, which no pointer has.
     static let tokenBit: UInt64 = 1 << 63
-    /// The reconnect backoff, which doubles from the lower bound to the upper one.
-    private static let backoffMilliseconds: ClosedRange<UInt64> = 10...250
 
     let shared: Dialer
     let mailbox: LoopMailbox
@@ -61,14 +22,17 @@ final class LoopDialer {
     let input = UnsafeMutableRawBufferPointer.allocate(byteCount: ClientSockets.bufferBytes, alignment: 64)
     private let isFirst: Bool
     @exclusivity(unchecked) private var revision = 0
-    @exclusivity(unchecked) private var peers: [String: Peer] = [:]
+    @exclusivity(unchecked) private var peers: [String: DialedPeer] = [:]
     /// The open connections, by their epoll tokens.
     @exclusivity(unchecked) private var connections: [UInt64: DialedConnection] = [:]
     private var lastToken = LoopDialer.tokenBit
     /// The connections with requests that must be written at the end of this loop iteration.
     @exclusivity(unchecked) private var unflushed: [DialedConnection] = []
-    /// Requests that have failed, and whose completions have yet to run.
-    @exclusivity(unchecked) private var failed: [(request: any DialedRequest, error: RPCError)] = []
+    /// Requests that have failed or are back from the first loop, and whose completions have yet to run.
+    @exclusivity(unchecked) private var ended: [EndedRequest] = []
+    private let returned: ReturnedRequests
+    /// When the spare connections are next looked after. It is `max` until this loop has sent a heartbeat.
+    private var nextRenewal = LoopTime.max
     /// When the next request or attempt to connect times out, by the monotonic clock.
     @exclusivity(unchecked) private var nextTimeout = LoopTime.max
     /// The connections that wait for a DNS lookup.
@@ -80,6 +44,7 @@ final class LoopDialer {
         self.mailbox = mailbox
         self.workspace = workspace
         self.isFirst = isFirst
+        returned = ReturnedRequests(to: mailbox, of: shared)
         pthread_setspecific(Dialer.threadKey, Unmanaged.passUnretained(self).toOpaque())
         if isFirst { shared.attach(firstLoop: mailbox) }
     }
@@ -100,38 +65,116 @@ final class LoopDialer {
             let message = "the shard map has no node \(request.node)"
             return fail(request, RPCError(.unavailable, message, retryAfterMilliseconds: 10))
         }
-        let lane = Lane(request)
-        if let connection = lane.kind == .replication ? peer.replication : peer.lanes[lane] {
-            return connection.send(request)
-        }
-        if let failure = peer.failure, Dialer.now < failure.retryAt { return fail(request, failure.error) }
-        lastToken += 1
-        let connection = DialedConnection(
-            to: request.node,
-            at: peer.address,
-            account: lane.account,
-            token: lastToken,
-            loop: self
-        )
-        peer.lanes[lane] = connection
-        if lane.kind == .replication { peer.replication = connection }
-        connections[lastToken] = connection
+        let method = request.method
+        if method == .appendEntries, let connection = peer.replication { return connection.send(request) }
+        if method == .heartbeat, !isFirst { return shared.queue(request) }
+        let lane = Lane(of: method, for: request.caller)
+        if let connection = peer.lanes[lane] { return connection.send(request) }
+        open(lane, to: peer, for: request)
+    }
+
+    @inline(never)
+    private func open(_ lane: Lane, to peer: DialedPeer, for request: any DialedRequest) {
+        if let failure = peer.failure, Dialer.now < failure.retryAt { return divert(request, orFail: failure.error) }
+        let connection = makeConnection(to: peer, for: lane)
+        _ = peer.assign(connection, to: lane)
         connection.send(request)
         if !connection.connect() { resolving.append(connection) }
+    }
+
+    private func makeConnection(to peer: DialedPeer, for lane: Lane) -> DialedConnection {
+        lastToken += 1
+        let connection = DialedConnection(to: peer.node, at: peer.address, lane: lane, token: lastToken, loop: self)
+        // After a failed attempt, no request waits for the next if it has another way.
+        if peer.failure != nil { connection.detourAt = .zero }
+        connections[lastToken] = connection
+        return connection
     }
 
     /// Fetches changed addresses, and requests that other threads have queued, from the shared `Dialer`.
     private func follow() {
         revision = shared.revision.load(ordering: .acquiring)
         let queued = isFirst ? shared.takeQueued() : []
+        ended += returned.take()
         let addresses = shared.addresses
         for (name, peer) in peers where addresses[name] != peer.address {
             peers[name] = nil
             let error = RPCError(.unavailable, "the node has left \(peer.address)", reason: .draining)
-            for connection in peer.lanes.values { connection.retire(error) }
+            for connection in peer.connections { connection.retire(error) }
         }
-        for (name, address) in addresses where peers[name] == nil { peers[name] = Peer(address) }
+        for (name, address) in addresses where peers[name] == nil { peers[name] = DialedPeer(name, at: address) }
         for request in queued { route(request) }
+    }
+
+    // MARK: Without a new connection
+
+    func hasDetour(for request: any DialedRequest) -> Bool {
+        !isFirst || peers[request.node]?.detour(for: Lane(of: request.method, for: request.caller)) != nil
+    }
+
+    /// Sends a request whose lane has had no open connection by another way, or fails it if there is none.
+    func divert(_ request: any DialedRequest, orFail error: RPCError) {
+        guard let peer = peers[request.node] else { return fail(request, error) }
+        guard isFirst else { return shared.queue(HandedOverRequest(request, returningTo: returned)) }
+        var lane = Lane(of: request.method, for: request.caller)
+        // An earlier request may just have moved a connection to the lane.
+        if !peer.isOpen(lane) {
+            switch peer.detour(for: lane) {
+            case nil: return fail(request, error)
+            case .share(let other): lane = other
+            case .move(let source, let target):
+                assign(peer.lanes[source]!, to: target, of: peer)
+                lane = target
+            }
+        }
+        peer.lanes[lane]!.send(request)
+    }
+
+    /// Gives an open connection to a lane, with the requests that have waited for the lane's own.
+    private func assign(_ connection: DialedConnection, to lane: Lane, of peer: DialedPeer) {
+        guard let replaced = peer.assign(connection, to: lane) else { return }
+        if replaced.isOpen { return replaced.retire(DialedConnection.closed) }
+        for request in replaced.abandon() { connection.send(request) }
+    }
+
+    /// Renews the spare connections that are missing or have failed, and at most one other.
+    private func renewSpares(now: LoopTime) {
+        let options = shared.options
+        nextRenewal = now + options.renewalMilliseconds / 5
+        let heard = peers.values.filter { $0.isHeard(within: options.lossMilliseconds, now: now) }
+        let oldest = heard.filter { $0.renewedAt + options.renewalMilliseconds <= now }.min {
+            $0.renewedAt < $1.renewedAt
+        }
+        for peer in heard where peer === oldest || peer.failure != nil || !peer.isOpen(.spare) { renewSpare(of: peer) }
+    }
+
+    private func renewSpare(of peer: DialedPeer) {
+        guard peer.nextSpare == nil else { return }
+        let connection = makeConnection(to: peer, for: .spare)
+        peer.nextSpare = connection
+        peer.renewedAt = Dialer.now
+        if !connection.connect() { resolving.append(connection) }
+    }
+
+    /// Takes a silent connection out of its lane, but keeps it. Returns false if it is not worth keeping.
+    func suspend(_ connection: DialedConnection) -> Bool {
+        guard nextRenewal != .max, let peer = peer(of: connection) else { return false }
+        peer.remove(connection)
+        peer.suspended.append(connection)
+        return true
+    }
+
+    /// Puts a suspended connection that has answered back to use. Returns false if no lane needs it.
+    func resume(_ connection: DialedConnection) -> Bool {
+        let lanes = [connection.lane, .spare, .replication, Lane(.others)]
+        guard let peer = peer(of: connection), let lane = lanes.first(where: { !peer.isOpen($0) }) else { return false }
+        assign(connection, to: lane, of: peer)
+        return true
+    }
+
+    /// Whether an idle connection may be closed, because it is not needed as a detour and could be opened again.
+    func mayClose(_ connection: DialedConnection) -> Bool {
+        !connection.lane.staysOpen && peer(of: connection)?.failure == nil
     }
 
     // MARK: The loop's pass
@@ -145,9 +188,11 @@ final class LoopDialer {
         if now >= nextTimeout {
             nextTimeout = .max
             for connection in Array(connections.values) { connection.expire(now: now) }
+            if now >= nextRenewal { renewSpares(now: now) }
+            planTimeout(at: nextRenewal)
         }
-        if failed.isEmpty { return }
-        for (request, error) in exchange(&failed, with: []) { request.complete(.failure(error)) }
+        if ended.isEmpty { return }
+        for request in exchange(&ended, with: []) { request.complete() }
     }
 
     /// Writes the requests queued in this loop iteration, with one system call for each connection.
@@ -158,35 +203,50 @@ final class LoopDialer {
     }
 
     /// The latest time at which the event loop must wake up for this dialer.
-    var nextPass: LoopTime { failed.isEmpty && unflushed.isEmpty ? nextTimeout : .zero }
+    var nextPass: LoopTime { ended.isEmpty && unflushed.isEmpty ? nextTimeout : .zero }
 
     // MARK: For the connections
 
-    func fail(_ request: any DialedRequest, _ error: RPCError) { failed.append((request, error)) }
+    func fail(_ request: any DialedRequest, _ error: RPCError) {
+        ended.append(EndedRequest(request: request, result: .failure(error)))
+    }
 
     func planTimeout(at deadline: LoopTime) { nextTimeout = min(nextTimeout, deadline) }
 
     func planFlush(of connection: DialedConnection) { unflushed.append(connection) }
 
-    /// Records the outcome of a connection attempt, and updates the backoff.
+    private func peer(of connection: DialedConnection) -> DialedPeer? {
+        peers[connection.node].flatMap { $0.address == connection.address ? $0 : nil }
+    }
+
+    /// Records the outcome of a connection attempt.
     /// - Parameter failure: nil if the node was reached.
     func noteAttempt(of connection: DialedConnection, failure: RPCError?) {
-        guard let peer = peers[connection.node], peer.address == connection.address else { return }
-        let least = Self.backoffMilliseconds.lowerBound
-        let most = Self.backoffMilliseconds.upperBound
-        // A wrong identity or a TLS failure lasts until an operator fixes the configuration, so retry less often.
-        let wait = failure?.reason == .wrongPeer ? 4 * most : min(least << min(peer.failedAttempts, 8), most)
-        peer.failedAttempts = failure == nil ? 0 : peer.failedAttempts + 1
-        peer.failure = failure.map { ($0, Dialer.now + wait) }
-        shared.noteAttempt(at: connection.node, failure: failure)
+        guard let peer = peer(of: connection) else { return }
+        let now = Dialer.now
+        peer.noteAttempt(failure, now: now)
+        shared.noteAttempt(at: peer.node, failure: failure)
+        guard isFirst else { return }
+        let isHeard = peer.isHeard(within: shared.options.lossMilliseconds, now: now)
+        shared.noteDial(of: peer.node, failingBesideHeartbeats: isHeard ? failure : nil)
+        if failure != nil { return }
+        for silent in peer.suspended { silent.end(DialedConnection.closed) }
+        if connection === peer.nextSpare {
+            assign(connection, to: .spare, of: peer)
+            // Heartbeats that have taken another lane's connection get one again that the other node serves first.
+            if let borrowed = peer.lanes[.heartbeats], borrowed.account != .replication {
+                borrowed.retire(DialedConnection.closed)
+            }
+        } else if connection.lane == .heartbeats {
+            // What has ended the last connection for heartbeats may have broken the spare one too.
+            renewSpare(of: peer)
+            nextRenewal = min(nextRenewal, now + shared.options.renewalMilliseconds / 5)
+            planTimeout(at: nextRenewal)
+        }
     }
 
     /// Stops routing requests to the connection, so that the next request opens a new one.
-    func stopUsing(_ connection: DialedConnection) {
-        guard let peer = peers[connection.node] else { return }
-        if let index = peer.lanes.values.firstIndex(where: { $0 === connection }) { peer.lanes.remove(at: index) }
-        if peer.replication === connection { peer.replication = nil }
-    }
+    func stopUsing(_ connection: DialedConnection) { peers[connection.node]?.remove(connection) }
 
     func forget(_ connection: DialedConnection) {
         stopUsing(connection)

@@ -4,6 +4,4 @@
 package enum KnownFailure: String, Sendable, CaseIterable {
     /// A node drops its tombstones when it loads its disk, so a watcher that is only a moment behind must begin again.
     case restartForgetsDeletes
-    /// Forwarding or a failover waits for a new connection, although the two nodes have an open one.
-    case needsNewConnection
 }

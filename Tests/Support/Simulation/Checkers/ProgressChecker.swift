@@ -69,17 +69,6 @@ final class ProgressChecker {
         }
     }
 
-    /// Whether the node could not forward a call, or the primary not gather, only for lack of a new connection.
-    private func lacksConnection(_ node: String, for method: Method, of shard: Int, since time: UInt64) -> Bool {
-        guard let connections = cluster.connections else { return false }
-        // The primary may have changed since. Only a node that was one gets these calls, or gathers.
-        return ledger.faultyNodes.contains { faulty in
-            connections.hasDialledNeedlessly(Link(node, faulty), for: method, since: time)
-                || cluster.runningMembers(of: shard).flatMap { [Link($0, faulty), Link(faulty, $0)] }
-                    .contains { connections.hasDialledNeedlessly($0, for: .gather, since: time) }
-        }
-    }
-
     /// Calls one node as a generated stub does, until that succeeds or is no longer promised.
     private func call(_ node: String, for shard: Int, isWrite: Bool, deadline: UInt64) {
         let hasRecovered = cluster.losses.contains { $0.span.end / 1000 + Self.floorMilliseconds > cluster.now }
@@ -92,10 +81,7 @@ final class ProgressChecker {
             let text = "a \(isWrite ? "Set" : "Get") of shard \(shard) at \(node) fails with \(error)"
             if hasID, [.tooOld, .wrongClock].contains(error.reason) { return verdict.report(.refusedRequestID, text) }
             guard cluster.now + lease / 10 < deadline else {
-                let begin = deadline - Self.callLeases * lease
-                let lacksConnection = lacksConnection(node, for: isWrite ? .set : .get, of: shard, since: begin)
-                let cause: KnownFailure? = lacksConnection ? .needsNewConnection : nil
-                return verdict.report(.lateCall, "\(text); faulty: \(ledger.faultyNodes)", cause: cause)
+                return verdict.report(.lateCall, "\(text); faulty: \(ledger.faultyNodes)")
             }
             promised[deadline] = (node, shard)
             cluster.after(lease / 10) { self.call(node, for: shard, isWrite: isWrite, deadline: deadline) }

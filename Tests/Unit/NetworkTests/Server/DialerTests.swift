@@ -26,6 +26,7 @@ struct DialerTests {
         {
             var options = Dialer.Options()
             options.connectTimeoutMilliseconds = 10_000
+            options.detourMilliseconds = 10_000
             configure(&options)
             let dialer = Dialer(options: options)
             dialer.update(["n1": NodeAddress(host: host ?? target.host, port: Int(target.port))])
@@ -291,6 +292,55 @@ struct DialerTests {
             usleep(1_200_000)
         }
         _ = try late.wait()
+    }
+
+    /// A caller whose heartbeats have connected, and whose new connections fail from then on.
+    private func callerWithoutNewConnections(to target: TestServer, hasSpare: Bool) throws -> Caller {
+        let hellos = EchoHandler.Counters()
+        let caller = try Caller(to: target.address) {
+            $0.renewalMilliseconds = 250
+            $0.welcome = { _, _ throws(RPCError) in
+                if hellos.requests.add(1, ordering: .relaxed).newValue <= (hasSpare ? 2 : 1) { return nil }
+                throw RPCError(.unavailable, "no more")
+            }
+        }
+        try eventually("new connections are known to fail") {
+            _ = caller.start(Self.heartbeat).error
+            return caller.dialer.failingDials == ["n1": "no more"]
+        }
+        return caller
+    }
+
+    private static let heartbeat = HeartbeatRequest(node: "n2", process: 1, incarnation: 1)
+
+    @Test(arguments: [true, false]) func allLoopsForwardOnTheOpenConnections(hasSpare: Bool) throws {
+        let target = try TestServer()
+        let caller = try callerWithoutNewConnections(to: target, hasSpare: hasSpare)
+        for client in try (0..<4).map({ _ in try TestClient(caller.address) }) {
+            try client.send(Preface.bytes + TestClient.get("big3000000", requestID: 1))
+            _ = try client.receive()
+            #expect(try client.receive()?.value?.count == 3_000_000)
+        }
+        // Heartbeats never share a connection with such responses.
+        #expect((caller.start(Self.heartbeat).error?.message == "no more") == !hasSpare)
+    }
+
+    @Test func aSilentConnectionWorksAgainIfNoNewOneOpens() throws {
+        let target = try TestServer { $0.threadCount = 1 }
+        let hellos = EchoHandler.Counters()
+        let caller = try Caller(to: target.address) {
+            $0.silenceMilliseconds = 100
+            $0.welcome = { _, _ throws(RPCError) in
+                if !hellos.isHeld.load(ordering: .relaxed) { return nil }
+                throw RPCError(.unavailable, "no more")
+            }
+        }
+        _ = caller.start(Self.heartbeat).error
+        hellos.isHeld.store(true, ordering: .relaxed)
+        // Each of these silences one open connection, until none is left.
+        try eventually("all are given up") { caller.start(Self.delete, timeout: 300).error?.message == "no more" }
+        target.counters.answerDeletes()
+        try eventually("one is back") { caller.get("again", timeout: 300).error == nil }
     }
 
     @Test func aDrainingNodeAnswersWhatItWasAsked() throws {

@@ -1,0 +1,74 @@
+internal import KVCore
+internal import KVServing
+internal import KVSharding
+internal import KVWire
+
+/// One loop's connections to one other node.
+final class DialedPeer {
+    /// The reconnect backoff, which doubles from the lower bound to the upper one.
+    private static let backoffMilliseconds: ClosedRange<UInt64> = 10...250
+    /// A node that has got no heartbeat for this long has left the cluster.
+    private static let forgottenMilliseconds: UInt64 = 10_000
+
+    let node: String
+    let address: NodeAddress
+    /// The connections that take requests. They may not be open yet.
+    private(set) var lanes: [Lane: DialedConnection] = [:]
+    /// The connection of the lane `replication` too, which then needs no hashing.
+    private(set) var replication: DialedConnection?
+    /// The connection that will replace the spare one once it is open.
+    var nextSpare: DialedConnection?
+    /// When the last attempt at a spare connection began.
+    var renewedAt = LoopTime.zero
+    /// Connections that have fallen silent. They stay until a new one opens, because perhaps none can.
+    var suspended: [DialedConnection] = []
+    private var failedAttempts = 0
+    /// The error of the last attempt to connect. No lane makes another before `retryAt`.
+    private(set) var failure: (error: RPCError, retryAt: LoopTime)?
+
+    init(_ node: String, at address: NodeAddress) {
+        self.node = node
+        self.address = address
+    }
+
+    var connections: [DialedConnection] { lanes.values + suspended + [nextSpare].compactMap(\.self) }
+
+    func isOpen(_ lane: Lane) -> Bool { lanes[lane]?.isOpen == true }
+
+    /// Whether the node gets heartbeats, and has not left one unanswered for `milliseconds`.
+    func isHeard(within milliseconds: UInt64, now: LoopTime) -> Bool {
+        guard let heartbeats = lanes[.heartbeats], heartbeats.isOpen else { return false }
+        return now < heartbeats.usedAt + Self.forgottenMilliseconds
+            && now < (heartbeats.silentSince ?? now) + milliseconds
+    }
+
+    func detour(for lane: Lane) -> Lane.Detour? {
+        lane.detour(among: lanes.keys.filter(isOpen), hasDialFailed: failure != nil) { lanes[$0]?.isIdle == true }
+    }
+
+    /// Gives a connection to a lane, and returns the one that it replaces.
+    func assign(_ connection: DialedConnection, to lane: Lane) -> DialedConnection? {
+        remove(connection)
+        connection.lane = lane
+        if lane == .replication { replication = connection }
+        return lanes.updateValue(connection, forKey: lane)
+    }
+
+    func remove(_ connection: DialedConnection) {
+        if lanes[connection.lane] === connection { lanes[connection.lane] = nil }
+        if replication === connection { replication = nil }
+        if nextSpare === connection { nextSpare = nil }
+        suspended.removeAll { $0 === connection }
+    }
+
+    /// Updates the backoff.
+    /// - Parameter error: nil if the node was reached.
+    func noteAttempt(_ error: RPCError?, now: LoopTime) {
+        let least = Self.backoffMilliseconds.lowerBound
+        let most = Self.backoffMilliseconds.upperBound
+        // A wrong identity or a TLS failure lasts until an operator fixes the configuration, so retry less often.
+        let wait = error?.reason == .wrongPeer ? 4 * most : min(least << min(failedAttempts, 8), most)
+        failedAttempts = error == nil ? 0 : failedAttempts + 1
+        failure = error.map { ($0, now + wait) }
+    }
+}
