@@ -71,8 +71,25 @@ final class RedisQueueCallers {
         jobs[number].pop = span
     }
 
+    /// In the healed cluster, one push of two items must wake two consumers long before their timeout.
+    private func checkWakeUp() {
+        let (begin, views) = (cluster.instant(), cluster.viewCount)
+        var waitingCount = 2
+        for _ in 1...waitingCount {
+            clients.connect(database: Self.database).send([["BLPOP", "alarm", "5"]], waitMilliseconds: 5000) { _ in
+                waitingCount -= 1
+            }
+        }
+        cluster.run(milliseconds: 100)
+        guard clients.call([["RPUSH", "alarm", "a", "b"]], on: producer()) == [.integer(2)] else { return }
+        clients.count(.redis)
+        if cluster.run(atMost: 1000, until: { waitingCount == 0 }) || cluster.viewCount != views { return }
+        clients.doubt("a push does not wake \(waitingCount) of two consumers", since: begin)
+    }
+
     /// No call is under way any more. Empties the list, and accounts for each job.
     func finish() {
+        checkWakeUp()
         let begin = cluster.instant()
         let reply = clients.call([["LPOP", "jobs", "10000"]], on: producer())[0]
         if reply.isInDoubt || reply.isRefusal { return }
