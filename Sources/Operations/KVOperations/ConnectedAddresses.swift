@@ -25,6 +25,8 @@ final class ConnectedAddresses: AddressAccess {
 
     var timeout: Duration? { timeouts.chosen }
 
+    var clock: any TaskClock { SystemTaskClock() }
+
     func greet(_ address: NodeAddress) async throws(AdminFailure) -> [NodeSearch.Server] {
         let hosts = Self.hosts(named: address.host)
         if hosts.count > 1 {

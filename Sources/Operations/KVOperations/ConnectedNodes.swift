@@ -11,6 +11,7 @@ struct ConnectedNodes: NodeAccess {
 
     var chosenNode: String? { session.node }
     var timeout: Duration? { session.timeouts.chosen }
+    var clock: any TaskClock { SystemTaskClock() }
 
     func status(of nodes: [String]?) async throws(AdminFailure) -> ClusterStatus {
         await ClusterStatus.ask(session.client, try await shardMap(), nodes: nodes, timeout: session.timeouts.plain)

@@ -1,5 +1,7 @@
+import KVAdmin
 import KVEventLoop
 import KVNode
+import KVRegistry
 import Logging
 
 /// The graceful shutdown of a node, in two phases. It first hands its shards over to other nodes. Only then does it
@@ -23,21 +25,15 @@ struct Drain {
     }
 
     /// Drains the node. Returns the non-empty shards that no other node has taken over.
-    func run(hasDisk: Bool) async -> [Int] {
-        await handOverShards()
+    /// - Parameter take: gives the registry's contents to the node.
+    func run(_ registry: any Registry, hasDisk: Bool, take: (RegistrySnapshot) -> Void) async -> [Int] {
+        let handover = Handover(node, registry: registry, clock: SystemTaskClock())
+        if await !handover.run(timeout: timeout, take: take, didBegin: { server.setServing(false) }) {
+            logger.warning("the drain timed out before all shards were handed over: raise --drain-timeout")
+        }
         logger.reportLastHolder(of: node.lastHeldShards, node: node.name, hasDisk: hasDisk)
         await dismissClients()
         return node.lastCopies
-    }
-
-    private func handOverShards() async {
-        node.beginDraining(milliseconds: UInt64(timeout / .milliseconds(1)))
-        server.setServing(false)
-        let deadline = ContinuousClock.now + timeout
-        while node.isHandoverPending, ContinuousClock.now < deadline { try? await Task.sleep(for: Self.pollInterval) }
-        if node.isHandoverPending {
-            logger.warning("the drain timed out before all shards were handed over: raise --drain-timeout")
-        }
     }
 
     private func dismissClients() async {

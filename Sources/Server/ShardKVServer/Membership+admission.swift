@@ -1,6 +1,7 @@
 import KVAdmin
 import KVCluster
 import KVConnections
+import KVMembership
 import KVNode
 import KVRegistries
 import KVRegistry
@@ -13,24 +14,16 @@ extension Membership {
     /// The timeout for connecting to each other node, so that a hung or unreachable one cannot block the startup.
     private static let helloMilliseconds: UInt32 = 500
 
-    /// Checks with the running servers whether this process may join. It writes nothing.
-    /// - Parameter map: this server's map file. It supplies the addresses if the registry has lost its data.
-    /// - Returns: the registry's entries for further checks, and the servers' objection, if any.
-    func seekAdmission(map: ShardMap?, tls: TLSOptions?) async throws(RegistryError)
-        -> (admission: Admission, objection: Admission.Objection?)
-    {
-        var addresses = map?.nodes ?? [:]
-        let record = try await ClusterRecord(reading: registry)
-        let inUse = record.nodesInUse.union([node])
-        // Skip removed nodes even if a stale map file lists them, because their addresses may belong to other programs
-        // now.
-        for (name, registration) in record.registrations {
-            addresses[name] = inUse.contains(name) ? registration.node.address : nil
-        }
-        let hellos = await Self.hellos(at: addresses, tls: tls).filter { $0.process != process }
-        let admission = Admission(node: node, registry: registry.location, entries: try await registry.read().entries)
-        let objections = hellos.compactMap { admission.objection(of: $0) }
-        return (admission, objections.first { !$0.needsRebuild } ?? objections.first)
+    /// - Parameter map: this server's map file, if it has a valid one.
+    func enrollment(map: ShardMap?, tls: TLSOptions?, ablations: Ablations) -> Enrollment {
+        Enrollment(
+            node: node,
+            process: process,
+            registry: registry,
+            fileAddresses: map?.nodes ?? [:],
+            clock: SystemTaskClock(),
+            ablations: ablations
+        ) { await Self.hellos(at: $0, tls: tls) }
     }
 
     private static func hellos(at addresses: [String: NodeAddress], tls: TLSOptions?) async -> [Hello] {

@@ -6,7 +6,7 @@ import KVRegistries
 import KVRegistry
 import KVSharding
 
-/// A server's access to its cluster's registry, through which it learns the cluster's identity and registers as a node.
+/// A server's access to its cluster's registry, through which it learns the cluster's identity.
 struct Membership: Sendable {
     let registry: GenerationalRegistry
     let node: String
@@ -86,23 +86,6 @@ struct Membership: Sendable {
             _ = try await registry.replace([
                 RegistryChange(key: stored.key, expected: stored.revision, value: identity.json)
             ])
-        }
-    }
-
-    /// Publishes the node's address, and the process that serves as the node from now on.
-    /// - Returns: the node's incarnation, which is the registry revision of this write.
-    func register(at address: NodeAddress, redis: NodeAddress?, zone: String?, disk: UInt64?)
-        async throws(RegistryError)
-        -> UInt64
-    {
-        let key = "node/\(node)"
-        var registration = NodeRegistration(address: address, process: process, zone: zone, disk: disk)
-        registration.redisAddress = redis
-        let value = registration.json
-        while true {
-            let expected = try await entry(key)?.revision ?? 0
-            let outcomes = try await registry.replace([RegistryChange(key: key, expected: expected, value: value)])
-            if case .written(let revision)? = outcomes.first { return revision }
         }
     }
 

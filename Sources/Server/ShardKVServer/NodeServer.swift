@@ -295,10 +295,10 @@ package final class NodeServer: Sendable {
     /// - Returns: the non-empty shards of which this node still has the last copy.
     private func drain() async -> [Int] {
         logger.info("draining")
-        // Load the latest shard map first, because a very recent change may assign this node's shards to other nodes.
+        // A very recent edit of the map file may assign this node's shards to other nodes.
         await followFile()
-        if let snapshot = try? await membership.registry.read() { take(snapshot) }
-        return await Drain(node, server, timeout: configuration.drainTimeout, logger).run(hasDisk: data != nil)
+        let drain = Drain(node, server, timeout: configuration.drainTimeout, logger)
+        return await drain.run(membership.registry, hasDisk: data != nil, take: take)
     }
 
     private func followFile() async { await mapReloader.poll(for: node, with: publisher) }

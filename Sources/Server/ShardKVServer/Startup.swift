@@ -23,7 +23,8 @@ import NIOPosix
 ///
 /// Registration comes last, because it replaces any earlier process of the same node. A start that fails before that
 /// point leaves a running node alone. If the registry has lost writes, a node with a data directory starts from its own
-/// copy of the registry, and waits with open ports until an operator has rebuilt it.
+/// copy of the registry, and waits with open ports until an operator has rebuilt it. `Enrollment` makes these
+/// decisions, and this type adds the files, the ports and the options.
 struct Startup {
     private static let defaultPort = 9000
     private static let singleNodePolicy = ClusterPolicy(nodeCount: 1, shardCount: 16, replicas: 1)
@@ -59,11 +60,11 @@ struct Startup {
         let record = try await awaitCluster(remembered)
         try mapReloader.requireMap(in: record)
         let settings = try SettingsReloader(configuration, in: record, of: registry, logger)
-        let (admission, objection) = try await seekAdmission(remembered)
+        var ticket = try await enrollment.seekAdmission(remembered)
         let identity = try await identity(of: record)
         if let objection = configuration.redis?.objection(to: identity.routing) { throw StartFailure(objection) }
-        let mapError = objection == nil ? try await publishMap(identity, record) : ""
-        let addresses = try addresses(in: objection == nil ? await ClusterRecord(reading: registry) : record)
+        let mapError = ticket.needsRebuild ? "" : try await publishMap(identity, record)
+        let addresses = try addresses(in: ticket.needsRebuild ? record : await ClusterRecord(reading: registry))
 
         let environment = makeEnvironment(identity)
         let (node, data) = try makeNode(identity, settings.atStart, environment)
@@ -74,12 +75,13 @@ struct Startup {
         let redisAddress = try listen(server).flatMap {
             configuration.redis?.address(boundTo: $0, nodeHost: addresses.advertised.host)
         }
-        var entries = admission.entries
-        if let data, let objection = objection ?? admission.objection(ofDisk: data.found.incarnation) {
-            entries = try await awaitRebuild(because: objection, node, data, environment)
+        if let data, let objection = ticket.objection(withDiskOf: data.found.incarnation) {
+            ticket = try await awaitRebuild(because: objection, node, data, environment)
             node.setMapError(try await publishMap(identity, record))
         }
-        if let problem = node.checkDiskAge(against: entries) { logger.error("\(problem.summary): \(problem.remedy)") }
+        if let problem = node.checkDiskAge(against: ticket.entries) {
+            logger.error("\(problem.summary): \(problem.remedy)")
+        }
         try await settings.join()
         if let secret = configuration.fileSecret { try await membership.recordFingerprint(of: secret) }
         try await register(node, at: addresses.advertised, redisAddress: redisAddress, data)
@@ -107,67 +109,34 @@ struct Startup {
         return configuration.security.peerCredentials.map { TLSOptions(credentials: $0, serverName: .node) }
     }
 
-    /// Returns the cluster's metadata, from the data directory if the registry has lost it. A server without a map file
-    /// cannot bootstrap a cluster, so it waits until `shardkv init`, or a server with a map file, has done so.
-    private func awaitCluster(_ remembered: RegistryCopy) async throws(RegistryError) -> ClusterRecord {
-        var hasLogged = false
-        while true {
-            let entries = try await registry.read().entries
-            let record = try ClusterRecord(entries, of: registry)
-            if remembered.knowsCluster, remembered.standing(of: entries) == .stale {
-                let own = try ClusterRecord(remembered.entries, of: registry)
-                if record.identity == nil || record.identity?.name == own.identity?.name { return own }
-            }
-            if configuration.shardMapPath != nil || record.map != nil || record.isPlanned { return record }
-            if !hasLogged {
-                logger.notice(
-                    """
-                    the registry has no cluster yet: waiting for shardkv init --registry \(registry.location) --nodes 3, \
-                    or for shardkv registry rebuild if it has lost its cluster
-                    """
-                )
-            }
-            hasLogged = true
-            try? await Task.sleep(for: .milliseconds(500))
+    private var enrollment: Enrollment {
+        membership.enrollment(map: mapReloader.initialMap, tls: peerTLS, ablations: configuration.ablations)
+    }
+
+    private func awaitCluster(_ remembered: RegistryCopy) async throws -> ClusterRecord {
+        try await enrollment.awaitCluster(remembered, hasMapFile: configuration.shardMapPath != nil) {
+            logger.notice(
+                """
+                the registry has no cluster yet: waiting for shardkv init --registry \(registry.location) --nodes 3, \
+                or for shardkv registry rebuild if it has lost its cluster
+                """
+            )
         }
     }
 
-    /// Checks the registry against the running servers and the data directory.
-    /// - Returns: an objection if the registry needs a rebuild, and this node can take part in it.
-    /// - Throws: any other objection.
-    private func seekAdmission(_ remembered: RegistryCopy) async throws -> (Admission, Admission.Objection?) {
-        let (admission, ofServers) = try await membership.seekAdmission(map: mapReloader.initialMap, tls: peerTLS)
-        guard let objection = ofServers ?? admission.objection(of: remembered) else { return (admission, nil) }
-        guard objection.needsRebuild, remembered.knowsCluster else { throw StartFailure(objection.message) }
-        return (admission, objection)
-    }
-
-    /// Answers for the node's copy of the registry until the registry is sound again, and returns its entries then.
     private func awaitRebuild(
-        because first: Admission.Objection,
+        because objection: Admission.Objection,
         _ node: Node,
         _ data: DataDirectory,
         _ environment: ServerEnvironment
-    ) async throws -> [RegistryEntry] {
-        guard node.registryCopy.knowsCluster else { throw StartFailure(first.message) }
-        logger.error("the start waits: \(first.message)")
-        node.recallRegistry()
-        environment.update(node.addresses)
-        node.setRegistryFailure(first.message)
-        defer { node.setRegistryFailure(nil) }
-        return try await withThrowingTaskGroup(of: Void.self) { group in
+    ) async throws -> Enrollment.Ticket {
+        try await withThrowingTaskGroup(of: Void.self) { group in
             // A rebuild needs the node to flush its promise.
             group.addTask { await data.run(node) }
             defer { group.cancelAll() }
-            while true {
-                try await Task.sleep(for: .milliseconds(500))
-                do {
-                    let (admission, objection) = try await seekAdmission(node.registryCopy)
-                    guard let objection = objection ?? admission.objection(ofDisk: data.found.incarnation) else {
-                        return admission.entries
-                    }
-                    node.setRegistryFailure(objection.message)
-                } catch let error as RegistryError { node.setRegistryFailure(error.message) }
+            return try await enrollment.awaitRebuild(because: objection, node, withDiskOf: data.found.incarnation) {
+                logger.error("the start waits: \(objection.message)")
+                environment.update(node.addresses)
             }
         }
     }
@@ -240,15 +209,7 @@ struct Startup {
     private func register(_ node: Node, at address: NodeAddress, redisAddress: NodeAddress?, _ data: DataDirectory?)
         async throws
     {
-        // The disk's id must be durable before the registry refers to it.
-        node.flushLog()
-        let incarnation = try await membership.register(
-            at: address,
-            redis: redisAddress,
-            zone: configuration.zone,
-            disk: node.diskID
-        )
-        guard node.claimDisk(incarnation: incarnation) else {
+        guard try await enrollment.register(node, at: address, redis: redisAddress, zone: configuration.zone) else {
             let reason = data?.log.state.reason ?? "the disk fails"
             throw StartFailure("\(configuration.node) can't write to its data directory: \(reason)")
         }

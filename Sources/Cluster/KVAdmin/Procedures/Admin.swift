@@ -20,6 +20,8 @@ package struct Admin {
         self.note = note
     }
 
+    var clock: any TaskClock { nodes.clock }
+
     @discardableResult
     package func call<Request: AdminRequest>(_ request: Request) async throws(AdminFailure) -> Request.Response {
         guard let service else { return try await nodes.sendToAny(request) }
@@ -35,7 +37,7 @@ package struct Admin {
         guard let service, (try? await service.record())?.map != nil else { return try await call(request) }
         if let plan = try? await nodes.sendToAny(request) { return plan }
         let statuses = try await nodes.status(of: nil).statuses
-        let informed = AdminService(service.registry) { (statuses, nil) }
+        let informed = AdminService(service.registry, clock: clock) { (statuses, nil) }
         do throws(RPCError) { return try await informed.call(request) } catch { throw AdminFailure(error) }
     }
 
@@ -58,16 +60,16 @@ package struct Admin {
     }
 
     private func wait(for names: [String], toReach revision: UInt64) async throws(AdminFailure) {
-        let deadline = ContinuousClock.now + (nodes.timeout ?? Self.settingsTime)
+        let deadline = clock.now + (nodes.timeout ?? Self.settingsTime)
         var behind = names
         while true {
             let status = try await nodes.status(of: behind)
             behind = status.nodes.filter { $0.status?.settings?.revision ?? 0 < revision }.map(\.name)
             if behind.isEmpty { return }
-            guard ContinuousClock.now < deadline else {
+            guard clock.now < deadline else {
                 return note("note: not yet in force on \(behind.listed): see shardkv status")
             }
-            try? await Task.sleep(for: .milliseconds(50))
+            try? await clock.sleep(for: .milliseconds(50))
         }
     }
 
@@ -85,10 +87,10 @@ package struct Admin {
                 )
             }
             let verdict = StopVerdict(node: name, in: status)
-            if verdict.mayStop || timeout.isOver(progress: status.copyProgress) { return verdict }
+            if verdict.mayStop || timeout.isOver(progress: status.copyProgress, now: clock.now) { return verdict }
             if !hasTold { note("waiting: \(verdict.objections[0])") }
             hasTold = true
-            try? await Task.sleep(for: .milliseconds(500))
+            try? await clock.sleep(for: .milliseconds(500))
         }
     }
 }

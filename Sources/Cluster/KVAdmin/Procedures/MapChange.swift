@@ -53,17 +53,17 @@ package struct MapChange {
         guard wait > .zero else { return map }
         var timeout = ProgressTimeout(wait)
         var faults = LastingFaults()
-        var lastInForce = ContinuousClock.now
+        var lastInForce = admin.clock.now
         while true {
             let status = try await admin.nodes.status(of: nil)
             if let other = await successor(of: map, status) {
                 if keepsChange(other, madeBy: map) {
                     map = other
-                } else if .now >= lastInForce + Self.conflictTime {
+                } else if admin.clock.now >= lastInForce + Self.conflictTime {
                     throw AdminFailure("another change has replaced the new shard map: see shardkv shardmap get")
                 }
             } else {
-                lastInForce = .now
+                lastInForce = admin.clock.now
             }
             var obstacles = Self.obstacles(to: map, in: status)
             if obstacles.isEmpty {
@@ -77,12 +77,12 @@ package struct MapChange {
                 }
                 obstacles = ["replicas are left on \(staying.listed)"]
             }
-            if timeout.isOver(progress: status.copyProgress) {
+            if timeout.isOver(progress: status.copyProgress, now: admin.clock.now) {
                 throw AdminFailure("no progress for --wait: \(obstacles.joined(separator: "; "))")
             }
-            for fault in faults.news(in: status) { admin.note(fault.onOneLine) }
+            for fault in faults.news(in: status, now: admin.clock.now) { admin.note(fault.onOneLine) }
             observed(status)
-            try? await Task.sleep(for: .milliseconds(200))
+            try? await admin.clock.sleep(for: .milliseconds(200))
         }
     }
 
@@ -119,13 +119,13 @@ package struct MapChange {
 /// Selects the faults that last a second, because servers and clients need a moment to load a new map.
 private struct LastingFaults {
     private var told: [String] = []
-    private var seen: (faults: [String], since: ContinuousClock.Instant) = ([], .now)
+    private var seen: (faults: [String], since: ContinuousClock.Instant)?
 
     /// Returns the lasting faults if they have changed, and otherwise none.
-    mutating func news(in status: ClusterStatus) -> [String] {
+    mutating func news(in status: ClusterStatus, now: ContinuousClock.Instant) -> [String] {
         let faults = status.faults + status.problems.filter { $0.kind == .shardsAwaitAbsent }.map(\.text)
-        if faults != seen.faults { seen = (faults, .now) }
-        guard faults != told, .now >= seen.since + .seconds(1) else { return [] }
+        if faults != seen?.faults { seen = (faults, now) }
+        guard faults != told, let seen, now >= seen.since + .seconds(1) else { return [] }
         told = faults
         return faults
     }

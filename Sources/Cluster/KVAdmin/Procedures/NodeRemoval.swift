@@ -40,32 +40,32 @@ package struct NodeRemoval {
         var addition = request
         addition.remove = []
         try await admin.call(addition)
-        let deadline = ContinuousClock.now + wait
+        let deadline = admin.clock.now + wait
         let new = request.add
         var hasTold = false
         while try await !Set(admin.plan(without: names).nodes).isSuperset(of: new) {
-            guard .now < deadline else {
+            guard admin.clock.now < deadline else {
                 throw AdminFailure("nothing was removed, because the shard map lacks \(new.listed): start it first")
             }
             if !hasTold { admin.note("waiting for \(new.listed) to start") }
             hasTold = true
-            try? await Task.sleep(for: .milliseconds(500))
+            try? await admin.clock.sleep(for: .milliseconds(500))
         }
     }
 
     /// Fetches the plan for the removal. It retries for up to `obstacleTime` while the removal is blocked, a shard
     /// has no in-sync replica, or the request fails transiently.
     private func look() async throws(AdminFailure) -> (GetPlanResponse, RemovalReport) {
-        let deadline = ContinuousClock.now + Self.obstacleTime
+        let deadline = admin.clock.now + Self.obstacleTime
         while true {
-            let isLast = ContinuousClock.now >= deadline
+            let isLast = admin.clock.now >= deadline || Task.isCancelled
             do throws(AdminFailure) {
                 let plan = try await admin.plan(without: names)
                 guard let removal = plan.removal else { throw AdminFailure("the node's plan lacks the removal") }
                 let isClear = removal.obstacles.isEmpty && removal.lastCopies.isEmpty
                 if isClear || isLast || !removal.refusal.isEmpty { return (plan, removal) }
             } catch { if isLast || !error.isTransient { throw error } }
-            try? await Task.sleep(for: .seconds(1))
+            try? await admin.clock.sleep(for: .seconds(1))
         }
     }
 
@@ -89,9 +89,9 @@ package struct NodeRemoval {
             if removal.lastCopies.isEmpty, !names.contains(where: plan.nodes.contains) { return }
             let progress = CopyProgress(epoch: plan.mapEpoch, served: plan.servingReplicas, bytes: plan.copiedBytes)
             let left = removal.replicasLeft
-            let isOver = timeout.isOver(progress: progress)
+            let isOver = timeout.isOver(progress: progress, now: admin.clock.now)
             // Show the planner's notes only if progress stalls. Until then they describe transient states.
-            let notes = stall.isOver(progress: progress) || isOver ? plan.notes : []
+            let notes = stall.isOver(progress: progress, now: admin.clock.now) || isOver ? plan.notes : []
             let lines = ["\(left) replica\(left == 1 ? " is" : "s are") left on \(names.listed)"] + notes
             if isOver {
                 throw AdminFailure(
@@ -100,7 +100,7 @@ package struct NodeRemoval {
             }
             for line in lines where !told.contains(line) { admin.note(line) }
             told = lines
-            try? await Task.sleep(for: .seconds(1))
+            try? await admin.clock.sleep(for: .seconds(1))
         }
     }
 }

@@ -10,6 +10,8 @@ package protocol AddressAccess: Sendable {
     var chosenNode: String? { get }
     /// The operator's timeout for each call, or nil for the defaults.
     var timeout: Duration? { get }
+    /// The clock of the operator's machine.
+    var clock: any TaskClock { get }
 
     /// Connects to an address, and returns who answers there: several servers if a host name stands for several hosts.
     /// - Throws: if none does.
@@ -54,7 +56,8 @@ package struct NodeSearch {
             if let map = answer.flatMap({ try? ShardMap(json: $0.json) }) { mapped.formUnion(map.nodes.values) }
         }
         let untried = mapped.subtracting(access.namedAddresses).subtracting(named.map(\.address))
-        for server in await Self.greet(Array(untried), access).servers where server.hello.cluster == cluster {
+        for server in await Self.greet(untried.sorted { "\($0)" < "\($1)" }, access).servers
+        where server.hello.cluster == cluster {
             try add(server)
         }
         servers.sort { ($1.hello.mapEpoch, $0.name) < ($0.hello.mapEpoch, $1.name) }
@@ -92,21 +95,28 @@ package struct NodeSearch {
     private static func greet(_ addresses: [NodeAddress], _ access: any AddressAccess) async
         -> (servers: [Server], failures: [String])
     {
-        let tasks = addresses.map { address in
-            Task { () -> Result<[Server], AdminFailure> in
-                do throws(AdminFailure) { return .success(try await access.greet(address)) } catch {
-                    return .failure(error)
-                }
+        var greetings: [Greeting] = []
+        await withTaskGroup(of: Greeting.self) { group in
+            for (index, address) in addresses.enumerated() {
+                group.addTask { await greet(address, index: index, access) }
             }
+            for await greeting in group { greetings.append(greeting) }
         }
+        greetings.sort { $0.index < $1.index }
+        return (greetings.flatMap(\.servers), greetings.compactMap(\.failure))
+    }
+
+    private struct Greeting: Sendable {
+        let index: Int
         var servers: [Server] = []
-        var failures: [String] = []
-        for task in tasks {
-            switch await task.value {
-            case .success(let found): servers += found
-            case .failure(let failure): failures.append(failure.message)
-            }
+        var failure: String?
+    }
+
+    private static func greet(_ address: NodeAddress, index: Int, _ access: any AddressAccess) async -> Greeting {
+        var greeting = Greeting(index: index)
+        do throws(AdminFailure) { greeting.servers = try await access.greet(address) } catch {
+            greeting.failure = error.message
         }
-        return (servers, failures)
+        return greeting
     }
 }

@@ -5,18 +5,18 @@ import KVStatus
 struct ProgressTimeout {
     private let duration: Duration
     private var best: CopyProgress?
-    private var since = ContinuousClock.now
+    private var since: ContinuousClock.Instant?
 
     init(_ duration: Duration) { self.duration = duration }
 
     /// Returns whether the timeout has expired. A copy that fails and starts again makes no progress until it gets
     /// further than before.
-    mutating func isOver(progress: CopyProgress, now: ContinuousClock.Instant = .now) -> Bool {
+    mutating func isOver(progress: CopyProgress, now: ContinuousClock.Instant) -> Bool {
         if best.map(progress.isBeyond) ?? true {
             best = progress
             since = now
         }
-        return now >= since + duration || Task.isCancelled
+        return now >= (since ?? now) + duration || Task.isCancelled
     }
 }
 

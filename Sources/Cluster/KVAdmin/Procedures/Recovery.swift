@@ -153,9 +153,9 @@ package struct Recovery {
         let views = status.newestViews
         var open = Set(reportedLosses.map(\.shard)).sorted()
         var latest = status
-        let deadline = ContinuousClock.now + Self.acknowledgementTimeout
+        let deadline = nodes.clock.now + Self.acknowledgementTimeout
         while !open.isEmpty {
-            guard .now < deadline else {
+            guard nodes.clock.now < deadline else {
                 throw AdminFailure("\(open.listedShards): a loss is still reported; see shardkv status, and try again")
             }
             let primaries = latest.newestViews.compactMapValues { $0.members.first?.node }
@@ -164,7 +164,7 @@ package struct Recovery {
                 let request = RecoverRequest(shard: shard, isConfirmed: true, acknowledgedView: view)
                 _ = try await send(request, to: [primary])
             }
-            try? await Task.sleep(for: .milliseconds(100))
+            try? await nodes.clock.sleep(for: .milliseconds(100))
             latest = try await nodes.status(of: nil)
             if latest.statuses.isEmpty { continue }
             let reported = Set(losses(in: latest).map(\.shard))

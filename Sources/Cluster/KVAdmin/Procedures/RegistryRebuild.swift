@@ -29,18 +29,18 @@ package struct RegistryRebuild {
     /// Rebuilds the registry, and waits until the nodes use it.
     package func run() async throws(AdminFailure) -> RebuildRegistryResponse {
         let outcome = try await send(isConfirmed: true)
-        let deadline = ContinuousClock.now + Self.timeout
+        let deadline = access.clock.now + Self.timeout
         while true {
             let problems = await problems(of: outcome.nodes)
             guard let problem = problems.first(where: { $0.kind == Problem.Kind.registryFails.rawValue }) else {
                 return outcome
             }
-            guard .now < deadline else {
+            guard access.clock.now < deadline else {
                 throw AdminFailure(
                     "the registry is rebuilt, but \(problem.nodes.listed) cannot use it: \(problem.summary)"
                 )
             }
-            try? await Task.sleep(for: .milliseconds(200))
+            try? await access.clock.sleep(for: .milliseconds(200))
         }
     }
 

@@ -16,10 +16,16 @@ package struct AdminService: Sendable {
     package typealias Survey = (statuses: [GetStatusResponse], observation: Planner.Observation?)
 
     let registry: any Registry
+    let clock: any TaskClock
     fileprivate let survey: @Sendable () async -> Survey
 
-    package init(_ registry: any Registry, survey: @escaping @Sendable () async -> Survey = { ([], nil) }) {
+    package init(
+        _ registry: any Registry,
+        clock: any TaskClock = SystemTaskClock(),
+        survey: @escaping @Sendable () async -> Survey = { ([], nil) }
+    ) {
         self.registry = registry
+        self.clock = clock
         self.survey = survey
     }
 
@@ -51,13 +57,14 @@ extension ChangePolicyRequest: AdminRequest {
         if !record.isPlanned, let map = record.map, fitsMapFile {
             return try await MapEdit(self, of: map, in: record).write(to: service.registry)
         }
-        return try await StoredPolicy(service.registry).change(self)
+        return try await StoredPolicy(service.registry).change(self, at: service.clock.wall)
     }
 }
 
 extension GetPlanRequest: AdminRequest {
     package func answer(from service: AdminService) async throws(RPCError) -> GetPlanResponse {
         let (statuses, observation) = await service.survey()
-        return try Forecast(await service.record(), statuses: statuses, observation: observation).answer(self)
+        let record = try await service.record()
+        return try Forecast(record, statuses: statuses, observation: observation, at: service.clock.wall).answer(self)
     }
 }

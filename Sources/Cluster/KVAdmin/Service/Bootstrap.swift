@@ -1,4 +1,5 @@
 package import KVCluster
+import KVCore
 import KVRegistry
 package import KVWire
 
@@ -51,19 +52,19 @@ package struct Bootstrap {
                 record.map == nil
                 ? "the cluster begins when \(nodeCount) node\(nodeCount == 1 ? " runs" : "s run")"
                 : "the cluster is planned now"
-            return try firstPolicy(in: record)
+            return try firstPolicy(in: record, at: service.clock.wall)
         }
         let ignored = existing.map(settings.differing(from:)) ?? SettingsChange()
-        return Outcome(headline: headline, policy: PolicyReport(written), ignored: ignored)
+        return Outcome(headline: headline, policy: PolicyReport(written, at: service.clock.wall), ignored: ignored)
     }
 
-    private func firstPolicy(in record: ClusterRecord) throws(RPCError) -> ClusterPolicy {
+    private func firstPolicy(in record: ClusterRecord, at wall: WallTime) throws(RPCError) -> ClusterPolicy {
         let count = record.identity?.shardCount ?? shardCount ?? ClusterPolicy.defaultShardCount
         if let shardCount, shardCount != count {
             throw RPCError(.invalidArgument, "the cluster has \(count) shards, which never changes: leave out --shards")
         }
         let replicas = min(nodeCount, ClusterPolicy.defaultReplicas)
         let fresh = ClusterPolicy(nodeCount: nodeCount, shardCount: count, replicas: replicas)
-        return try record.applying(policy, to: record.policyKeepingMap ?? fresh)
+        return try record.applying(policy, to: record.policyKeepingMap ?? fresh, at: wall)
     }
 }

@@ -10,12 +10,14 @@ struct Forecast {
     private let record: ClusterRecord
     private let statuses: [GetStatusResponse]
     private let observation: Planner.Observation?
+    private let wall: WallTime
 
     /// - Parameter observation: the nodes' health as the planning node sees it, or nil if that node is unreachable.
-    init(_ record: ClusterRecord, statuses: [GetStatusResponse], observation: Planner.Observation?) {
+    init(_ record: ClusterRecord, statuses: [GetStatusResponse], observation: Planner.Observation?, at wall: WallTime) {
         self.record = record
         self.statuses = statuses
         self.observation = observation
+        self.wall = wall
     }
 
     /// Computes the moves that the planner would make, as if the nodes in `request.without` were removed.
@@ -39,10 +41,9 @@ struct Forecast {
         guard !request.without.isEmpty else { return answer }
         var removal = answer.removal ?? RemovalReport()
         removal.isInForce = record.isPlanned && policy.removed.isSuperset(of: request.without)
-        do throws(RPCError) { _ = try record.applying(ChangePolicyRequest(remove: request.without), to: policy) } catch
-        {
-            removal.refusal = error.message
-        }
+        do throws(RPCError) {
+            _ = try record.applying(ChangePolicyRequest(remove: request.without), to: policy, at: wall)
+        } catch { removal.refusal = error.message }
         answer.removal = removal
         return answer
     }
@@ -60,7 +61,7 @@ struct Forecast {
             views: map.shards.map { record.views[$0] },
             registrations: record.registrations,
             conditions: conditions,
-            wallMilliseconds: SteadyClock.wall.milliseconds
+            wallMilliseconds: wall.milliseconds
         )
         planner.stopped = observation?.stopped ?? []
         planner.memory = Dictionary(statuses.map { ($0.node, Planner.Memory($0)) }) { $1 }

@@ -15,11 +15,12 @@ package struct StoredPolicy: Sendable {
 
     /// Applies a change, unless it would leave too few nodes for the replicas.
     /// - Returns: the policy in force. An empty change only reads it.
-    func change(_ change: ChangePolicyRequest) async throws(RPCError) -> PolicyReport {
+    func change(_ change: ChangePolicyRequest, at wall: WallTime) async throws(RPCError) -> PolicyReport {
         if change.isDryRun || change == ChangePolicyRequest() {
-            return PolicyReport(try await registry.record().policy(after: change))
+            return PolicyReport(try await registry.record().policy(after: change, at: wall), at: wall)
         }
-        var report = PolicyReport(try await replace { record throws(RPCError) in try record.policy(after: change) })
+        let policy = try await replace { record throws(RPCError) in try record.policy(after: change, at: wall) }
+        var report = PolicyReport(policy, at: wall)
         if change.mode == .file, let map = try await registry.record().map { report.shardMap = map.json() }
         return report
     }
@@ -58,14 +59,18 @@ extension ClusterRecord {
         throw RPCError(.failedPrecondition, "the registry has no cluster: check --registry, or run shardkv init")
     }
 
-    func policy(after change: ChangePolicyRequest) throws(RPCError) -> ClusterPolicy {
-        if !isPlanned, change.mode != .sameMode, let kept = policyKeepingMap { return try applying(change, to: kept) }
-        return try applying(change, to: plannedPolicy())
+    func policy(after change: ChangePolicyRequest, at wall: WallTime) throws(RPCError) -> ClusterPolicy {
+        if !isPlanned, change.mode != .sameMode, let kept = policyKeepingMap {
+            return try applying(change, to: kept, at: wall)
+        }
+        return try applying(change, to: plannedPolicy(), at: wall)
     }
 
     /// Returns `policy` with the change applied.
     /// - Throws: INVALID_ARGUMENT for an invalid change, or FAILED_PRECONDITION if too few nodes would remain.
-    func applying(_ change: ChangePolicyRequest, to policy: ClusterPolicy) throws(RPCError) -> ClusterPolicy {
+    func applying(_ change: ChangePolicyRequest, to policy: ClusterPolicy, at wall: WallTime) throws(RPCError)
+        -> ClusterPolicy
+    {
         if let fault = change.fault { throw RPCError(.invalidArgument, fault) }
         guard change.shardMap.isEmpty else { throw RPCError(.failedPrecondition, MapPublisher.plannedRefusal) }
         guard change.address.isEmpty, change.zone.isEmpty else {
@@ -78,7 +83,7 @@ extension ClusterRecord {
         policy.replicas = change.replicas ?? policy.replicas
         policy.replaceAfterMilliseconds = change.replaceAfterMilliseconds ?? policy.replaceAfterMilliseconds
         if let pause = change.pauseMilliseconds {
-            policy.pausedUntilMilliseconds = pause == 0 ? 0 : SteadyClock.wall.milliseconds + pause
+            policy.pausedUntilMilliseconds = pause == 0 ? 0 : wall.milliseconds + pause
         }
         if change.replicas != nil || !change.remove.isEmpty { try requireNodes(for: policy) }
         guard let minimum = change.minMembers else { return policy }
@@ -142,7 +147,7 @@ extension ChangePolicyRequest {
 }
 
 extension PolicyReport {
-    init(_ policy: ClusterPolicy) {
+    init(_ policy: ClusterPolicy, at wall: WallTime) {
         self.init()
         guard policy.isPlanned else { return }
         isPlanned = true
@@ -150,9 +155,7 @@ extension PolicyReport {
         replicas = policy.replicas
         minMembers = min(replicas, policy.minMembers ?? (replicas >= 3 ? 2 : 1))
         replaceAfterMilliseconds = policy.replaceAfterMilliseconds
-        pausedMilliseconds = WallTime(milliseconds: policy.pausedUntilMilliseconds).milliseconds(
-            since: SteadyClock.wall
-        )
+        pausedMilliseconds = WallTime(milliseconds: policy.pausedUntilMilliseconds).milliseconds(since: wall)
         removed = policy.removed.sorted(by: NaturalOrder.precedes)
     }
 }

@@ -52,9 +52,23 @@ package struct StoredSettings: Sendable {
         }
     }
 
+    /// Records the capacity of a starting node, unless the node cannot meet the settings.
+    /// - Parameter initial: the settings to store if the cluster has none yet.
+    /// - Returns: the settings that the node must meet, and whether the cluster had them before.
+    package func record(_ capacity: NodeCapacity, initial: ClusterSettings) async throws(RegistryError)
+        -> (settings: ClusterSettings, existed: Bool)
+    {
+        while true {
+            let stored = try await ClusterRecord(reading: registry).settings
+            let next = (stored?.value ?? initial).recording(capacity)
+            if next == stored?.value || next.objection(to: capacity) != nil { return (next, stored != nil) }
+            if try await replace(stored?.revision ?? 0, by: next) != nil { return (next, stored != nil) }
+        }
+    }
+
     /// Replaces the settings by compare-and-set. Returns the new revision, or nil if they have changed since
     /// `revision`.
-    package func replace(_ revision: UInt64, by settings: ClusterSettings) async throws(RegistryError) -> UInt64? {
+    private func replace(_ revision: UInt64, by settings: ClusterSettings) async throws(RegistryError) -> UInt64? {
         let change = RegistryChange(key: ClusterSettings.key, expected: revision, value: settings.json)
         guard case .written(let written)? = try await registry.replace([change]).first else { return nil }
         return written

@@ -76,18 +76,9 @@ final class SettingsReloader: Sendable {
     /// registers.
     /// - Throws: if the node cannot satisfy the settings, which may have changed since this object was created.
     func join() async throws {
-        while true {
-            let stored = try await ClusterRecord(reading: registry).settings
-            let existing = stored?.value
-            try requireMet(existing ?? atStart, exist: existing != nil)
-            let next = (existing ?? atStart).recording(capacity)
-            if next != stored?.value {
-                guard try await StoredSettings(registry).replace(stored?.revision ?? 0, by: next) != nil else {
-                    continue
-                }
-            }
-            return reportOptions(under: next)
-        }
+        let (settings, existed) = try await StoredSettings(registry).record(capacity, initial: atStart)
+        try requireMet(settings, exist: existed)
+        reportOptions(under: settings)
     }
 
     /// Logs any change of the settings.

@@ -10,10 +10,14 @@ package import KVWire
 /// (R10).
 package struct Admission: Sendable {
     /// Why a process must not register.
-    package struct Objection: Sendable, Equatable {
+    package struct Objection: Error, Equatable, CustomStringConvertible {
         package let message: String
         /// Whether the registry is at fault, so that a rebuild would end the objection (R19).
         package let needsRebuild: Bool
+        /// Whether the registry was rebuilt without the node's disk.
+        package var isLeftOut = false
+
+        package var description: String { message }
     }
 
     private let node: String
@@ -57,7 +61,7 @@ package struct Admission: Sendable {
         switch copy.standing(of: entries) {
         case .sound: nil
         case .stale: outdated("the data directory of \(node) \(entries.isEmpty ? "has a cluster" : "is newer")")
-        case .rebuiltWithoutNode: Objection(message: Self.leftOut(node), needsRebuild: false)
+        case .rebuiltWithoutNode: Objection(message: Self.leftOut(node), needsRebuild: false, isLeftOut: true)
         }
     }
 
