@@ -3,7 +3,7 @@
 #else
     public import Foundation
 #endif
-internal import KVClient
+package import KVClient
 package import KVWire
 
 /// Why a call failed.
@@ -116,7 +116,7 @@ public struct ShardKVError: Error, Hashable, Sendable, CustomStringConvertible {
         self.replicaFailures = replicaFailures
     }
 
-    init(_ failure: CallFailure) {
+    package init(_ failure: CallFailure) {
         self.init(
             Code(status: failure.code),
             failure.message,

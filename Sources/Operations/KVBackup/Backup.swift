@@ -1,4 +1,5 @@
 import KVCluster
+package import KVDiskLog
 package import KVOperations
 import KVSharding
 import KVStatus
@@ -7,12 +8,12 @@ import ShardKV
 
 /// Copies a snapshot of each shard of a running cluster into a directory.
 package struct Backup {
-    private let session: ClusterSession
+    private let session: any TransferSession
     private let transfer: Transfer
     private let stale: Bool
 
     /// - Parameter staleAllowed: whether to copy shards that cannot commit. The backup is then doubtful.
-    package init(_ session: ClusterSession, _ transfer: Transfer, staleAllowed: Bool) {
+    package init(_ session: any TransferSession, _ transfer: Transfer, staleAllowed: Bool) {
         self.session = session
         self.transfer = transfer
         stale = staleAllowed
@@ -35,13 +36,18 @@ package struct Backup {
     }
 
     private func write(to path: String) async throws(CommandFailure) -> FinishedBackup {
+        try await write(to: path) { try FileDisk(path: path, creates: true) }
+    }
+
+    /// - Parameter open: opens the directory, once the cluster has answered.
+    package func write(to path: String, open: () throws -> any Disk) async throws(CommandFailure) -> FinishedBackup {
         let (map, cluster) = try await transfer.persist { _ throws(CommandFailure) in
             let reader = try await ShardReader(session)
             return (reader.map, try await clusterName(reader))
         }
         let time = await ClusterTime(session)
         let label = BackupLabel(cluster: cluster, takenAt: CalendarTime(milliseconds: time.milliseconds))
-        let backup = try BackupWriter(path, label: label, routing: map.routing, time: time)
+        let backup = try BackupWriter(path, label: label, routing: map.routing, time: time, open: open)
         var count = 0
         for shard in map.shards where !map.members(of: shard).isEmpty {
             do throws(CommandFailure) { count += try await copy(shard, to: backup) } catch {
@@ -59,7 +65,7 @@ package struct Backup {
 
     private func doubt(_ map: ShardMap) async -> FinishedBackup.Doubt? {
         if stale { return .staleReads }
-        let status = await ClusterStatus.ask(session.client, map, timeout: session.timeouts.plain)
+        let status = await session.status(of: map)
         let problems = status.statuses.flatMap(\.problems)
         return problems.contains { $0.kind == Problem.Kind.recordsLost.rawValue } ? .reportedLoss : nil
     }
@@ -102,7 +108,7 @@ package struct Backup {
         let timeout = session.timeouts.plain
         for node in reader.map.nodeNames {
             do throws(ShardKVError) {
-                return try await session.client.send(GetStatusRequest(), to: node, timeout: timeout).cluster
+                return try await session.send(GetStatusRequest(), to: node, timeout: timeout).cluster
             } catch { failure = CommandFailure(error) }
         }
         throw failure

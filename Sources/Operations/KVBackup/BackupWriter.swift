@@ -11,15 +11,17 @@ final class BackupWriter {
     private static let flushBytes = 4 << 20
 
     private let time: ClusterTime
-    private let disk: FileDisk
+    private let disk: any Disk
     private let log: RecordLog
     private let appender: LogAppender
     private(set) var hasFailed = false
 
-    init(_ directory: String, label: BackupLabel, routing: KeyRouting, time: ClusterTime) throws(CommandFailure) {
+    init(_ directory: String, label: BackupLabel, routing: KeyRouting, time: ClusterTime, open: () throws -> any Disk)
+        throws(CommandFailure)
+    {
         self.time = time
         do {
-            disk = try FileDisk(path: directory, creates: true)
+            disk = try open()
             var configuration = RecordLog.Configuration()
             configuration.reservedSegments = 0
             let identity = LogIdentity(cluster: label.cluster, node: LogIdentity.backupNode)
@@ -34,7 +36,7 @@ final class BackupWriter {
     }
 
     /// Removes an unfinished backup of the same cluster. Throws if the directory has anything else.
-    private static func clear(_ disk: FileDisk, for identity: LogIdentity) throws {
+    private static func clear(_ disk: any Disk, for identity: LogIdentity) throws {
         // Ignore lost+found, which exists even on a freshly formatted volume.
         let names = try disk.names().filter { $0 != "lost+found" }
         if names.isEmpty { return }

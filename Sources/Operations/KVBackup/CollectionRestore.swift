@@ -13,7 +13,7 @@ struct CollectionRestore {
     let key: RedisKey
     /// The collection in the form of one record.
     let value: [UInt8]
-    let client: ShardKVClient
+    let session: any TransferSession
     let timeout: Duration
 
     /// - Parameter remainingMilliseconds: returns the TTL at the end, or nil if the collection never expires.
@@ -74,7 +74,8 @@ struct CollectionRestore {
     }
 
     private func send(_ commands: [RedisKey.Command]) async throws(CommandFailure) -> [[UInt8]] {
-        try await key.run(commands, by: client, timeout: timeout)
+        try await key.run(commands) { request throws(ShardKVError) in try await session.write(request, timeout: timeout)
+        }
     }
 
     /// A name that begins as the key does, so that a token for the key can write it, and that has the key's hash slot.

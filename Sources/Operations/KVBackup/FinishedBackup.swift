@@ -1,6 +1,6 @@
 import Glibc
 import KVAdmin
-import KVCluster
+package import KVCluster
 package import KVOperations
 
 /// A backup that is complete on the local disk.
@@ -38,10 +38,14 @@ package struct FinishedBackup: Sendable {
         throw CommandFailure("the backup in \(path) is complete, but was not copied: the command of --copy \(outcome)")
     }
 
+    /// The request that records a good backup in the cluster, or nil for a doubtful one.
+    package var recording: ChangeSettingsRequest? {
+        doubt == nil ? ChangeSettingsRequest(lastBackupMilliseconds: label.takenAt.milliseconds) : nil
+    }
+
     /// Tells the cluster about a good backup, so that its status shows the backup's age.
     package func recordIfGood(through connector: ClusterConnector) async throws(CommandFailure) {
-        guard doubt == nil else { return }
-        let request = ChangeSettingsRequest(lastBackupMilliseconds: label.takenAt.milliseconds)
+        guard let request = recording else { return }
         var connector = connector
         connector.timeouts.chosen = connector.timeouts.plain
         _ = try await connector.withAdmin(note: { _ in }) { try await $0.call(request) }

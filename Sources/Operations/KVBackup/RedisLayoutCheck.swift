@@ -5,7 +5,7 @@ import ShardKV
 
 /// Keeps a restore from mixing the records of an ordinary and a sharded Redis database, which would hide keys.
 struct RedisLayoutCheck {
-    private let access: KeyValueAccess
+    private let session: any TransferSession
     /// The key prefixes that no restored record has had yet. Only the first record with each prefix is checked.
     private var unchecked = (0..<RedisPartition.databaseCount).map(RedisPartition.init(whole:)).flatMap {
         [
@@ -15,7 +15,7 @@ struct RedisLayoutCheck {
         ]
     }
 
-    init(_ access: KeyValueAccess) { self.access = access }
+    init(_ session: any TransferSession) { self.session = session }
 
     /// Checks a key before it is restored. Throws if its database is sharded in the backup but has ordinary keys in the
     /// cluster, or has ordinary keys in the backup but is sharded in the cluster.
@@ -23,7 +23,7 @@ struct RedisLayoutCheck {
         guard key.starts(with: "{db".utf8), let index = unchecked.firstIndex(where: { key.starts(with: $0.prefix) })
         else { return }
         let (_, partition, isSharded) = unchecked.remove(at: index)
-        for try await _ in try access.keys(withPrefix: (isSharded ? RecordSpace.key : .layout).prefix(in: partition)) {
+        if try await session.hasKeys(withPrefix: (isSharded ? RecordSpace.key : .layout).prefix(in: partition)) {
             let problem =
                 isSharded
                 ? "is sharded in the backup, and has ordinary keys in the cluster: empty it first"

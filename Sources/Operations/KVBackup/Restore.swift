@@ -1,3 +1,4 @@
+import KVAdmin
 import KVCluster
 import KVCore
 package import KVOperations
@@ -38,11 +39,11 @@ package struct Restore: Sendable {
     }
 
     private let archive: SurveyedArchive
-    private let session: ClusterSession
+    private let session: any TransferSession
     private let ifAbsent: Bool
 
     /// - Parameter ifAbsent: whether to skip keys that already have a value.
-    package init(_ archive: SurveyedArchive, into session: ClusterSession, ifAbsent: Bool) {
+    package init(_ archive: SurveyedArchive, into session: any TransferSession, ifAbsent: Bool) {
         self.archive = archive
         self.session = session
         self.ifAbsent = ifAbsent
@@ -67,8 +68,7 @@ package struct Restore: Sendable {
     package func clusterHasKeys(_ transfer: Transfer) async throws(CommandFailure) -> Bool {
         try await transfer.persist { _ throws(CommandFailure) in
             do throws(ShardKVError) {
-                var keys = try KeyValueAccess(session).keys(withPrefix: []).makeAsyncIterator()
-                return try await keys.next(isolation: #isolation) != nil
+                return try await session.hasKeys(withPrefix: [])
             } catch  where error.code == .permissionDenied {
                 throw CommandFailure(
                     "nothing was changed: this token cannot see whether the cluster has keys; add --yes"
@@ -86,7 +86,7 @@ package struct Restore: Sendable {
             try await transfer.persist { _ throws(CommandFailure) in
                 do throws(ShardKVError) {
                     let request = RaiseVersionsRequest(shard: shard, above: version)
-                    _ = try await session.client.send(request, toShard: shard, timeout: session.timeouts.read)
+                    _ = try await session.send(request, toShard: shard, timeout: session.timeouts.read)
                 } catch { throw CommandFailure(error) }
             }
             transfer.advance()
@@ -98,7 +98,7 @@ package struct Restore: Sendable {
         do {
             return try await withThrowingTaskGroup(of: Outcome.self) { group in
                 var batches = archive.batches()
-                var layouts = RedisLayoutCheck(KeyValueAccess(session))
+                var layouts = RedisLayoutCheck(session)
                 var window = TransferWindow(mostBytes: Self.maxBytesInFlight)
                 var inFlight = (calls: 0, bytes: 0)
                 var counts = Counts(overwritten: isDryRun ? 0 : nil)
@@ -132,46 +132,47 @@ package struct Restore: Sendable {
         _ time: ClusterTime,
         _ transfer: Transfer
     ) async throws(CommandFailure) -> Outcome {
-        let began = ContinuousClock.now
+        let began = session.clock.now
         let fate = try await transfer.persist { factor throws(CommandFailure) -> Fate in
             var session = session
             let valueBytes = min(record.value.count, record.isJoined ? 4 << 20 : .max)
             session.timeouts.chosen = session.timeouts.write(valueBytes: valueBytes) * factor
             if record.isJoined, !isDryRun { return try await write(collection: record, time, session) }
             do throws(ShardKVError) {
-                let access = KeyValueAccess(session)
                 // Read the time only now, because it has passed while earlier records were restored.
                 let now = time.milliseconds
                 if record.hasExpired(at: now) { return .leftOut }
-                return isDryRun ? try await predict(record, access) : try await write(record, now: now, access)
+                return isDryRun ? try await predict(record, session) : try await write(record, now: now, session)
             } catch  where error.code == .invalidArgument {
                 let key = Quoting.excerpt(record.key)
                 throw CommandFailure("key \(key): \(error.message); shardkv settings shows and raises the size limits")
             } catch { throw CommandFailure(error) }
         }
         transfer.advance(records: 1, bytes: record.key.count + record.value.count)
-        return Outcome(fate: fate, bytes: record.bytes, time: began.duration(to: .now))
+        return Outcome(fate: fate, bytes: record.bytes, time: began.duration(to: session.clock.now))
     }
 
     /// Finds out what `write` would do with a record that has not expired.
-    private func predict(_ record: RecordArchive.Record, _ access: KeyValueAccess) async throws(ShardKVError) -> Fate {
-        guard try await access.metadata(of: record.key) != nil else { return .written }
+    private func predict(_ record: RecordArchive.Record, _ session: any TransferSession) async throws(ShardKVError)
+        -> Fate
+    {
+        guard try await session.hasValue(record.key) else { return .written }
         return ifAbsent ? .leftOut : .overwrites
     }
 
     private func write(
         collection record: RecordArchive.Record,
         _ time: ClusterTime,
-        _ session: ClusterSession
+        _ session: any TransferSession
     ) async throws(CommandFailure) -> Fate {
         guard !record.hasExpired(at: time.milliseconds), let key = RedisKey(record: record.key) else { return .leftOut }
         do throws(ShardKVError) {
-            if ifAbsent, try await predict(record, KeyValueAccess(session)) == .leftOut { return .leftOut }
+            if ifAbsent, try await predict(record, session) == .leftOut { return .leftOut }
         } catch { throw CommandFailure(error) }
         let restore = CollectionRestore(
             key: key,
             value: record.value,
-            client: session.client,
+            session: session,
             timeout: session.timeouts.write(valueBytes: 0)
         )
         let isWritten = try await restore.run(ifAbsent: ifAbsent) {
@@ -184,10 +185,9 @@ package struct Restore: Sendable {
     private func write(
         _ record: RecordArchive.Record,
         now: UInt64,
-        _ access: KeyValueAccess
+        _ session: any TransferSession
     ) async throws(ShardKVError) -> Fate {
         let ttl = record.deadline == 0 ? nil : Duration.milliseconds(min(record.deadline - now, UInt64(Int64.max)))
-        let version = try await access.set(record.key, record.value, ttl: ttl, if: ifAbsent ? .absent : .none)
-        return version == nil ? .leftOut : .written
+        return try await session.set(record.key, record.value, ttl: ttl, ifAbsent: ifAbsent) ? .written : .leftOut
     }
 }

@@ -1,4 +1,4 @@
-import KVClient
+import KVAdmin
 package import KVOperations
 import KVSharding
 package import KVWire
@@ -8,11 +8,11 @@ import ShardKV
 /// before it. Concurrent writes may or may not appear, unless the shard is read as a snapshot.
 package struct ShardReader {
     let map: ShardMap
-    let session: ClusterSession
+    let session: any TransferSession
 
     private static let maxPageBytes = 4 << 20
 
-    package init(_ session: ClusterSession) async throws(CommandFailure) {
+    package init(_ session: any TransferSession) async throws(CommandFailure) {
         self.session = session
         map = try await session.shardMap()
     }
@@ -38,12 +38,12 @@ package struct ShardReader {
         request.staleAllowed = staleAllowed
         var source = session.node
         repeat {
-            let began = ContinuousClock.now
+            let began = session.clock.now
             let page = try await page(request) { source.map { [$0] } ?? nodes(of: shard) }
-            if let node = session.node, session.client.isRouted(node) {
+            if let node = session.node, session.isRouted(node) {
                 throw CommandFailure("\(node) is reached only through another node: connect to it, or leave out --node")
             }
-            window.note(window.bytes, took: began.duration(to: .now))
+            window.note(window.bytes, took: began.duration(to: session.clock.now))
             try take(page.response.values)
             request.pageToken = page.response.nextPageToken
             request.maxPageBytes = window.bytes
@@ -57,11 +57,10 @@ package struct ShardReader {
     private func nodes(of shard: Int) -> [String] {
         let wanted = map.members(of: shard)
         if wanted.isEmpty { return [] }
-        let members = session.client.cluster.view(of: shard)?.members.map(\.node) ?? []
+        let members = session.knownMembers(of: shard)
         var seen: Set<String> = []
         let nodes = (members + wanted + map.nodeNames).filter { seen.insert($0).inserted }
-        return nodes.filter { !session.client.cluster.nodes.isEjected($0) }
-            + nodes.filter(session.client.cluster.nodes.isEjected)
+        return nodes.filter { !session.hasFailedRecently($0) } + nodes.filter(session.hasFailedRecently)
     }
 
     /// Fetches a page from the first node that answers. While a node is not ready, it retries until the read timeout.
@@ -69,20 +68,20 @@ package struct ShardReader {
         _ request: GetShardContentsRequest,
         from nodes: () -> [String]
     ) async throws(CommandFailure) -> (node: String, response: GetShardContentsResponse) {
-        let deadline = ContinuousClock.now + session.timeouts.read
+        let deadline = session.clock.now + session.timeouts.read
         while true {
             var errors: [ShardKVError] = []
             for node in nodes() {
                 do throws(ShardKVError) {
-                    return (node, try await session.client.send(request, to: node, timeout: session.timeouts.read))
+                    return (node, try await session.send(request, to: node, timeout: session.timeouts.read))
                 } catch { errors.append(error) }
             }
             let notReady = errors.first { $0.code != .notFound && $0.replicaFailures.contains(where: \.isTransient) }
             guard let error = notReady ?? errors.first(where: { $0.code != .notFound }) ?? errors.first else {
                 throw CommandFailure("UNAVAILABLE: shard \(request.shard) has no node in the shard map")
             }
-            guard notReady != nil, .now < deadline else { throw CommandFailure(error) }
-            do { try await Task.sleep(for: .milliseconds(100)) } catch {
+            guard notReady != nil, session.clock.now < deadline else { throw CommandFailure(error) }
+            do { try await session.clock.sleep(for: .milliseconds(100)) } catch {
                 throw CommandFailure("CANCELLED: the read was cancelled")
             }
         }

@@ -1,3 +1,4 @@
+package import KVAdmin
 import KVOperations
 import Synchronization
 
@@ -8,16 +9,29 @@ package final class Transfer: Sendable {
         package var bytes = 0
         /// The completed part of the whole transfer, from 0 to 1.
         package var fraction = 0.0
-        var movedAt = ContinuousClock.now
+        var movedAt: ContinuousClock.Instant
         /// The newest failure since the last progress.
         package var failure: String?
     }
 
     private let giveUpAfter: Duration
-    private let state = Mutex(Progress())
+    private let clock: any TaskClock
+    private let random: @Sendable (ClosedRange<Int>) -> Int
+    private let state: Mutex<Progress>
 
-    /// - Parameter giveUpAfter: how long the transfer may make no progress.
-    package init(giveUpAfter: Duration) { self.giveUpAfter = giveUpAfter }
+    /// - Parameters:
+    ///   - giveUpAfter: how long the transfer may make no progress.
+    ///   - random: chooses the pauses between retries.
+    package init(
+        giveUpAfter: Duration,
+        clock: any TaskClock = SystemTaskClock(),
+        random: @escaping @Sendable (ClosedRange<Int>) -> Int = { .random(in: $0) }
+    ) {
+        self.giveUpAfter = giveUpAfter
+        self.clock = clock
+        self.random = random
+        state = Mutex(Progress(movedAt: clock.now))
+    }
 
     package var progress: Progress { state.withLock { $0 } }
 
@@ -26,7 +40,7 @@ package final class Transfer: Sendable {
         state.withLock { state in
             state.recordCount += records
             state.bytes += bytes
-            state.movedAt = .now
+            state.movedAt = clock.now
             state.failure = nil
         }
     }
@@ -40,23 +54,23 @@ package final class Transfer: Sendable {
     func persist<Value>(
         _ attempt: (_ timeoutFactor: Int) async throws(CommandFailure) -> Value
     ) async throws(CommandFailure) -> Value {
-        let began = ContinuousClock.now
+        let began = clock.now
         var factor = 1
         while true {
-            let attemptBegan = ContinuousClock.now
+            let attemptBegan = clock.now
             do throws(CommandFailure) { return try await attempt(factor) } catch {
                 guard error.isTransient, !Task.isCancelled else { throw error }
                 let movedAt = state.withLock { state in
                     state.failure = error.message
                     return state.movedAt
                 }
-                if max(began, movedAt).duration(to: .now) > giveUpAfter {
+                if max(began, movedAt).duration(to: clock.now) > giveUpAfter {
                     throw CommandFailure("no progress for \(giveUpAfter.components.seconds) s: \(error.message)")
                 }
             }
             // Raise the timeout only after a slow failure. A quick one was not caused by the timeout.
-            if attemptBegan.duration(to: .now) > .milliseconds(500) { factor = min(2 * factor, 16) }
-            try? await Task.sleep(for: .milliseconds(.random(in: 100...400)))
+            if attemptBegan.duration(to: clock.now) > .milliseconds(500) { factor = min(2 * factor, 16) }
+            try? await clock.sleep(for: .milliseconds(random(100...400)))
         }
     }
 }

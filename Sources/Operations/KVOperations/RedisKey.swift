@@ -66,13 +66,24 @@ package struct RedisKey: Sendable {
         by client: ShardKVClient,
         timeout: Duration
     ) async throws(CommandFailure) -> [[UInt8]] {
+        try await run(commands, readOnly: readOnly) { request throws(ShardKVError) in
+            try await client.write(request, timeout)
+        }
+    }
+
+    /// - Parameter write: sends the request that holds the commands.
+    package func run(
+        _ commands: [Command],
+        readOnly: Bool = false,
+        write: (RunRequest) async throws(ShardKVError) -> MutationResponse
+    ) async throws(CommandFailure) -> [[UInt8]] {
         let output = OutputBuffer()
         for command in commands { Self.encode(command, to: output) }
         var request = RunRequest(database: partition.database, commands: Array(output.bytes), readOnly: readOnly)
         request.partition = partition.number
         request.atomic = true
         let replies: [UInt8]
-        do throws(ShardKVError) { replies = try await client.write(request, timeout).value } catch {
+        do throws(ShardKVError) { replies = try await write(request).value } catch {
             throw CommandFailure(error)
         }
         var words = [[UInt8]]()

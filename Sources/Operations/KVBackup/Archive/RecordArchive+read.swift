@@ -45,11 +45,11 @@ extension RecordArchive {
     func batches(_ survey: Survey, indexLimit: Int = 1_500_000) -> Batches {
         let (stream, continuation) = AsyncStream.makeStream(of: Result<Batch, CommandFailure>.self)
         let demand = DispatchSemaphore(value: 0)
-        DispatchQueue.global().async {
+        @Sendable func produce() {
             var batch = Batch()
             var bytes = 0
             func handOver() {
-                demand.wait()
+                if readsAhead { demand.wait() }
                 continuation.yield(.success(exchange(&batch, with: Batch())))
                 bytes = 0
             }
@@ -75,6 +75,7 @@ extension RecordArchive {
             } catch { continuation.yield(.failure(error)) }
             continuation.finish()
         }
+        if readsAhead { DispatchQueue.global().async(execute: produce) } else { produce() }
         return Batches(iterator: stream.makeAsyncIterator(), demand: demand)
     }
 

@@ -61,12 +61,21 @@ struct RecordArchive: Sendable {
     /// Is told of each large collection that is left out because it lacks pages. If it is nil, such a collection is an
     /// error, after all other keys.
     var onDamage: (@Sendable (String) -> Void)?
-    private let disks: [(path: String, disk: FileDisk)]
+    private let disks: [(path: String, disk: any Disk)]
+    /// Whether a thread of its own reads the records, one batch ahead. Otherwise all are read at once.
+    let readsAhead: Bool
+
+    /// An archive that is small enough to be read at once.
+    init(_ disk: any Disk, selecting selection: KeySelection) {
+        self.selection = selection
+        disks = [("the archive", disk)]
+        readsAhead = false
+    }
 
     /// Opens the directories, including the subdirectories in which a node has quarantined older copies of shards.
     init(_ directories: [String], selecting selection: KeySelection = KeySelection()) throws(CommandFailure) {
         self.selection = selection
-        var disks: [(path: String, disk: FileDisk)] = []
+        var disks: [(path: String, disk: any Disk)] = []
         // Strip a trailing slash, so that a subdirectory that the user also named is recognized below. A directory can
         // be opened only once.
         let named = directories.map { $0.count > 1 && $0.hasSuffix("/") ? String($0.dropLast()) : $0 }
@@ -81,6 +90,7 @@ struct RecordArchive: Sendable {
             } catch { throw CommandFailure("\(path): \(error)") }
         }
         self.disks = disks
+        readsAhead = true
     }
 
     /// Scans all records to collect statistics, without keeping the records in memory.

@@ -1,4 +1,5 @@
 import Glibc
+package import KVDiskLog
 package import KVOperations
 
 /// The source of a restore or an export: backups or data directories that a first pass has checked for damage.
@@ -31,6 +32,14 @@ package struct SurveyedArchive: Sendable {
             throw CommandFailure("\(fault); add --allow-damage to use what is left")
         }
         for fault in survey.faults { warn(fault) }
+    }
+
+    /// Opens a small backup, whose records are read in the caller's thread.
+    /// - Throws: if it is damaged.
+    package init(_ disk: any Disk, selecting selection: KeySelection) throws(CommandFailure) {
+        archive = RecordArchive(disk, selecting: selection)
+        survey = try archive.read()
+        if let fault = survey.faults.first { throw CommandFailure(fault) }
     }
 
     /// The directories that are backups with a date.
