@@ -30,7 +30,7 @@ package struct Export {
         var counts = (exported: 0, expired: 0)
         while let batch = try await batches.next() {
             for record in batch.records {
-                guard case .key(let key) = RecordRole(ofRecord: record.key) else { continue }
+                guard !record.isDeleted, case .key(let key) = RecordRole(ofRecord: record.key) else { continue }
                 guard !record.hasExpired(at: now) else {
                     counts.expired += 1
                     continue

@@ -139,6 +139,7 @@ package struct Restore: Sendable {
             session.timeouts.chosen = session.timeouts.write(valueBytes: valueBytes) * factor
             if record.isJoined, !isDryRun { return try await write(collection: record, time, session) }
             do throws(ShardKVError) {
+                if record.isDeleted { return try await delete(record.key, isDryRun: isDryRun, session) }
                 // Read the time only now, because it has passed while earlier records were restored.
                 let now = time.milliseconds
                 if record.hasExpired(at: now) { return .leftOut }
@@ -150,6 +151,16 @@ package struct Restore: Sendable {
         }
         transfer.advance(records: 1, bytes: record.key.count + record.value.count)
         return Outcome(fate: fate, bytes: record.bytes, time: began.duration(to: session.clock.now))
+    }
+
+    /// Repeats a delete that a recovery has lost. That changes a key with a value, which `ifAbsent` forbids.
+    private func delete(_ key: [UInt8], isDryRun: Bool, _ session: any TransferSession) async throws(ShardKVError)
+        -> Fate
+    {
+        if ifAbsent { return .leftOut }
+        if isDryRun { return .overwrites }
+        _ = try await session.write(DeleteRequest(key: key), timeout: session.timeouts.write(valueBytes: 0))
+        return .written
     }
 
     /// Finds out what `write` would do with a record that has not expired.

@@ -87,13 +87,14 @@ def test_a_disk_that_returns_after_a_rollback_gives_its_writes_back() -> None:
     keys = keys_of("order", 300)
     with one_shard("durable") as cluster:
         wait_settled(cluster)
-        write_all(cluster, "n1", [b"untouched", *keys[:100]], b"open")
+        write_all(cluster, "n1", [b"untouched", b"lock", *keys[:100]], b"open")
         cluster.stop("n3")
         wait_for_members(cluster, "n1", ["n1", "n2"])
         time.sleep(2)
         data, snapshot = cluster.nodes["n1"].data, cluster.folder / "snapshot"
         call("cp", "-r", "--sparse=always", data, snapshot)
         write_all(cluster, "n1", keys, b"paid")
+        write_all(cluster, "n1", [b"lock"], None)
         # A commit mark reaches the disk within a second.
         time.sleep(3)
         cluster.kill("n1", "n2")
@@ -110,8 +111,8 @@ def test_a_disk_that_returns_after_a_rollback_gives_its_writes_back() -> None:
         assert pattern, notice
         saved = list(cluster.nodes["n2"].data.glob(pattern[1]))
         cluster.run("restore", "--yes", *saved)
-        assert read_all(cluster, "n1", [b"untouched", *keys]) == [b"newer"] + [b"paid"] * len(keys)
+        assert read_all(cluster, "n1", [b"untouched", b"lock", *keys]) == [b"newer", None] + [b"paid"] * len(keys)
         for folder in saved:
             shutil.rmtree(folder)
-        cluster.run("recover", "--acknowledge")
+        cluster.run("recover", "--acknowledge", "--yes")
         cluster.wait_ready(60)

@@ -18,6 +18,8 @@ package enum NodeNote {
     package static let registryPrefix = "registry/"
     /// See `CommitMarks`.
     package static let commits = "commits"
+    /// Marks a directory with the writes that a recovery has left out. A restore repeats its deletes too.
+    package static let savedWrites = "saved-writes"
     /// About how many records each shard has.
     package static let recordCounts = "record-counts"
 

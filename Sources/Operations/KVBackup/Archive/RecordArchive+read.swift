@@ -62,8 +62,13 @@ extension RecordArchive {
                 let trees = ArchivedTrees()
                 try forEachNewest(survey, indexLimit) { found, fraction in
                     batch.fraction = fraction
-                    let record = Record(key: Array(found.key), value: Array(found.value), deadline: found.deadline)
-                    if !trees.keep(record) { add(record) }
+                    var record = Record(key: Array(found.key), value: Array(found.value), deadline: found.deadline)
+                    record.isDeleted = found.kind != .live
+                    if record.isDeleted {
+                        if case .key = RecordRole(ofRecord: record.key) { add(record) }
+                    } else if !trees.keep(record) {
+                        add(record)
+                    }
                 }
                 let damaged = trees.join(add)
                 if !batch.records.isEmpty { handOver() }
@@ -79,8 +84,9 @@ extension RecordArchive {
         return Batches(iterator: stream.makeAsyncIterator(), demand: demand)
     }
 
-    /// Calls `body` with the newest live record of each key. If keys can repeat, it partitions them to bound its
-    /// memory, and reads the files twice per partition: first to index the newest records, and then for their values.
+    /// Calls `body` with the newest record of each key, if that is a value or a saved delete. If keys can repeat, it
+    /// partitions them to bound its memory, and reads the files twice per partition: first to index the newest records,
+    /// and then for their values.
     private func forEachNewest(
         _ survey: Survey,
         _ indexLimit: Int,
@@ -97,8 +103,11 @@ extension RecordArchive {
             }
             let newest = survey.hasDistinctKeys ? nil : try finalStates(survey, where: isInPart)
             for index in survey.directories.indices {
+                let hasDeletes = survey.directories[index].hasSavedWrites
                 try readAgain(index, survey) { entry, key, number in
-                    guard case .record(var record) = entry, record.kind == .live, isInPart(key) else { return }
+                    guard case .record(var record) = entry, record.kind == .live || hasDeletes, isInPart(key) else {
+                        return
+                    }
                     if let newest {
                         guard let state = newest[KeyDigest(key)], state.directory == index, state.number == number
                         else {

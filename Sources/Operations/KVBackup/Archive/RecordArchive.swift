@@ -14,6 +14,8 @@ struct RecordArchive: Sendable {
         var deadline: UInt64
         /// Whether the value is a large Redis collection, joined from its pages into the form of a small one.
         var isJoined = false
+        /// Whether the record is a delete that a recovery has lost, and a node has saved.
+        var isDeleted = false
 
         /// The record's approximate size on the wire and in memory.
         var bytes: Int { key.count + value.count + 128 }
@@ -45,6 +47,8 @@ struct RecordArchive: Sendable {
     struct Directory: Sendable {
         var recordCount = 0
         var routing: KeyRouting?
+        /// Whether it has the writes that a recovery has left out, so that its deletes count as records too.
+        var hasSavedWrites = false
         /// For each shard that was erased, the number of the first record that came afterwards.
         var erasures: [Int: Int] = [:]
 
@@ -126,6 +130,7 @@ struct RecordArchive: Sendable {
                 }
             }
             directory.routing = logReplay.routing
+            directory.hasSavedWrites = logReplay.notes[NodeNote.savedWrites] != nil
             survey.directories.append(directory)
             survey.faults += logReplay.report.faults.map { "\(disks[index].path): \($0)" }
             if let label = BackupLabel(logReplay) { survey.backups.append((disks[index].path, label)) }

@@ -58,6 +58,8 @@ package struct QuarantineName: Sendable, Hashable {
 /// Saves a kept copy as a backup, so that an operator can restore writes that the shard lost in a recovery (rule R16 of
 /// docs/replication.md). A kept copy is the data that remains on a node after its replica was dropped.
 final class QuarantineWriter: Sendable {
+    private typealias Delete = (key: [UInt8], version: Version)
+
     private struct Work {
         var queue: [QuarantineName] = []
         /// Why the last attempt failed, and when the next one may start.
@@ -65,6 +67,8 @@ final class QuarantineWriter: Sendable {
         /// The copies in the folder. The folder is listed periodically, because the operator may remove copies.
         var names: [QuarantineName] = []
         var listAt = MonotonicTime.zero
+        /// The deletes in the write-ahead log that the queued directories will get.
+        var deletes: [QuarantineName: [Delete]] = [:]
     }
 
     private static let retryMilliseconds: UInt64 = 5000
@@ -116,9 +120,9 @@ final class QuarantineWriter: Sendable {
         var isEmpty = true
         if let copy = replicas.keptCopy(of: name.shard) {
             let changes = Changes(of: copy, after: name.after, replicas)
-            isEmpty = !changes.hasValues && !changes.hasDeletes
+            isEmpty = changes.isEmpty
             do {
-                if changes.hasValues { try write(changes, of: copy, name, to: folder, log) }
+                if !isEmpty { try write(changes, of: copy, name, to: folder, log) }
             } catch {
                 work.withLock { $0.failure = ("\(error)", node.environment.now + Self.retryMilliseconds) }
                 return nil
@@ -126,6 +130,7 @@ final class QuarantineWriter: Sendable {
         }
         work.withLock {
             $0.queue = Array($0.queue.dropFirst())
+            $0.deletes[name] = nil
             $0.failure = nil
             $0.listAt = .zero
         }
@@ -155,6 +160,15 @@ final class QuarantineWriter: Sendable {
             backup.flush(now: 0)
             failure = backup.state.reason
         }
+        if name.after != nil { backup.setNote(NodeNote.savedWrites, to: [1]) }
+        for (key, version) in changes.hasPurgedDeletes ? loggedDeletes(for: name, log) : [] {
+            key.withUnsafeBytes { key in
+                let none = UnsafeRawBufferPointer(start: nil, count: 0)
+                let tombstone = LogRecord(key: key, value: none, version: version, deadline: 0, kind: .deleted)
+                appender.append(tombstone, of: name.shard)
+            }
+            flush(beyond: Self.flushBytes)
+        }
         // The memory may lack the records that the disk has kept. They come first, so that the newer ones win.
         if changes.includesDiskCopy {
             var reader = DiskCopyReader(shards: [name.shard], log, routing: node.cluster.routing)
@@ -178,6 +192,23 @@ final class QuarantineWriter: Sendable {
         node.report(.quarantine(shard: name.shard, records: changes.valueCount, path: "\(folder.path)/\(name.text)"))
     }
 
+    /// Returns the shard's deletes after `name.after`, because a replay keeps no tombstones. One pass over the
+    /// write-ahead log finds those of all queued directories.
+    private func loggedDeletes(for name: QuarantineName, _ log: NodeLog) -> [Delete] {
+        if let known = work.withLock({ $0.deletes[name] }) { return known }
+        let names = Dictionary(grouping: work.withLock { $0.queue.filter { $0.after != nil } }, by: \.shard)
+        var deletes = Dictionary(uniqueKeysWithValues: Set(names.values.joined()).map { ($0, [Delete]()) })
+        let replay = log.records.reread()
+        while replay.loadNext({ entry in
+            guard case .record(let record) = entry, record.kind == .deleted else { return }
+            for name in names[node.cluster.routing.shard(of: entry)] ?? [] where record.version > name.after ?? .none {
+                deletes[name]?.append((Array(record.key), record.version))
+            }
+        }) {}
+        work.withLock { $0.deletes = deletes }
+        return deletes[name] ?? []
+    }
+
     /// Reports a failed write, and the saved copies that the operator has not removed yet.
     var problems: [Problem] {
         guard let folder else { return [] }
@@ -199,18 +230,19 @@ private struct Changes {
     private var trees: Set<TreeID> = []
     private(set) var valueCount = 0
     private(set) var bytes = 0
-    private(set) var hasDeletes: Bool
+    private var hasTombstones = false
+    /// Whether there were deletes whose tombstones the memory lacks.
+    let hasPurgedDeletes: Bool
     /// Whether the consistent copy that only the disk has may have such records too.
     let includesDiskCopy: Bool
 
-    var hasValues: Bool { valueCount > 0 || includesDiskCopy }
+    var isEmpty: Bool { valueCount == 0 && !includesDiskCopy && (after.isNone || !hasTombstones && !hasPurgedDeletes) }
 
     init(of copy: KeptCopy, after version: Version?, _ replicas: LocalReplicas) {
         let after = version ?? .none
         self.after = after
         includesDiskCopy = copy.diskCopy ?? .none > after
-        // A replay keeps no tombstones.
-        hasDeletes = copy.store.purgeVersion > after
+        hasPurgedDeletes = version != nil && copy.store.purgeVersion > after
         var cursor: ScanCursor? = .start
         while let position = cursor {
             cursor = replicas.withStores {
@@ -224,7 +256,7 @@ private struct Changes {
     }
 
     private mutating func note(_ record: RecordView) {
-        if record.kind == .live { valueCount += 1 } else { hasDeletes = true }
+        if record.kind == .live { valueCount += 1 } else { hasTombstones = true }
         bytes += record.key.count + record.value.count
         if !after.isNone, let tree = Self.tree(of: record) { trees.insert(tree) }
     }
