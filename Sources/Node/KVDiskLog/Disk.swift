@@ -18,6 +18,13 @@ package protocol Disk: Sendable {
 
     /// Makes all earlier creations, renames and deletions durable, like an fsync of the directory.
     func flushNames() throws(DiskError)
+
+    /// How many more bytes the files may take, or nil if that is unknown.
+    var freeBytes: Int? { get }
+}
+
+extension Disk {
+    package var freeBytes: Int? { nil }
 }
 
 /// An open file. It stays the same file when it is renamed or removed.

@@ -35,6 +35,11 @@ package final class FileDisk: Disk {
 
     deinit { close(directory) }
 
+    package var freeBytes: Int? {
+        var system = statvfs()
+        return fstatvfs(directory, &system) == 0 ? Int(clamping: system.f_bavail) * Int(system.f_frsize) : nil
+    }
+
     private static func create(_ path: String) throws(DiskError) {
         var code = mkdir(path, 0o700) == 0 ? 0 : errno
         if code == ENOENT, let slash = path.drop(while: { $0 == "/" }).lastIndex(of: "/") {

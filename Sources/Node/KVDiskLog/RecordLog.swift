@@ -212,20 +212,24 @@ extension RecordLog {
     /// Whether a checkpoint is due, either to reclaim disk space or because records are missing or damaged.
     /// - Parameter liveBytes: the size of the records in memory. Disk usage peaks at about three times this size, and
     ///   each byte is written about twice.
-    /// - Parameter keepsOldRecords: whether the checkpoint would have to take over records of the present files. It
-    ///   would then free little, so the log may grow further.
+    /// - Parameter keepsOldRecords: whether the checkpoint would have to take over records of the present files. The
+    ///   last one's size is then no reason for another.
     package func wantsCheckpoint(liveBytes: Int, keepsOldRecords: Bool = false) -> Bool {
-        let usual = max(liveBytes, segmentBytes)
-        let limit = keepsOldRecords ? 2 * max(usual, lastCheckpointBytes.load(ordering: .relaxed)) : usual
+        let limit = max(liveBytes, segmentBytes)
         return switch state {
         // Either the log has outgrown the live data, or the last checkpoint has, as after many deletes.
         case .healthy:
-            lastLogBytes.load(ordering: .relaxed) > limit || lastCheckpointBytes.load(ordering: .relaxed) > 2 * limit
-                || !damage.isRepaired
+            lastLogBytes.load(ordering: .relaxed) > limit || !damage.isRepaired
+                || !keepsOldRecords && lastCheckpointBytes.load(ordering: .relaxed) > 2 * limit
         case .incomplete: true
         case .full: writer.withLock { $0.catalog.gainsRoom(byCheckpointOf: liveBytes) }
         case .failed: false
         }
+    }
+
+    /// Whether the disk has room for a checkpoint of this size, and for the log meanwhile, as far as is known.
+    package func hasRoom(forCheckpointOf bytes: Int) -> Bool {
+        disk.freeBytes.map { $0 > bytes + bytes / 4 + 2 * segmentBytes } ?? true
     }
 
     /// Begins a checkpoint, to which table scans then append their records. Only one may run at a time. The call

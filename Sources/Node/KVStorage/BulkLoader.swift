@@ -159,9 +159,14 @@ package struct BulkLoader: ~Copyable {
         guard pool.allocatedBytes > max(limit - limit / 64, compactedBytes + limit / 64) else { return }
         compact()
         let leastBytes = stores.lazy.map(\.statistics).reduce(0) {
-            $0 + $1.liveBytes + $1.liveCount * (MemoryLayout<StoredRecordHeader>.size + MemoryLayout<Slot>.size)
+            $0 + Self.leastBytes(of: $1.liveBytes, count: $1.liveCount)
         }
         isOverLimit = leastBytes > limit + limit / 8
+    }
+
+    /// The least memory that `count` records take whose keys and values have so many bytes together.
+    package static func leastBytes(of bytes: Int, count: Int = 1) -> Int {
+        bytes + count * (MemoryLayout<StoredRecordHeader>.size + MemoryLayout<Slot>.size)
     }
 
     /// Returns a record's bin. Each stripe uses four bins, and the top two bits of the hash choose among them.

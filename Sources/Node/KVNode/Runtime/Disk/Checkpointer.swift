@@ -45,6 +45,9 @@ final class Checkpointer: Sendable {
         /// skip that store, because all of its records are in the write-ahead log.
         var store: ShardStore?
         var cursor = ScanCursor.start
+        /// The least memory that the values written so far need, and the most that the node's records have had.
+        var valueBytes = 0
+        var peakBytes = 0
     }
 
     private enum State {
@@ -68,6 +71,8 @@ final class Checkpointer: Sendable {
     /// The size of the last checkpoint if it did not fit.
     private let shortage = Mutex<Int?>(nil)
     private let retryAt = Atomic(MonotonicTime.zero)
+    /// The memory of the records, or while there are disk copies the most since before those.
+    private let usualBytes = Atomic(0)
 
     /// Returns nil if the node has no disk.
     init?(_ node: NodeContext, replicas: LocalReplicas, membership: MembershipDriver) {
@@ -104,7 +109,11 @@ final class Checkpointer: Sendable {
 
     private func prepare(isWanted: Bool) -> State {
         guard node.environment.now >= retryAt.load(ordering: .relaxed) else { return .idle }
-        let bytes = node.pool.allocatedBytes
+        // Evictions shrink the records only for a while.
+        var bytes = node.pool.allocatedBytes
+        let usual = usualBytes.load(ordering: .relaxed)
+        if bytes < usual, !diskCopies.isEmpty { bytes = usual }
+        usualBytes.store(bytes, ordering: .relaxed)
         guard isWanted || log.records.wantsCheckpoint(liveBytes: bytes) || log.clock.needsCheckpoint else {
             shortage.withLock { $0 = nil }
             return .idle
@@ -112,12 +121,7 @@ final class Checkpointer: Sendable {
         let diskCopies = diskCopies
         if diskCopies.isEmpty { return begin(nil, diskCopies) }
         guard isWanted || log.records.wantsCheckpoint(liveBytes: bytes, keepsOldRecords: true) else { return .idle }
-        // Where the room does not suffice, only the copies stay that a recovery may need (R15).
-        let isShort = blockedBytes != nil
-        let shards = diskCopies.keys.filter { shard in
-            !node.ablations.contains(.carriedCopy) && (!isShort || membership.read { $0.needsCopy(of: shard) })
-        }
-        if shards.count < diskCopies.count { RareBranch.diskCopyGivenUp.reach() }
+        let shards = node.ablations.contains(.carriedCopy) ? [] : Array(diskCopies.keys)
         return .surveying(DiskCopyReader(shards: shards, log, routing: node.cluster.routing), diskCopies)
     }
 
@@ -132,7 +136,13 @@ final class Checkpointer: Sendable {
     }
 
     private func begin(_ reader: DiskCopyReader?, _ diskCopies: [Int: Version]) -> State {
-        let bytes = (reader?.copies.values.reduce(0) { $0 + $1.bytes } ?? 0) + checkpointBytes
+        var reader = reader
+        // Where the room does not suffice, only the copies stay that a recovery may need (R15).
+        if let all = reader, blockedBytes != nil || !log.records.hasRoom(forCheckpointOf: all.bytes + checkpointBytes) {
+            reader?.keepOnly { shard in membership.read { $0.needsCopy(of: shard) } }
+            if reader?.copies.count != all.copies.count { RareBranch.diskCopyGivenUp.reach() }
+        }
+        let bytes = (reader?.bytes ?? 0) + checkpointBytes
         log.clock.checkpointBegins()
         do throws(DiskError) {
             let files = try log.records.beginCheckpoint(bytes: bytes)
@@ -235,6 +245,7 @@ final class Checkpointer: Sendable {
         }
         guard let store = run.store else { return false }
         let provisional = replicas.deadlines.provisional(in: run.shard)
+        var valueBytes = 0
         let next = replicas.withStores { () -> ScanCursor? in
             let start = node.environment.stopwatch
             let work = node.environment.workNanoseconds
@@ -246,7 +257,17 @@ final class Checkpointer: Sendable {
                     )
                 }
             }
-            return run.appender.appendSlice(of: store, run.shard, from: run.cursor, log, provisional: provisional)
+            return run.appender.appendSlice(of: store, run.shard, from: run.cursor, log, provisional: provisional) {
+                if $0.kind == .live { valueBytes += BulkLoader.leastBytes(of: $0.key.count + $0.value.count) }
+                return true
+            }
+        }
+        // One shard may have shrunk after it was written, and another grown before. A restart could not hold both.
+        run.valueBytes += valueBytes
+        run.peakBytes = max(run.peakBytes, node.pool.allocatedBytes)
+        let limit = node.pool.limitBytes
+        guard limit == 0 || run.valueBytes <= max(run.peakBytes, limit - limit / 8) else {
+            throw DiskError("finish the checkpoint", "its records do not fit into memory together")
         }
         run.cursor = next ?? .start
         guard next == nil else { return false }

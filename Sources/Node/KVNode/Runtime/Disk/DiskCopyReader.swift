@@ -40,6 +40,9 @@ struct DiskCopyReader: Sendable {
         return false
     }
 
+    /// About how much room the copies take in a file.
+    var bytes: Int { copies.values.reduce(0) { $0 + $1.bytes } }
+
     /// Leaves out the copies of the other shards. Call it between the two passes.
     mutating func keepOnly(where isWanted: (_ shard: Int) -> Bool) { copies = copies.filter { isWanted($0.key) } }
 
