@@ -122,9 +122,6 @@ package struct MembershipStatus: Sendable {
     /// Whether this node is joining a shard, or is about to join one again.
     package var isJoining: Bool { replicas.contains { $0.joiner != nil || $0.outsider?.copy == .inTheWay } }
 
-    /// Whether a joining replica is leaving its shard in order to free its memory (R13).
-    package var isMakingRoom: Bool { replicas.contains { $0.joiner?.progress == .makingRoom } }
-
     /// Whether this node's copy of the shard may fill the node, because the shard refuses writes without it, or is
     /// about to (R13).
     package func mayFillMemory(with shard: Int) -> Bool {

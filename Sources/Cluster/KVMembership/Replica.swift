@@ -25,7 +25,7 @@ struct Replica: Sendable {
         enum KeptCopy: Equatable {
             case none
             case kept
-            /// The node ran short of memory while updating the copy, so it evicts the copy and starts afresh (R13).
+            /// The node ran out of memory while updating the copy, so it evicts the copy and starts afresh (R13).
             case inTheWay
             /// The copy has records that the shard lacks, and is being saved as a backup (R16). If `erases` is set, the
             /// copy stems from views that the registry does not know, and is erased after the backup.
@@ -63,8 +63,6 @@ struct Replica: Sendable {
             case complete
             /// The node has no memory for the copy, so the replica leaves and retries later (R13).
             case outOfMemory
-            /// The replica's old records take memory that is needed, so it leaves, and returns without them (R13).
-            case makingRoom
         }
 
         var progress = Progress.waiting(until: .zero)
@@ -245,10 +243,9 @@ struct Replica: Sendable {
     /// Leaves the shard. The node keeps its records until a better copy is complete (R15).
     private mutating func end(_ known: ClusterState, rejoins: Bool) {
         let isOutOfMemory = joiner?.progress == .outOfMemory
-        let isMakingRoom = joiner?.progress == .makingRoom
-        var next = Outsider(copy: isOutOfMemory || isMakingRoom ? .inTheWay : .kept)
+        var next = Outsider(copy: isOutOfMemory ? .inTheWay : .kept)
         // Back off before rejoining if the replica left because of a failure, but not if the shard map moved it.
-        if rejoins, !isMakingRoom, known.roster.owners(of: shard).contains(known.node) {
+        if rejoins, known.roster.owners(of: shard).contains(known.node) {
             let rejoin = known.times.rejoin
             let wasSteady = member.map { known.now > $0.since + rejoin.upperBound } ?? false
             let longest = isOutOfMemory ? known.times.longestRejoin : rejoin.upperBound

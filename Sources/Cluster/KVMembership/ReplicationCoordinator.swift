@@ -660,7 +660,8 @@ package struct ReplicationCoordinator: Sendable {
             else { continue }
             if let joiner = replica.joiner, joiner.progress != .outOfMemory {
                 copying.remove(shard)
-                update(shard) { $0.joiner?.progress = .makingRoom }
+                evictCopy(shard)
+                update(shard) { $0.joiner?.progress = .waiting(until: .zero) }
             } else if let outsider = replica.outsider, !outsider.isBusy, !outsider.hasUnreportedLoss {
                 // The copy may have to be saved first.
                 settleCopy(shard)

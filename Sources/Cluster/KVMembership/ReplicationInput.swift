@@ -68,7 +68,7 @@ package enum ReplicationAction: Sendable {
     case drop(Int)
     /// Erase the shard's kept copy.
     case eraseCopy(Int)
-    /// Free the memory of the shard's kept copy. From format 6 on, the disk keeps it.
+    /// Free the records of the shard's kept copy or joining replica. From format 6 on, the disk keeps the old copy.
     case evictCopy(Int)
     /// Publish a shard's new state. After this action, no request uses the old state.
     case publish(Int, ReplicaState)

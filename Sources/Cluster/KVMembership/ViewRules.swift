@@ -224,8 +224,9 @@ struct ViewRules {
         guard let mine = view.joiner(node) else { preconditionFailure("the view names a joining replica") }
         var next = view
         next.joining.removeAll { $0 == mine }
-        let lacksMemory = joiner.progress == .outOfMemory || joiner.progress == .makingRoom
-        if !known.wants(replica.shard) || lacksMemory || leavesForDisk(view) { return .change(next) }
+        if !known.wants(replica.shard) || joiner.progress == .outOfMemory || leavesForDisk(view) {
+            return .change(next)
+        }
         guard joiner.progress == .complete else { return .stay }
         next.members.append(mine)
         return .change(next)

@@ -46,6 +46,12 @@ import Testing
         story.cluster.processes[name]?.node.problems ?? []
     }
 
+    private func writeCheckpoint(on name: String, _ story: Story) throws {
+        let node = try #require(story.cluster.processes[name]?.node)
+        var goesOn = node.advanceCheckpoint(isWanted: true)
+        while goesOn { goesOn = node.advanceCheckpoint() }
+    }
+
     // MARK: The disk's copy (R9)
 
     /// Only n1 and n2 have flushed "key". After a power cut n1 has won, and the others have begun to catch up.
@@ -85,14 +91,25 @@ import Testing
 
     @Test(arguments: [nil, Ablation.carriedCopy]) func aCheckpointKeepsThatCopy(without rule: Ablation?) throws {
         let story = try catchingUp(without: rule)
-        for _ in 1...2 {
-            let node = try #require(story.cluster.processes["n2"]?.node)
-            var goesOn = node.advanceCheckpoint(isWanted: true)
-            while goesOn { goesOn = node.advanceCheckpoint() }
-        }
+        for _ in 1...2 { try writeCheckpoint(on: "n2", story) }
         story.cluster.network.holds = { _ in false }
         cutPower(replacing: ["n1"], thenStart: all, story)
         #expect(outcome(on: all, story) == (rule == nil ? "precious" : "waits"), story.log)
+    }
+
+    /// The first checkpoint does not fit. The second would leave out a copy that no recovery can need.
+    @Test func aHolderKeepsThatCopyOnAFullDisk() throws {
+        let story = try catchingUp()
+        let cluster = story.cluster
+        cluster.setDiskFaults("n2", failures: 0, isFull: true)
+        try writeCheckpoint(on: "n2", story)
+        #expect(problems(on: "n2", story).contains { $0.summary.contains("no room for a checkpoint") }, story.log)
+        cluster.mendDisks()
+        cluster.sleep(5000)
+        try writeCheckpoint(on: "n2", story)
+        cluster.network.holds = { _ in false }
+        cutPower(replacing: ["n1"], thenStart: all, story)
+        #expect(outcome(on: all, story) == "precious", story.log)
     }
 
     /// n3 was away during some writes. The power fails, and again while the nodes catch up.
@@ -140,6 +157,13 @@ import Testing
 
     // MARK: Memory (R13)
 
+    private static let session = String(repeating: "x", count: 60_000)
+
+    /// The keys of sessions that take 2 MiB of one shard.
+    private func sessions(of shard: Int, in cluster: SimulatedCluster) -> [String] {
+        Array((0...).lazy.map { "session\($0)" }.filter { cluster.shard(of: Array($0.utf8)) == shard }.prefix(32))
+    }
+
     /// Sessions fill over half of the memory. While n3 is away, those of shard 1 make way for those of shard 2.
     @Test(arguments: [nil, Ablation.makingRoom], [5, 6])
     func aNodeThatReturnsAfterATurnoverStopsNoWrite(without rule: Ablation?, format: Int) throws {
@@ -152,18 +176,19 @@ import Testing
             cluster.maxCopyPageBytes = 1
             for name in all { cluster.memoryLimits[name] = limit }
         }
-        func keys(of shard: Int) -> [String] {
-            Array((0...).lazy.map { "session\($0)" }.filter { cluster.shard(of: Array($0.utf8)) == shard }.prefix(32))
-        }
-        let session = String(repeating: "x", count: 60_000)
-        for key in keys(of: 1) { #expect(cluster.set(key, session, on: "n1") == "done") }
+        let (old, new) = (sessions(of: 1, in: cluster), sessions(of: 2, in: cluster))
+        for key in old { #expect(cluster.set(key, Self.session, on: "n1") == "done") }
         cluster.exit("n3")
         cluster.run(milliseconds: 3000)
-        for key in keys(of: 1) { #expect(cluster.delete(key, on: "n1") == "done") }
-        for key in keys(of: 2) { #expect(cluster.set(key, session, on: "n1") == "done") }
+        for key in old { #expect(cluster.delete(key, on: "n1") == "done") }
+        for key in new { #expect(cluster.set(key, Self.session, on: "n1") == "done") }
         // Shard 1 is the last to learn that its sessions are gone.
-        cluster.network.holds = { ($0.request as? GetShardContentsRequest)?.shard == 1 }
+        cluster.network.holds = { $0.method == .getShardContents }
         cluster.start("n3")
+        #expect(cluster.run(atMost: 5000) { map.shards.allSatisfy { cluster.view(of: $0)?.joining.count == 1 } })
+        // Making room needs no registry.
+        cluster.registry.cutOff = Set(all)
+        cluster.release { ($0.request as? GetShardContentsRequest)?.shard == 1 }
         var peak = 0
         var outcomes: Set<String> = []
         let end = cluster.now + 3000
@@ -173,16 +198,39 @@ import Testing
         }
         let log = Comment(rawValue: cluster.events.suffix(60).joined(separator: "\n"))
         #expect((outcomes == ["done"] && peak < limit) == (rule == nil), "\(outcomes) \(peak)")
+        cluster.registry.cutOff = []
         cluster.release()
         #expect(cluster.run(atMost: 20_000) { cluster.isSettled(map) }, log)
         for shard in 1...2 { #expect(cluster.contents(of: shard, on: "n3") == cluster.contents(of: shard, on: "n1")) }
     }
 
+    /// A checkpoint has written shard 1 when its sessions make way for those of shard 2.
+    @Test func aCheckpointHoldsNoMoreThanARestartCan() throws {
+        let (cluster, map) = try makeCluster([["n1"], ["n1"]], ["n1"]) { cluster in
+            cluster.hasDisks = true
+            cluster.memoryLimits["n1"] = 3 << 20
+        }
+        let (old, new) = (sessions(of: 1, in: cluster), sessions(of: 2, in: cluster))
+        for key in old { #expect(cluster.set(key, Self.session, on: "n1") == "done") }
+        cluster.run(milliseconds: 1000)
+        cluster.flushesUnasked = false
+        let node = try #require(cluster.processes["n1"]?.node)
+        let slices = node.checkpointSlices.count
+        // Each slice has two of the sessions.
+        while node.checkpointSlices.count < slices + old.count / 2 { _ = node.advanceCheckpoint(isWanted: true) }
+        for key in old { #expect(cluster.delete(key, on: "n1") == "done") }
+        for key in new { #expect(cluster.set(key, Self.session, on: "n1") == "done") }
+        while node.advanceCheckpoint() {}
+        cluster.exit("n1")
+        cluster.start("n1")
+        #expect(cluster.run(atMost: 5000) { cluster.isSettled(map) })
+        #expect(cluster.contents(of: 2, on: "n1").count == new.count)
+    }
+
     @Test func aNodeThatIsTooSmallStopsNoWrite() throws {
         let story = try Story(["n1", "n2"], others: ["n3"]) { $0.memoryLimits["n3"] = 2 << 20 }
         let cluster = story.cluster
-        let session = String(repeating: "x", count: 60_000)
-        for index in 1...36 { #expect(cluster.set("session\(index)", session, on: "n1") == "done") }
+        for index in 1...36 { #expect(cluster.set("session\(index)", Self.session, on: "n1") == "done") }
         cluster.publish(try makeMap([all]))
         let end = cluster.now + 3000
         while cluster.now < end {

@@ -55,10 +55,10 @@ package struct Housekeeping {
 }
 
 extension ShardReplica {
-    /// The version up to which tombstones may be removed (R11). A joining replica removes none, because it may still
-    /// copy older values that they must override (S8).
+    /// The version up to which tombstones may be removed (R11). A joining replica removes none until it is complete,
+    /// because it may still copy older values that they must override (S8).
     package var removableTombstones: Version {
-        guard role.isMember || !keeps(.joinerTombstones) else { return .none }
+        guard isExact || !keeps(.joinerTombstones) else { return .none }
         guard keeps(.committedTombstones) else { return last }
         return settings.budget.hasCrowdedTombstones ? readable : housekeeping.unneededTombstones
     }

@@ -110,10 +110,11 @@ package struct ShardReplica: ~Copyable {
     package let settings: ReplicaSettings
     /// The state that reads check without taking the shard's lock.
     let gate: UnsafePointer<ReadGate>
-    /// Distinguishes this replica from the node's earlier and later replicas of the same shard.
-    package let replicaID: UInt64
+    /// Distinguishes this replica from the node's earlier and later replicas of the same shard. It also changes
+    /// when the records are evicted.
+    package private(set) var replicaID: UInt64
     /// The shard's records, or nil if the node has no replica.
-    package let store: ShardStore?
+    package private(set) var store: ShardStore?
     /// The shard's access to the write-ahead log, or nil if the node has no disk.
     let log: ShardLog?
     /// A copy of the settings' observer. An existential also makes Swift pass this large struct by its address, instead
@@ -153,10 +154,12 @@ package struct ShardReplica: ~Copyable {
     /// Whether a joining replica has copied all records and the deduplication table.
     package private(set) var hasAllPages = false
     /// How up to date the store's existing records were when this replica was created.
-    private let startPosition: CopyPosition
+    private var startPosition: CopyPosition
     private var phase = Phase.unchanged
     /// The position of the consistent copy that the disk keeps until this replica is complete (R9).
     private var keptOnDisk: Version?
+    /// The last entry before this joining replica's records were evicted. The pages must bring those entries again.
+    private var evictedAt = Version.none
 
     private var flushes = Flushes()
     /// A replica waits for the replication or the commit of this version, so the primary announces them at once,
@@ -219,9 +222,31 @@ package struct ShardReplica: ~Copyable {
         next.loops = loops
         next.loops.notifyWaiting()
         self = next
+        publishStore()
+        return old
+    }
+
+    /// Lets a joining replica begin again with an empty store, while it goes on receiving entries (R13).
+    /// - Returns: the old store, or nil if the replica has nothing to evict.
+    package mutating func evict(to empty: ShardStore) -> ShardStore? {
+        guard phase == .inconsistent else { return nil }
+        if keptOnDisk == nil {
+            startPosition = CopyPosition()
+            log?.append(together: [.isErased, .isInconsistent(.none)])
+        } else {
+            logEviction(at: startPosition.version)
+        }
+        replicaID += 1
+        catchUpPoint = nil
+        hasAllPages = false
+        evictedAt = last
+        defer { publishStore() }
+        return exchange(&store, with: empty)
+    }
+
+    private func publishStore() {
         let address = store.map { UInt(bitPattern: Unmanaged.passUnretained($0).toOpaque()) } ?? 0
         gate.pointee.store.store(address, ordering: .sequentiallyConsistent)
-        return old
     }
 
     /// Updates the node's memory budget with the replica's usage.
@@ -300,7 +325,7 @@ package struct ShardReplica: ~Copyable {
     package var diskCopy: Version? { isExact ? nil : keptOnDisk }
 
     @inline(__always)
-    private var isExact: Bool { phase == .exact || phase == .flushing }
+    var isExact: Bool { phase == .exact || phase == .flushing }
 
     /// Marks the store as inconsistent. Call it before copied records change the store.
     /// - Returns: false if the replica is already complete, so that only entries may change it.
@@ -379,8 +404,8 @@ package struct ShardReplica: ~Copyable {
         commit = replicaState?.hasEarlierLog == true && keeps(.firstCommit) ? .none : last
     }
 
-    /// Whether a joining replica's no-op entry is replicated, which it needs to become a member (S9).
-    package var isCaughtUp: Bool { !noOp.isNone && replicated >= noOp || !keeps(.caughtUp) }
+    /// Whether a joining replica's no-op entry is replicated, and any evicted ones, so that it may copy pages (S8).
+    package var isCaughtUp: Bool { !noOp.isNone && replicated >= max(noOp, evictedAt) || !keeps(.caughtUp) }
 
     // MARK: Entries
 

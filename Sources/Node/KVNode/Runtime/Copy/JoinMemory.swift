@@ -52,7 +52,7 @@ final class JoinMemory: Sendable {
         let now = node.environment.now
         joinsUntil.store(now + Self.compactionMilliseconds, ordering: .relaxed)
         membership.step(.memoryIsShort(isOverLimit: node.pool.allocatedBytes > node.pool.limitBytes))
-        if reclamation.hasWork || membership.read({ $0.isMakingRoom }) {
+        if reclamation.hasWork {
             freesUntil.store(now + Self.compactionMilliseconds, ordering: .relaxed)
             return true
         }

@@ -90,10 +90,10 @@ struct ShardCopier: Sendable {
 
     /// Copies all records, or only the differences if the node still has an older copy of the shard.
     private func copyRecords(_ completion: @escaping Completion) {
-        let (kept, noOp, logStart) = handle.replicas.withReplica(shard) {
-            ($0.catchUpPoint, $0.noOp, $0.replicaState?.logStart ?? 0)
+        let (kept, replicated, logStart) = handle.replicas.withReplica(shard) {
+            ($0.catchUpPoint, $0.replicated, $0.replicaState?.logStart ?? 0)
         }
-        let view = max(view, noOp.view)
+        let view = max(view, replicated.view)
         guard var catchUpPoint = kept else { return copyAll(view: view, completion) }
         // R9: if the shard has been recovered since the copy was kept, even the copy's committed records may be wrong.
         // Mark it as inexact, so that the catch-up compares digests.

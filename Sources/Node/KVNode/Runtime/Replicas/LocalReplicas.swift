@@ -135,9 +135,14 @@ final class LocalReplicas: Sendable {
         withReplica(shard) { $0.logErasure() }
     }
 
-    /// Frees the memory of a kept copy. Unless the disk can keep the copy, that erases it (R13).
+    /// Frees the records of a kept copy or a joining replica. Unless the disk can keep the old copy, that erases it
+    /// (R13).
     func evictCopy(_ shard: Int) {
-        guard let copy = kept[shard] else { return }
+        guard let copy = kept[shard] else {
+            let empty = makeStore()
+            if let store = withReplica(shard, { $0.evict(to: empty) }) { reclamation.retire(store) }
+            return
+        }
         guard let rest = copy.evicted(to: makeStore(), table.settings) else { return eraseCopy(shard) }
         kept.set(rest, of: shard)
         reclamation.retire(copy.store)
