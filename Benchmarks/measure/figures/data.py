@@ -30,6 +30,7 @@ OPTIONS = {
     "keys": (int, 10_000_000, 20_000, "in all"),
     "nodes": (int, 3, 1, "of the three, that restart and pause"),
     "seconds": (int, 15, 1, "of the wait for memory to be freed, and of the load before the copy"),
+    "pause": (int, 2, 2, "the seconds for which a node is stopped"),
     "shards": SHARDS,
 }
 RECORD_BYTES, BATCH_KEYS = 16 + 32, 500_000
@@ -83,7 +84,7 @@ def pause(report: Report, cluster: ReferenceCluster, options: Namespace) -> None
             time.sleep(2)
             before = received()
             cluster.send(signal.SIGSTOP, node.name)
-            time.sleep(2)
+            time.sleep(options.pause)
             cluster.send(signal.SIGCONT, node.name)
             resumed = time.monotonic()
             # At first the node itself still believes that it is a member.

@@ -6,6 +6,7 @@ import itertools
 import random
 import threading
 import time
+from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 
 import redis
@@ -72,9 +73,17 @@ def restart_after_growth(drill: Drill) -> None:
     _check(drill, "new", range(count), 109)
 
 
+def _failures(drill: Drill) -> Counter[str]:
+    """The reasons of all calls of the load that have failed so far."""
+    drill.ledger.record(drill.load.pause())
+    drill.load.resume(drill.cluster)
+    return drill.ledger.failures.copy()
+
+
 def _return(drill: Drill, when: str, name: str) -> None:
     """Starts a node, while logins go to the full database too."""
     share, is_over, logins, refusals = _share(drill), threading.Event(), itertools.count(), []
+    earlier = _failures(drill)
 
     def log_in() -> None:
         with connect_redis(drill.cluster, DATABASE) as client:
@@ -93,11 +102,12 @@ def _return(drill: Drill, when: str, name: str) -> None:
         finally:
             is_over.set()
         caller.result()
-    drill.ledger.record(drill.load.pause())
-    drill.load.resume(drill.cluster)
-    refused = len(refusals) + sum(count for why, count in drill.ledger.failures.items() if "memory" in why.lower())
+    failures = _failures(drill) - earlier
+    refused = len(refusals) + sum(count for why, count in failures.items() if "memory" in why.lower())
     title = f"{when}, with {share:.0%} of the records' share in use"
     drill.measured(f"{title}: writes refused for lack of memory", f"{refused:,}", "0", refused == 0)
+    result = "; ".join(f"{count:,} × {why[:120]}" for why, count in failures.most_common(3)) or "0"
+    drill.measured("the same: failed calls during that node's return", result, "0", not failures)
     peak, budget = drill.cluster.nodes[name].process.peak_resident_bytes, drill.options.size
     result = f"{peak / MIB:,.0f} MiB beside {budget / MIB:,.0f} MiB: {peak / budget:.2f} ×"
     title = "the same: that node's peak resident memory beside `--max-memory`"
