@@ -126,7 +126,7 @@ let package = Package(
         .support("Fuzzing", ["KVCluster", "KVHistory"]),
         .program("RegistryWorker", ["KVRegistries"], path: "Tests/Support/RegistryWorker"),
         .support("SimulatedDisk", ["KVDiskLog", "KVSharding"]),
-        .support("Simulation", ["KVClient", "KVHistory", "KVNode", "KVRedisPort", "SimulatedDisk"]),
+        .support("Simulation", ["KVBackup", "KVHistory", "KVRedisPort", "SimulatedDisk"]),
 
         // Tests
         .unitTests("TextTests", ["TestCluster"]),

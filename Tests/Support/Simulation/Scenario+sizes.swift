@@ -1,4 +1,5 @@
 internal import KVHistory
+internal import KVRegistry
 internal import KVSharding
 internal import KVStorage
 
@@ -9,6 +10,15 @@ extension Scenario {
         var journalBytes: Int?
         /// The room for records in a file of the write-ahead log, which is always tiny.
         var logFileBytes = 16 << 10
+        /// The size of a copy's pages, if the scenario `hasSmallPages`.
+        var copyPageBytes = 1
+    }
+
+    /// Where the counters of a cluster stand when its history begins.
+    struct Age: Sendable {
+        /// The time since 1970, which the numbers of views follow. It is early in 2026 by default.
+        var milliseconds: UInt64 = 1_767_226_600_000
+        var registryRevision: UInt64 = 0
     }
 
     /// Many sessions that are written once, and later replaced by new ones, a batch at a time.
@@ -26,6 +36,22 @@ extension Scenario {
 
         /// What a batch takes in memory, with its keys.
         var batchBytes: Int { Self.batchSize * MemoryChecker.footprint(ofRecordBytes: 16 + valueBytes) }
+    }
+
+    /// Some counters pass 2^32 during the history. Others are near their ends: the views a year before the clock stops
+    /// counting them, and the registry a hundred rebuilds before its last one.
+    mutating func drawAge() {
+        var random = SeededRandom.stream(48, of: seed)
+        if random.chance(0.3) {
+            let view: UInt64 = random.chance(0.5) ? 1 << 32 - 48 : 1 << 35 - 16 * 365 * 86_400
+            age.milliseconds = 1_767_225_600_000 + view * 1000 / 16
+        }
+        if random.chance(0.3) {
+            let generation = random.chance(0.5) ? 0 : RegistryGeneration.last - 100
+            age.registryRevision = RegistryGeneration.base(of: generation) + 1 << 32 - UInt64(random.number(5...40))
+        }
+        if random.chance(0.3) { thresholds.logFileBytes = random.number(4...12) << 10 }
+        if random.chance(0.5) { thresholds.copyPageBytes = random.number(50...5000) }
     }
 
     mutating func drawSizes() {
@@ -50,7 +76,7 @@ extension Scenario {
             age: random.number(0...1)
         )
         let bytes = population.batchCount * population.batchBytes + MemoryChecker.partlyUsedSlabBytes
-        if isLimited { population.limitBytes = bytes * 100 / random.number(55...90) }
+        if isLimited { population.limitBytes = bytes * 100 / random.number(55...99) }
         thresholds.logFileBytes += 3 * population.batchBytes
         self.population = population
     }

@@ -105,6 +105,7 @@ package struct Scenario: Sendable {
     /// The load stops when the faults do, so that no later write makes up for a change that a watcher has missed.
     var loadEndsWithFaults = false
     var thresholds = Thresholds()
+    var age = Age()
     var population: Population?
     /// The cluster's format, and when an operator raises it, from the begin of the faults.
     package var format = DataFormat.newest
@@ -164,7 +165,9 @@ package struct Scenario: Sendable {
         }
         drawFaults(isReference: isReference)
         drawFaultsOfOldClusters()
+        drawRoutine()
         drawWork()
+        drawAge()
         drawSizes()
         drawFormat()
     }
@@ -183,8 +186,8 @@ package struct Scenario: Sendable {
         hasLastingFaults = random.chance(reach == .oneNode ? 0.4 : 0.03)
         aimedShare = [0, 0.5, 1].randomElement(using: &random)!
         let density = [0.06, 0.12, 0.25].randomElement(using: &random)!
-        for fault in Fault.allCases where !Fault.ofOldClusters.contains(fault) && random.chance(density * fault.weight)
-        {
+        for fault in Fault.allCases where !(Fault.ofOldClusters + Fault.ofRoutine).contains(fault) {
+            guard random.chance(density * fault.weight) else { continue }
             guard fault.reach <= reach, hasDisks || !fault.needsDisks else { continue }
             // Many kinds of faults come less often each, or the cluster would never serve.
             pauses[fault] = random.number(300...Int(density * 50_000))
@@ -230,6 +233,16 @@ package struct Scenario: Sendable {
         )
     }
 
+    private mutating func drawRoutine() {
+        var random = SeededRandom.stream(47, of: seed)
+        for fault in Fault.ofRoutine where random.chance(0.1 * fault.weight) {
+            if fault.reach <= reach, hasDisks || !fault.needsDisks { pauses[fault] = random.number(1000...4000) }
+        }
+        // An operator who has lost the registry is likely to try a backup, or to have new hosts.
+        if let pause = pauses[.lostRegistry], random.chance(0.3) { pauses[.restoredRegistry] = pause }
+        if pauses[.lostRegistry] != nil, random.chance(0.3) { pauses[.newAddress] = milliseconds }
+    }
+
     /// Replaces the faults with one that hits a single node until the end, in a cluster with little data.
     package mutating func keepOnly(_ fault: Fault) {
         population = nil
@@ -272,7 +285,7 @@ package struct Scenario: Sendable {
             "replicating clients \(replicatingClients.sorted())", "\(network)",
             "\(hasLastingFaults ? "lasting " : "")faults \(faults.map(\.rawValue)), reach \(reach), victim \(victim)",
             (standstill.map { "\($0)" } ?? "no standstill") + (hasSmallPages ? ", small pages" : ""),
-            "\(thresholds)", population.map { "\($0)" } ?? "no population",
+            "\(thresholds)", "\(age)", population.map { "\($0)" } ?? "no population",
             "\(loopCount) loops, a flush every \(flushMilliseconds) ms",
             "clocks \(clocks.sorted { $0.key < $1.key })",
         ]

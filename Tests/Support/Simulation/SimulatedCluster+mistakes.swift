@@ -20,6 +20,7 @@ extension SimulatedCluster {
         guard let first = twins.removeValue(forKey: name)?.process else { return }
         log("process \(first.number) of \(name) ends")
         first.disconnect()
+        cancelTasks(of: first)
         first.forgetWaiting()
         ends[first.number] = instant()
     }
@@ -52,12 +53,6 @@ extension SimulatedCluster {
         registry.lost = nil
         for process in processes.values { process.toldRevision = 0 }
         tellNodes()
-    }
-
-    func isAdmitted(_ name: String) -> Bool {
-        let admission = Admission(node: name, registry: "", entries: registry.table.entries(since: 0))
-        return ablations.contains(.admission)
-            || processes.allSatisfy { $0.key == name || admission.objection(of: hello(of: $0.value)) == nil }
     }
 
     func hello(of process: SimulatedProcess) -> Hello { process.handler.hello(connection: 0, now: process.now) }

@@ -1,3 +1,4 @@
+internal import KVAdmin
 package import KVCluster
 internal import KVMembership
 import KVPlanner
@@ -10,15 +11,9 @@ extension SimulatedCluster {
 
     package var policy: ClusterPolicy? { entry(ClusterPolicy.key).flatMap { try? ClusterPolicy(json: $0.value) } }
 
-    /// As `shardkv policy` does it.
+    /// Puts a policy in force at once.
     package func setPolicy(_ policy: ClusterPolicy) {
-        repairRegistry()
-        log("policy \(String(decoding: policy.json, as: UTF8.self))")
-        let revision = entry(ClusterPolicy.key)?.revision ?? 0
-        _ = replace([RegistryChange(key: ClusterPolicy.key, expected: revision, value: policy.json)])
-        if let map = entry("map") {
-            _ = replace([RegistryChange(key: map.key, expected: map.revision, value: map.value)])
-        }
+        administerAtOnce { _, registry in try await StoredPolicy(registry).replace { _ in policy } }
     }
 
     /// Time passes until the nodes serve one map for a while, with nothing left to do.
@@ -41,6 +36,8 @@ extension SimulatedCluster {
         if !isSettled(map) { faults.append("not all replicas of the planner's map serve") }
         let wanted = Set(processes.keys).subtracting(policy.removed)
         if Set(map.nodes.keys) != wanted { faults.append("the map has \(map.nodeNames), not \(wanted.sorted())") }
+        let moved = map.nodeNames.filter { map.nodes[$0] != address(of: $0) }
+        if !moved.isEmpty { faults.append("the map has earlier addresses of \(moved)") }
         let uneven = map.shards.filter { map.members(of: $0).count != policy.replicas }
         if !uneven.isEmpty { faults.append("\(uneven.listedShards): not \(policy.replicas) replicas") }
         for names in Dictionary(grouping: map.nodeNames, by: { map.zones[$0] }).values {

@@ -11,6 +11,8 @@ extension SimulatedCluster {
     ///   - isOldOneReachable: the running nodes may go on using the old registry until it is rebuilt.
     package func loseRegistry(leaving remains: RegistryTable = RegistryTable(), isOldOneReachable: Bool = false) {
         log("the registry is lost; revision \(remains.revision) is left")
+        // The checkers need the newest state, although no process finds it any more.
+        if let restored = exchange(&registry.lost, with: nil) { registry.table = restored.table }
         registry.wreck = SimulatedRegistry.Wreck(table: remains, isOldOneReachable: isOldOneReachable)
     }
 
@@ -40,14 +42,10 @@ extension SimulatedCluster {
             return RegistryError(.unavailable, "another rebuild has written to the registry")
         }
         log("the registry has generation \(generation)")
-        let wishedPolicy = policy
         for entry in entries { noteRebuilt(entry) }
         (registry.table, registry.wreck) = (RegistryTable(), nil)
         registry.table.apply(RegistrySnapshot(entries: [], revision: RegistryGeneration.base(of: generation)))
         _ = replace(entries.map { RegistryChange(key: $0.key, expected: 0, value: $0.value) })
-        // The operator repeats the changes that no node had seen.
-        if let wishedPolicy, wishedPolicy != policy { setPolicy(wishedPolicy) }
-        if let levelChange, levelChange.knownAt == nil { setDurability(levelChange.level) }
         return nil
     }
 

@@ -1,7 +1,9 @@
+internal import KVAdmin
 package import KVCluster
 internal import KVDiskLog
 internal import KVRegistry
 internal import KVSharding
+internal import KVStatus
 internal import KVWire
 
 /// The cluster's level of durability, which an operator may change while it runs.
@@ -25,24 +27,19 @@ extension SimulatedCluster {
         ClusterSettings(durability: level, format: isUpgraded ? DataFormat.newest : firstFormat)
     }
 
-    /// As `shardkv settings --upgrade-format` does it. A registry that is not sound leaves the format as it is.
-    package func upgradeFormat() {
-        let entry = registry.table.entries(since: 0).first { $0.key == ClusterSettings.key }
-        guard levelChange == nil, !needsRebuild else { return }
-        log("the cluster's format is \(DataFormat.newest)")
-        isUpgraded = true
-        let value = settings(durability).json
-        _ = replace([RegistryChange(key: ClusterSettings.key, expected: entry?.revision ?? 0, value: value)])
+    /// Changes the level at once.
+    package func setDurability(_ level: ClusterSettings.Durability) {
+        let request = ChangeSettingsRequest(change: SettingsChange(durability: level))
+        administerAtOnce { service, _ in _ = try await service.call(request) }
     }
 
-    /// As `shardkv settings` does it.
-    package func setDurability(_ level: ClusterSettings.Durability) {
-        repairRegistry()
-        log("the cluster's level is \(level)")
-        let revision = registry.table.entries(since: 0).first { $0.key == ClusterSettings.key }?.revision ?? 0
-        let value = settings(level).json
-        _ = replace([RegistryChange(key: ClusterSettings.key, expected: revision, value: value)])
-        levelChange = LevelChange(level: level, revision: registry.table.revision)
+    /// Settings were written to the registry.
+    func noteSettings(_ json: [UInt8], revision: UInt64) {
+        guard let settings = try? ClusterSettings(json: json) else { return }
+        isUpgraded = settings.format > firstFormat
+        guard settings.durability != durability else { return }
+        log("the cluster's level is \(settings.durability)")
+        levelChange = LevelChange(level: settings.durability, revision: revision)
     }
 
     /// A process has read the registry.

@@ -1,3 +1,4 @@
+internal import KVAdmin
 package import KVCluster
 package import KVCore
 internal import KVDiskLog
@@ -68,6 +69,10 @@ package final class SimulatedCluster: @unchecked Sendable {
     var requestCost: ClosedRange<Int>?
     /// Clients need one of the `SimulatedToken`s.
     var hasTokens = false
+    /// How often each node has got a new address, or nil if none ever does.
+    var moves: [String: Int]?
+    /// The asynchronous work of servers and commands.
+    var tasks: [SimulatedTask] = []
     /// A machine on which no process starts.
     var lostHost: String?
     /// Is told of the steps of the protocol at which faults are aimed.
@@ -140,7 +145,8 @@ package final class SimulatedCluster: @unchecked Sendable {
         times: ReplicationTimes = ReplicationTimes(),
         isLocal: Bool = false,
         isLogging: Bool = true,
-        beginning: UInt64 = 1_000_000
+        beginning: UInt64 = 1_000_000,
+        registryRevision: UInt64 = 0
     ) {
         (self.beginning, now) = (beginning, beginning)
         random = SeededRandom(seed: seed)
@@ -150,6 +156,7 @@ package final class SimulatedCluster: @unchecked Sendable {
         self.isLocal = isLocal
         self.isLogging = isLogging
         registry = SimulatedRegistry()
+        registry.table.apply(RegistrySnapshot(entries: [], revision: registryRevision))
         _ = registry.table.replace([RegistryChange(key: "cluster", expected: 0, value: identity.json)])
     }
 
@@ -190,6 +197,7 @@ package final class SimulatedCluster: @unchecked Sendable {
 
     /// Nothing happens any more; what was planned is forgotten.
     package func stop() {
+        for task in exchange(&tasks, with: []) { task.cancel() }
         for process in processes.values { process.forgetWaiting() }
         agenda = Agenda()
         network = Network()
@@ -234,16 +242,12 @@ package final class SimulatedCluster: @unchecked Sendable {
 
     // MARK: The registry
 
-    /// Puts a map in force.
+    /// Puts a map in force at once.
     package func publish(_ map: ShardMap) {
-        repairRegistry()
-        let current = registry.table.entries(since: 0).first { $0.key == "map" }
-        let change = RegistryChange(key: "map", expected: current?.revision ?? 0, value: Array(map.json().utf8))
-        _ = registry.table.replace([change])
-        self.map = map
-        checkers?.note(map)
-        log("map \(registry.table.revision): \(map.shards.map { map.members(of: $0).joined(separator: ",") })")
-        tellNodes()
+        administerAtOnce { _, registry in
+            let outcome = try await MapPublisher(registry).publish(map, isChange: true, routing: map.routing)
+            precondition(outcome == .inForce, "\(outcome)")
+        }
     }
 
     /// A shard's view in force.
@@ -253,18 +257,27 @@ package final class SimulatedCluster: @unchecked Sendable {
 
     /// - Parameter author: the process that asks for the changes, if it is a node's.
     func replace(_ changes: [RegistryChange], by author: UInt64? = nil) -> [RegistryOutcome] {
+        defer { tellNodes() }
+        return write(changes, by: author)
+    }
+
+    /// Like `replace`, but tells no node.
+    func write(_ changes: [RegistryChange], by author: UInt64? = nil) -> [RegistryOutcome] {
         let outcomes = registry.table.replace(changes)
         for (change, outcome) in zip(changes, outcomes) {
             if case .written = outcome, change.key == "map", let planned = try? ShardMap(json: change.value) {
                 map = planned
                 checkers?.note(planned)
+                log("map: \(planned.shards.map { planned.members(of: $0).joined(separator: ",") })")
+            }
+            if case .written(let revision) = outcome, change.key == ClusterSettings.key {
+                noteSettings(change.value, revision: revision)
             }
             guard case .written = outcome, change.key.hasPrefix("shard/"), let shard = Int(change.key.dropFirst(6)),
                 let view = try? ShardView(json: change.value)
             else { continue }
             changed(shard, from: views.updateValue(view, forKey: shard), to: view, by: author)
         }
-        tellNodes()
         return outcomes
     }
 
@@ -273,11 +286,13 @@ package final class SimulatedCluster: @unchecked Sendable {
         for name in processes.keys.sorted() {
             guard let process = processes[name] else { continue }
             after(UInt64.random(in: registry.delayMilliseconds, using: &random)) { [self] in
-                guard processes[name] === process, !registry.isAway(for: name, process.number) else { return }
+                guard processes[name] === process, process.isRegistered, !registry.isAway(for: name, process.number)
+                else { return }
                 let entries = registry.table.entries(since: process.toldRevision)
                 process.toldRevision = registry.table.revision
                 process.whenAwake { [self] in
                     process.node.registryChanged(entries)
+                    updateDialer(of: process)
                     followLevelChange()
                 }
             }
@@ -358,41 +373,8 @@ package final class SimulatedCluster: @unchecked Sendable {
         darkMachines.remove(name)
         checkers?.clocks.noteStart(of: number, on: name)
         log("\(name) starts as process \(number)")
-        register(name, process)
+        enroll(process, withDiskOf: data?.found.incarnation ?? 0)
         tick(name, process)
-    }
-
-    /// As a server does it: registers, then reads the registry.
-    private func register(_ name: String, _ process: SimulatedProcess) {
-        after(UInt64.random(in: registry.delayMilliseconds, using: &random)) { [self] in
-            guard processes[name] === process else { return }
-            let standing = process.node.registryCopy.standing(of: registry.foundEntries)
-            let isStale = registry.wreck != nil || standing == .stale && !ablations.contains(.admission)
-            if registry.isAway(for: name, process.number) || isStale || !isAdmitted(name) {
-                if isStale, !exchange(&process.hasRecalledRegistry, with: true) { process.node.recallRegistry() }
-                return after(100) { self.register(name, process) }
-            }
-            if standing == .rebuiltWithoutNode, !ablations.contains(.generation) { return refuse(name) }
-            if let problem = process.node.checkDiskAge(against: registry.foundEntries) { log(problem.summary) }
-            let key = "node/\(name)"
-            let current = registry.table.entries(since: 0).first { $0.key == key }
-            let registration = NodeRegistration(
-                address: NodeAddress(host: name, port: 1),
-                process: process.number,
-                zone: zones[name],
-                disk: process.node.diskID
-            )
-            let change = RegistryChange(key: key, expected: current?.revision ?? 0, value: registration.json)
-            guard case .written(let incarnation)? = registry.table.replace([change]).first else { return }
-            finishSlowFlush(of: process)
-            if !process.node.claimDisk(incarnation: incarnation) {
-                log("\(name) can't write to its disk")
-                crash(name)
-                return after(100) { self.startIfDown(name) }
-            }
-            process.toldRevision = 0
-            tellNodes()
-        }
     }
 
     /// - Parameter isDark: with its machine, so that nobody is told anything.
@@ -401,6 +383,7 @@ package final class SimulatedCluster: @unchecked Sendable {
         guard let process = processes.removeValue(forKey: name) else { return }
         log("\(name) crashes\(isDark ? " with its machine" : "")")
         if isDark { darkMachines.insert(name) } else { process.disconnect() }
+        cancelTasks(of: process)
         process.forgetWaiting()
         ended.insert(process.number)
         ends[process.number] = instant()

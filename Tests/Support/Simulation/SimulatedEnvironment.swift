@@ -1,9 +1,12 @@
+internal import KVAdmin
 internal import KVCluster
 internal import KVCore
 internal import KVHistory
 internal import KVNode
+internal import KVPlanner
 internal import KVRegistry
 import KVShard
+internal import KVSharding
 internal import KVWire
 
 /// What one simulated process sees of the world; nothing once it has ended.
@@ -49,6 +52,35 @@ final class SimulatedEnvironment: NodeEnvironment, ReplicaObserver, @unchecked S
         _ completion: @escaping @Sendable (Result<Request.Response, RPCError>) -> Void
     ) {
         guard let asker = cluster.living(process) else { return }
+        let address = asker.dialled[node]
+        send(request, from: asker, to: node, at: address, timeoutMilliseconds: timeoutMilliseconds, completion)
+    }
+
+    func send<Request: RequestMessage>(
+        _ request: Request,
+        to node: String,
+        at address: NodeAddress,
+        timeoutMilliseconds: UInt32,
+        _ completion: @escaping @Sendable (Result<Request.Response, RPCError>) -> Void
+    ) {
+        guard let asker = cluster.living(process) else { return }
+        send(request, from: asker, to: node, at: address, timeoutMilliseconds: timeoutMilliseconds, completion)
+    }
+
+    /// - Parameter address: nil if no node ever moves.
+    private func send<Request: RequestMessage>(
+        _ request: Request,
+        from asker: SimulatedProcess,
+        to node: String,
+        at address: NodeAddress?,
+        timeoutMilliseconds: UInt32,
+        _ completion: @escaping @Sendable (Result<Request.Response, RPCError>) -> Void
+    ) {
+        if let address, address != cluster.address(of: node) {
+            cluster.checkers?.ledger.noteLoss(on: Link(name, node))
+            let error = RPCError(.unavailable, "\(address) refuses the connection", reason: .refused)
+            return after(milliseconds: 2) { completion(.failure(error)) }
+        }
         let timeout = UInt64(timeoutMilliseconds)
         let isBlindCopy = Request.method == .getShardContents && cluster.isBlind(asker, or: node)
         cluster.send(request, from: name, as: asker, to: node, timeoutMilliseconds: timeout) {
@@ -124,6 +156,29 @@ final class SimulatedEnvironment: NodeEnvironment, ReplicaObserver, @unchecked S
                 cluster.registry.isUnreachable(from: name) || cluster.registry.lost != nil
                 ? RegistryError(.unavailable, "it can't be reached") : cluster.install(entries, generation: generation)
             cluster.after(delay()) { self.then { completion(error) } }
+        }
+    }
+
+    func administer<Request: AdminRequest>(
+        _ request: Request,
+        planner: PlannerDriver,
+        _ completion: @escaping @Sendable (Result<Request.Response, RPCError>) -> Void
+    ) {
+        guard let server = cluster.living(process) else { return }
+        SimulatedTask(on: name, as: server, in: cluster) { task in
+            let service = AdminService(RegistryConnection(task), clock: task) {
+                let observation = planner.observation
+                let statuses: [GetStatusResponse]? = await task.wait { resume in
+                    nonisolated(unsafe) let resume = resume
+                    planner.survey(observation.conditions) { resume($0) }
+                }
+                return (statuses ?? [], observation)
+            }
+            let result: Result<Request.Response, RPCError>
+            do throws(RPCError) { result = .success(try await service.call(request)) } catch {
+                result = .failure(error)
+            }
+            if !task.isCancelled { completion(result) }
         }
     }
 

@@ -54,8 +54,8 @@ package struct SimulatedHistory: Sendable {
             times: ReplicationTimes(lease: scenario.leaseMilliseconds),
             isLocal: scenario.isLocal,
             isLogging: isLogging,
-            // Early in 2026, so that the numbers of views follow the clock.
-            beginning: 1_767_226_600_000
+            beginning: scenario.age.milliseconds,
+            registryRevision: scenario.age.registryRevision
         )
         defer { cluster.stop() }
         cluster.clocks = scenario.clocks
@@ -63,7 +63,7 @@ package struct SimulatedHistory: Sendable {
         (cluster.hasDisks, cluster.isDurableByDefault) = (scenario.hasDisks, scenario.isDurable)
         (cluster.hasTokens, cluster.loopCount) = (scenario.hasTokens, scenario.loopCount)
         cluster.flushMilliseconds = scenario.flushMilliseconds
-        cluster.maxCopyPageBytes = scenario.hasSmallPages ? 1 : nil
+        cluster.maxCopyPageBytes = scenario.hasSmallPages ? scenario.thresholds.copyPageBytes : nil
         cluster.thresholds = scenario.thresholds
         cluster.firstFormat = scenario.format
         for name in scenario.nodes { cluster.memoryLimits[name] = scenario.population?.limitBytes }
@@ -74,7 +74,7 @@ package struct SimulatedHistory: Sendable {
     private func run(_ cluster: SimulatedCluster) -> Report {
         let checkers = Checkers(scenario, cluster)
         let faults = Faults(scenario, cluster, checkers)
-        faults.person.startCluster()
+        faults.person.placement.startCluster()
         // The promises of progress begin when the nodes have forgotten that they missed each other at their start.
         cluster.run(milliseconds: (scenario.reach == .oneNode ? 4 : 2) * scenario.leaseMilliseconds)
         let population = SimulatedPopulation(scenario, cluster)
@@ -87,7 +87,7 @@ package struct SimulatedHistory: Sendable {
         load.start()
         calls.start()
         faults.start(population)
-        if let delay = scenario.upgradeMilliseconds { cluster.after(delay, cluster.upgradeFormat) }
+        if let delay = scenario.upgradeMilliseconds { cluster.after(delay, faults.person.upgradeFormat) }
         checkers.progress.start()
         checkers.commits.start()
         if let standstill = scenario.standstill { run(through: standstill, cluster, load, faults) }

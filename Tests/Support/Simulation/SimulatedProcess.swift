@@ -26,8 +26,10 @@ package final class SimulatedProcess {
     var nextStall: UInt64 = 0
     /// The revision of the registry up to which it has been told of changes.
     var toldRevision: UInt64 = 0
-    /// It has had to wait for a stale registry, and has applied its disk's copy meanwhile.
-    var hasRecalledRegistry = false
+    /// Its start is complete, and it follows the registry.
+    var isRegistered = false
+    /// Where it looks for the other nodes. It is empty unless nodes move.
+    var dialled: [String: NodeAddress] = [:]
     /// It was told to end, and hands over its shards.
     var isEnding = false
     private var backlog: [() -> Void] = []

@@ -27,8 +27,9 @@ package struct SimulatedRegistry {
 
     package init() {}
 
-    /// The entries that a process finds when it opens the registry.
-    var foundEntries: [RegistryEntry] { (wreck?.table ?? table).entries(since: 0) }
+    /// What a process finds when it opens the registry.
+    var foundTable: RegistryTable { wreck?.table ?? table }
+    var foundEntries: [RegistryEntry] { foundTable.entries(since: 0) }
 
     mutating func heal() {
         delayMilliseconds = 1...5

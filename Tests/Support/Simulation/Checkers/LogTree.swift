@@ -2,6 +2,7 @@ internal import KVCore
 internal import KVHistory
 internal import KVNode
 import KVShard
+internal import KVWire
 
 /// Every entry that any primary of one shard has appended, committed or not, with the shard's contents after it.
 ///
@@ -131,6 +132,12 @@ struct LogTree {
 
     /// The state of a copy with these live records, or nil if no entry has written one of them.
     func state(of records: [ObservedRecord]) -> State? {
+        state(of: records.lazy.map { ($0.key, $0.value, $0.version) })
+    }
+
+    func state(of values: [ShardValue]) -> State? { state(of: values.lazy.map { ($0.key, $0.value, $0.version) }) }
+
+    private func state(of records: some Sequence<(key: [UInt8], value: [UInt8]?, version: Version)>) -> State? {
         var state = State()
         for record in records {
             guard let key = keyIndices[record.key],

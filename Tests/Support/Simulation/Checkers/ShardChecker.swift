@@ -191,6 +191,19 @@ final class ShardChecker {
         fail(.wrongCopy, "differs on \(place) from its history at \(position.version.place) in \(tree.names(of: keys))")
     }
 
+    /// A backup has the shard after one entry, and each write that was acknowledged before it began. A stale one may
+    /// have any values that were written.
+    func checkBackup(_ values: [ShardValue], begunAt begin: UInt64, isStale: Bool) {
+        guard let copy = tree.state(of: values) else { return fail(.wrongCopy, "has a backup that no entries wrote") }
+        if isStale || tree.tip.isNone { return }
+        guard let entry = tree.newestEntry(with: copy, now: expiryTime) else {
+            return fail(.wrongCopy, "has a backup that shows it after no entry")
+        }
+        let missing = acknowledgements.values.filter { $0.instant < begin && $0.version > entry }
+        guard let write = missing.min(by: { $0.version < $1.version }) else { return }
+        fail(.wrongCopy, "has a backup that lacks \(describe(write))")
+    }
+
     var liveBytes: Int { tree.liveBytes }
 
     /// The watched keys in which a watcher's copy differs from the shard after its newest entry.

@@ -79,10 +79,21 @@ package enum Fault: String, Sendable, CaseIterable {
     /// All clocks skip up to five days, and the clients keep their state.
     case daysPass
 
+    // An operator's routine.
+    /// An operator reads the plan and the settings, asks whether a node may stop, and stops it if so.
+    case maintenance
+    /// An operator takes a backup, and restores some keys from it.
+    case backup
+    /// Nodes of a planned cluster restart at other addresses, also while the registry is lost.
+    case newAddress
+
     /// These are drawn from a random stream of their own, so that the other faults of a seed do not depend on them.
     static let ofOldClusters: [Fault] = [
         .returnAfterTurnover, .noNewConnections, .deadConnections, .rolledBackDisk, .daysPass,
     ]
+
+    /// These have a stream of their own too.
+    static let ofRoutine: [Fault] = [.maintenance, .backup, .newAddress]
 
     /// How far the faults of one history go. It chooses their targets; `FaultLedger` decides which promises apply.
     package enum Reach: Sendable, Comparable {
@@ -108,7 +119,7 @@ package enum Fault: String, Sendable, CaseIterable {
         switch self {
         case .powerCut, .lostHost, .writeErrors, .readErrors, .fullDisk, .slowFlushes, .stalledFlushes, .flippedBit,
             .replacedDisk, .narrowDisk, .missingVolume, .levelChange, .lostRegistry, .returnAfterTurnover,
-            .rolledBackDisk:
+            .rolledBackDisk, .newAddress:
             true
         default: false
         }
@@ -130,7 +141,7 @@ package enum Fault: String, Sendable, CaseIterable {
     var weight: Double {
         switch self {
         case .crash, .powerCut, .slowCopies, .registryOutage: 3
-        case .mapChange, .shortStalls, .slowFlushes, .flippedBit, .lateRetries, .lostReports: 2
+        case .mapChange, .shortStalls, .slowFlushes, .flippedBit, .lateRetries, .lostReports, .backup: 2
         case .hang, .stalledFlushes, .replacedDisk, .badNetwork, .secondProcess: 1.5
         case .suspension, .sendsNothing, .receivesNothing, .cannotDial, .cannotBeDialled, .flapping, .messageLoss,
             .unanswered, .retransmissions, .wrongMTU, .throttling, .pausesInTurn, .missingVolume, .returnAfterTurnover,

@@ -22,6 +22,7 @@ final class Faults {
         processes = ProcessFaults(schedule: schedule)
         machines = MachineFaults(schedule: schedule)
         intruders = Intruders(schedule, checkers.verdict)
+        if scenario.pauses[.newAddress] != nil { cluster.moves = [:] }
         for fault in scenario.faults where fault.isStanding { inject(fault) }
     }
 
@@ -52,7 +53,7 @@ final class Faults {
         schedule.ledger.count(fault)
         switch fault {
         case .crash: processes.crash()
-        case .stop: processes.stop()
+        case .stop: processes.stop(schedule.target())
         case .hang: processes.hang()
         case .killOfAll: processes.killAll()
         case .death: processes.die()
@@ -106,11 +107,14 @@ final class Faults {
 
         case .restoredRegistry: person.restoreRegistry()
         case .lostRegistry: person.rebuilder.loseRegistry()
-        case .mapChange: person.changePlacement()
+        case .mapChange: person.placement.change()
         case .levelChange: person.changeLevel()
         case .secondProcess: person.startTwice()
         case .hastyRecover: person.giveUpNode()
         case .advisedRecover: person.followAdvice()
+        case .maintenance: person.maintain(stop: processes.stop)
+        case .backup: person.backups.backUpAndRestore()
+        case .newAddress: machines.move(schedule.targets())
         case .stranger: intruders.callAsServer()
         case .hostileToken: intruders.eavesdrop()
         }

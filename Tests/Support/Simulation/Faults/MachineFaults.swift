@@ -1,3 +1,4 @@
+internal import KVCluster
 internal import KVHistory
 internal import KVSharding
 internal import SimulatedDisk
@@ -54,6 +55,14 @@ struct MachineFaults {
 
     /// Reboots these machines, and often others with them.
     private func reboot(including names: [String]) { reboot(Set(names).union(schedule.targets()).sorted()) }
+
+    /// The nodes return with their disks, at other addresses. A map file would need new names for those.
+    func move(_ names: [String]) {
+        guard cluster.policy?.isPlanned == true, cluster.twins.isEmpty else { return }
+        reboot(names)
+        for name in names { cluster.moves?[name, default: 0] += 1 }
+        cluster.log("\(names) get new addresses")
+    }
 
     // MARK: Disks that keep their data
 

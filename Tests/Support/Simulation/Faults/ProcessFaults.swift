@@ -48,10 +48,7 @@ struct ProcessFaults {
         }
     }
 
-    func stop() {
-        let name = schedule.target()
-        terminate(name) { schedule.restartLater(name) }
-    }
+    func stop(_ name: String) { terminate(name) { schedule.restartLater(name) } }
 
     /// Each node starts again before the next one is stopped, or all start when the last one has exited.
     func stopInTurn() {
@@ -76,24 +73,14 @@ struct ProcessFaults {
         schedule.later(20...50) { takeTurn(body) }
     }
 
-    /// SIGTERM: the node hands over what others can take, and exits. Once all is mended, it starts again at once.
+    /// Sends SIGTERM. Once all is mended, the node starts again at once.
     private func terminate(_ name: String, then next: @escaping () -> Void) {
         guard let process = cluster.processes[name], !process.isHung else { return next() }
-        cluster.log("\(name) is to end")
         schedule.ledger.begin([.node(name)])
-        process.isEnding = true
-        process.node.beginDraining(milliseconds: 20 * scenario.leaseMilliseconds)
-        let end = cluster.now + 20 * scenario.leaseMilliseconds
-        func poll() {
-            if cluster.processes[name] === process {
-                if process.node.isHandoverPending && cluster.now < end { return cluster.after(20, poll) }
-                cluster.exit(name)
-                if schedule.isStopped { cluster.start(name) }
-            }
+        cluster.terminate(process) {
             schedule.ledger.end([.node(name)], aftermath: scenario.leaseMilliseconds)
-            if !schedule.isStopped { next() }
+            if schedule.isStopped { cluster.startIfDown(name) } else { next() }
         }
-        cluster.after(20, poll)
     }
 
     // MARK: Pauses

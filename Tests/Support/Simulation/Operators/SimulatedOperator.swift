@@ -1,5 +1,7 @@
+internal import KVAdmin
 internal import KVCluster
 internal import KVCore
+internal import KVDiskLog
 internal import KVHistory
 internal import KVNode
 internal import KVRegistry
@@ -7,78 +9,65 @@ internal import KVSharding
 internal import KVStatus
 internal import KVWire
 
-/// Starts the cluster, changes it, makes mistakes, and does what `shardkv status` advises. It reaches all nodes,
-/// whatever separates those.
+/// Changes the cluster, makes mistakes, and does what `shardkv status` advises.
 final class SimulatedOperator {
     private let schedule: FaultSchedule
     private let checkers: Checkers
-    /// Its series of maps grows.
-    private var scenario: Scenario
+    private let console: SimulatedConsole
+    let placement: SimulatedPlacement
     let rebuilder: SimulatedRebuilder
+    let backups: SimulatedBackups
     private var lastOwnRepair: UInt64 = 0
+    /// The last command that followed advice.
+    private var recovery: SimulatedTask?
 
     /// When it last had to repair something.
     var lastRepair: UInt64 { max(lastOwnRepair, rebuilder.lastBusy) }
 
     private var cluster: SimulatedCluster { schedule.cluster }
+    private var scenario: Scenario { schedule.scenario }
     private var lease: Int { schedule.lease }
 
     init(_ schedule: FaultSchedule, _ checkers: Checkers) {
-        (self.schedule, self.checkers, scenario) = (schedule, checkers, schedule.scenario)
-        rebuilder = SimulatedRebuilder(schedule)
+        self.schedule = schedule
+        self.checkers = checkers
+        console = SimulatedConsole(schedule)
+        placement = SimulatedPlacement(schedule, console, checkers.verdict)
+        rebuilder = SimulatedRebuilder(schedule, console)
+        backups = SimulatedBackups(schedule, console, checkers)
+        console.onRecovery = { [weak self] in self?.noteRecovery($0, $1) }
     }
 
-    /// Starts the first nodes, and waits for the first map.
-    func startCluster() {
-        guard let planning = scenario.planning else {
-            cluster.publish(scenario.lastMap)
-            return scenario.nodes.forEach(cluster.start)
-        }
-        cluster.zones = planning.zones
-        var policy = planning.policy
-        policy.isPlanned = !planning.beginsWithFile
-        cluster.setPolicy(policy)
-        if planning.beginsWithFile { cluster.publish(scenario.lastMap) }
-        for name in scenario.nodes.prefix(policy.nodeCount) { cluster.start(name) }
-        _ = cluster.run(atMost: 100 * scenario.leaseMilliseconds) { cluster.map != nil }
-        schedule.later(2 * lease...9 * lease) { self.changePolicy { $0.isPlanned = true } }
+    func heal() {
+        console.interruptAll()
+        placement.resumePlanning()
     }
-
-    func heal() { changePolicy { ($0.isPlanned, $0.pausedUntilMilliseconds) = (true, 0) } }
 
     // MARK: Changes
 
-    func changePlacement() {
-        guard scenario.planning != nil else { return cluster.publish(scenario.change(&schedule.random)) }
-        let name = scenario.nodes.randomElement(using: &schedule.random)!
-        switch schedule.random.number(1...8) {
-        case 1...3: scenario.nodes.last { cluster.processes[$0] == nil }.map(cluster.start)
-        case 4, 5:
-            changePolicy { policy in
-                if policy.removed.remove(name) == nil, scenario.nodes.count - policy.removed.count > 3 {
-                    policy.removed.insert(name)
-                }
-            }
-        case 6 where scenario.reach == .everything: changePolicy { $0.replicas = $0.replicas == 3 ? 2 : 3 }
-        case 7:
-            let end = cluster.now + UInt64(schedule.random.number(1...6) * lease)
-            changePolicy { $0.pausedUntilMilliseconds = end }
-        default:
-            changePolicy { $0.isPlanned = false }
-            schedule.later(1...4 * lease) { self.changePolicy { $0.isPlanned = true } }
+    func changeLevel() {
+        let lower: ClusterSettings.Durability = schedule.random.chance(0.7) ? .logged : .memory
+        let change = SettingsChange(durability: cluster.durability == .durable ? lower : .durable)
+        console.run("settings \(change.options)", mayUseRegistry: true) { admin, _ in _ = try await admin.change(change)
         }
     }
 
-    private func changePolicy(_ change: (inout ClusterPolicy) -> Void) {
-        cluster.repairRegistry()
-        guard var policy = cluster.policy else { return }
-        change(&policy)
-        if policy != cluster.policy { cluster.setPolicy(policy) }
+    func upgradeFormat() {
+        console.run("settings --upgrade-format", mayUseRegistry: true) { admin, _ in
+            _ = try await admin.change(SettingsChange(format: DataFormat.newest))
+        }
     }
 
-    func changeLevel() {
-        let lower: ClusterSettings.Durability = schedule.random.chance(0.7) ? .logged : .memory
-        cluster.setDurability(cluster.durability == .durable ? lower : .durable)
+    func maintain(stop: @escaping (String) -> Void) {
+        let name = schedule.target()
+        let wait = Duration.milliseconds(schedule.random.number(0...4) * lease)
+        console.run("maintenance of \(name)", mayUseRegistry: true) { [cluster] admin, _ in
+            let plan = try await admin.plan(without: [name])
+            _ = try await admin.change(SettingsChange())
+            let verdict = try await admin.verdict(onStopping: name, wait: wait)
+            cluster.log("without \(name), \(plan.summary); \(verdict.text)")
+            if verdict.mayStop { stop(name) }
+        }
     }
 
     // MARK: Mistakes
@@ -99,21 +88,27 @@ final class SimulatedOperator {
         let backup = cluster.registry.table
         schedule.later(1...4 * lease) { [self] in
             // A registry whose newest state is lost cannot get it back.
-            guard !rebuilder.isBusy, cluster.restoreRegistry(backup) else { return }
+            if rebuilder.isBusy { return rebuilder.lose(leaving: backup) }
+            guard cluster.restoreRegistry(backup) else { return }
             schedule.hold([.cluster], mend: cluster.repairRegistry)
         }
     }
 
-    /// `shardkv recover --shard N --without NODE`, for a node that is down.
+    /// Gives up the copy of a node that is down. Half of these requests skip the checks of `shardkv recover`, as those
+    /// of a gRPC client do.
     func giveUpNode() {
         let gone = scenario.nodes.filter { cluster.processes[$0] == nil && cluster.twins[$0] == nil }
         guard let node = gone.randomElement(using: &schedule.random) else { return }
         let (name, shard) = (schedule.target(), schedule.random.number(1...scenario.shardCount))
-        let request = RecoverRequest(shard: shard, without: node, isConfirmed: true)
-        // It takes effect later, perhaps also without an answer.
-        checkers[shard].giveUp([node])
-        cluster.send(request, from: name, to: name, timeoutMilliseconds: 1000) { [cluster] result in
-            cluster.log("recover shard \(shard) without \(node): \(result)")
+        let isChecked = schedule.random.chance(0.5)
+        console.run("recover --shard \(shard) --without \(node)") { admin, nodes in
+            guard isChecked else {
+                let request = RecoverRequest(shard: shard, without: node, isConfirmed: true)
+                _ = try await nodes.send(request, to: name, timeoutMilliseconds: nodes.shortMilliseconds)
+                return
+            }
+            let recovery = try Recovery(shard: shard, status: await nodes.status(of: nil), admin, nodes)
+            try await recovery.apply(recovery.steps(without: .node(node)), without: .node(node)) { _ in }
         }
     }
 
@@ -127,40 +122,42 @@ final class SimulatedOperator {
             cluster.start(name)
             lastOwnRepair = cluster.now
         }
+        if placement.resumePlanning() { lastOwnRepair = cluster.now }
         if cluster.now >= lastRepair + 3 * scenario.leaseMilliseconds { followAdvice() }
     }
 
+    /// Gives up what shards wait for. If none waits, it acknowledges the reported losses.
     func followAdvice() {
         // The command waits for a node that hangs.
-        guard cluster.twins.isEmpty, !cluster.processes.values.contains(where: \.isHung) else { return }
-        let nodes = cluster.processes.sorted { $0.key < $1.key }.map(\.value.node)
-        let unserved = (1...scenario.shardCount).filter { shard in
-            !nodes.contains { [.serving, .leaving].contains($0.state(of: shard)) }
+        guard recovery?.isFinished != false, cluster.twins.isEmpty, !cluster.processes.values.contains(where: \.isHung)
+        else { return }
+        let isServed = (1...scenario.shardCount).allSatisfy { shard in
+            cluster.processes.values.contains { [.serving, .leaving].contains($0.node.state(of: shard)) }
         }
-        if unserved.isEmpty { return }
-        let statuses = nodes.flatMap { $0.status(now: .zero).shards }
-        let missing = Set(nodes.flatMap(\.problems).filter { $0.kind == .disksMissing }.flatMap(\.shards))
-        for shard in unserved {
-            let silent = Set(statuses.filter { $0.shard == shard }.flatMap(\.awaited)).filter {
-                cluster.processes[$0] == nil
-            }
-            for name in silent.sorted() + (missing.contains(shard) ? [""] : []) {
-                for node in nodes { recover(shard, without: name, on: node.name) }
+        guard !isServed || cluster.views.values.contains(where: { $0.loss != nil }) else { return }
+        recovery = console.run(isServed ? "recover --acknowledge" : "recover") { admin, nodes in
+            let status = try await nodes.status(of: nil)
+            let recovery = try Recovery(shard: nil, status: status, admin, nodes)
+            if isServed { return try await recovery.acknowledge { _ in } }
+            let missing = Set(status.problems.filter { $0.kind == .disksMissing }.flatMap(\.shards))
+            for (loss, steps) in try await recovery.choices() {
+                let advised = steps.filter { loss != .disks || missing.contains($0.shard) }
+                try await recovery.apply(advised, without: loss) { _ in }
             }
         }
     }
 
-    /// What `shardkv recover --yes` sends to each node. No name = `--without-disks`, which declares the
-    /// volumes lost that are not mounted.
-    private func recover(_ shard: Int, without node: String, on name: String) {
-        let request = RecoverRequest(shard: shard, without: node, isConfirmed: true, withoutDisks: node.isEmpty)
-        cluster.processes[name]?
-            .answer(request, connection: 1 << 62, from: cluster.identity, timeoutMilliseconds: 1000) { [self] result in
-                guard let response = try? result.get(), response.applies else { return }
-                cluster.log("recover shard \(shard) on \(name): \(response.text)")
-                lastOwnRepair = cluster.now
-                if schedule.isStopped { checkers[shard].noteWaitForOperator() }
-                checkers[shard].giveUp(node.isEmpty ? Array(cluster.unmounted.keys) : [node])
-            }
+    /// Giving up disks declares the volumes lost that are not mounted.
+    private func noteRecovery(_ request: RecoverRequest, _ response: RecoverResponse) {
+        cluster.log("recover shard \(request.shard): \(response.text)")
+        lastOwnRepair = cluster.now
+        if schedule.isStopped { checkers[request.shard].noteWaitForOperator() }
+        checkers[request.shard].giveUp(request.withoutDisks ? Array(cluster.unmounted.keys) : [request.node])
+    }
+}
+
+extension Recovery {
+    fileprivate init(shard: Int?, status: ClusterStatus, _ admin: Admin, _ nodes: ConsoleConnections) throws {
+        try self.init(shard: shard, status: status, admin, sender: nodes, timeoutMilliseconds: nodes.shortMilliseconds)
     }
 }

@@ -1,3 +1,4 @@
+internal import KVAdmin
 internal import KVHistory
 internal import KVNode
 internal import KVRegistry
@@ -7,34 +8,45 @@ internal import KVWire
 /// Loses the registry, and then runs `shardkv registry rebuild` until that succeeds. All other faults go on meanwhile.
 final class SimulatedRebuilder {
     private let schedule: FaultSchedule
+    private let console: SimulatedConsole
     private(set) var isBusy = false
     /// When it last found the registry in need of a rebuild.
     private(set) var lastBusy: UInt64 = 0
-    /// The process that runs a rebuild, and when the command gives up on it.
-    private var attempt: (process: UInt64, end: UInt64)?
+    private var attempt: SimulatedTask?
     /// The nodes of which a refusal has said that they lack their disks.
     private var nodesWithoutDisk: Set<String> = []
 
     private var cluster: SimulatedCluster { schedule.cluster }
     private var lease: UInt64 { schedule.scenario.leaseMilliseconds }
 
-    init(_ schedule: FaultSchedule) { self.schedule = schedule }
+    init(_ schedule: FaultSchedule, _ console: SimulatedConsole) {
+        self.schedule = schedule
+        self.console = console
+    }
 
     func loseRegistry() {
         let remains = schedule.random.chance(0.5) ? RegistryTable() : cluster.registry.table
         schedule.later(1...4 * schedule.lease) { [self] in
-            guard !isBusy, cluster.registry.lost == nil else { return }
-            cluster.loseRegistry(leaving: remains, isOldOneReachable: schedule.random.chance(0.4))
-            isBusy = true
-            schedule.ledger.begin([.cluster])
-            lastBusy = cluster.now
-            cluster.after(UInt64(schedule.duration() / 2), poll)
+            // If a backup has been restored, it is now all that is left.
+            if cluster.registry.lost != nil { return lose(leaving: cluster.registry.table) }
+            lose(leaving: remains, isOldOneReachable: !isBusy && schedule.random.chance(0.4))
         }
     }
 
+    /// The registry may be lost again before, during or just after its rebuild.
+    func lose(leaving remains: RegistryTable, isOldOneReachable: Bool = false) {
+        cluster.loseRegistry(leaving: remains, isOldOneReachable: isOldOneReachable)
+        if schedule.scenario.pauses[.newAddress] != nil, schedule.random.chance(0.5) {
+            MachineFaults(schedule: schedule).move(schedule.targets())
+        }
+        lastBusy = cluster.now
+        if exchange(&isBusy, with: true) { return }
+        schedule.ledger.begin([.cluster])
+        cluster.after(UInt64(schedule.duration() / 2), poll)
+    }
+
     private func poll() {
-        if let attempt, cluster.living(attempt.process) == nil || cluster.now > attempt.end { self.attempt = nil }
-        if attempt == nil {
+        if attempt?.isFinished != false {
             guard cluster.needsRebuild else { return finish() }
             rebuild()
         }
@@ -53,15 +65,21 @@ final class SimulatedRebuilder {
             if cluster.registry.wreck != nil { cluster.loseRegistry() }
             return
         }
-        attempt = (process.number, cluster.now + 12 * lease)
         // A volume that is only not mounted will come back.
         let lost = nodesWithoutDisk.filter { cluster.unmounted[$0] == nil && cluster.processes[$0] != nil }
-        cluster.rebuildRegistry(at: process.name, without: lost.union(giveUpNodes()).sorted()) { [self] result in
-            attempt = nil
-            guard case .failure(let error) = result, error.message.contains("give that disk up") else {
-                return nodesWithoutDisk.removeAll()
+        let without = lost.union(giveUpNodes()).sorted()
+        let (node, previews) = (schedule.random.chance(0.5) ? process.name : nil, schedule.random.chance(0.3))
+        attempt = console.run("registry rebuild --without \(without)", node: node) { [self] _, nodes in
+            do throws(AdminFailure) {
+                let rebuild = try await RegistryRebuild(without: without, nodes)
+                if previews { _ = try await rebuild.preview() }
+                _ = try await rebuild.run()
+                nodesWithoutDisk = []
+            } catch {
+                let named = schedule.scenario.nodes.filter { error.message.contains("--without \($0)") }
+                nodesWithoutDisk = error.message.contains("give that disk up") ? nodesWithoutDisk.union(named) : []
+                throw error
             }
-            nodesWithoutDisk.formUnion(schedule.scenario.nodes.filter { error.message.contains("--without \($0)") })
         }
     }
 

@@ -1,0 +1,125 @@
+internal import KVAdmin
+internal import KVBackup
+internal import KVCluster
+internal import KVCore
+internal import KVDiskLog
+internal import KVHistory
+internal import KVOperations
+internal import KVSharding
+internal import KVWire
+internal import SimulatedDisk
+
+/// Writes some keys, takes a backup of the whole cluster, spoils those keys, and restores them. All faults go on.
+final class SimulatedBackups {
+    private let schedule: FaultSchedule
+    private let console: SimulatedConsole
+    private let checkers: Checkers
+    private var count = 0
+
+    private var cluster: SimulatedCluster { schedule.cluster }
+
+    init(_ schedule: FaultSchedule, _ console: SimulatedConsole, _ checkers: Checkers) {
+        self.schedule = schedule
+        self.console = console
+        self.checkers = checkers
+    }
+
+    func backUpAndRestore() {
+        guard let map = cluster.map else { return }
+        count += 1
+        let prefix = "b\(count):"
+        console.run("backup and restore of \(prefix)") { [self] admin, nodes in
+            let session = SimulatedSession(nodes, map: map)
+            let keys = (1...schedule.random.number(1...5)).map { Array("\(prefix)\($0)".utf8) }
+            for key in keys {
+                _ = try await session.set(
+                    key,
+                    key,
+                    ttl: schedule.random.chance(0.3) ? .seconds(3600) : nil,
+                    ifAbsent: false
+                )
+            }
+            let disk = SimulatedDisk(seed: schedule.random.next())
+            let records = try await backUp(to: disk, session, admin)
+            let archive = try SurveyedArchive(disk, selecting: KeySelection(prefixes: [Array(prefix.utf8)]))
+            try await restore(archive, keys.compactMap { records[$0] }, session)
+        }
+    }
+
+    private func makeTransfer(_ session: SimulatedSession) -> Transfer {
+        Transfer(giveUpAfter: .milliseconds(10 * schedule.lease), clock: session.clock) { [cluster] in
+            cluster.random.number($0)
+        }
+    }
+
+    /// - Returns: the backup's records.
+    private func backUp(to disk: SimulatedDisk, _ session: SimulatedSession, _ admin: Admin) async throws
+        -> [[UInt8]: ShardValue]
+    {
+        let isStale = schedule.random.chance(0.15)
+        let begin = cluster.instant()
+        let backup = try await Backup(session, makeTransfer(session), staleAllowed: isStale).write(to: "backup") {
+            disk
+        }
+        // What a power cut leaves of a finished backup must be all of it.
+        let records = try records(on: disk.flushedCopy())
+        let byShard = Dictionary(grouping: records.values) { cluster.shard(of: $0.key) }
+        for shard in 1...cluster.identity.shardCount {
+            checkers[shard].checkBackup(byShard[shard] ?? [], begunAt: begin, isStale: isStale)
+        }
+        if let request = backup.recording { _ = try? await admin.call(request) }
+        return records
+    }
+
+    /// Reads a backup without the code of a restore. A record that expires gets some time to live.
+    private func records(on disk: SimulatedDisk) throws -> [[UInt8]: ShardValue] {
+        var records: [[UInt8]: ShardValue] = [:]
+        let replay = try LogReplay(disk: disk, identity: nil)
+        func take(_ entry: LogEntry) {
+            switch entry {
+            case .record(let record):
+                var value = ShardValue(key: Array(record.key), value: Array(record.value), version: record.version)
+                value.ttlMillisecondsRemaining = record.deadline == 0 ? 0 : 1
+                records[value.key] = value
+            case .shard(let shard, .isErased): records = records.filter { cluster.shard(of: $0.key) != shard }
+            default: break
+            }
+        }
+        while replay.loadNext(take) {}
+        return records
+    }
+
+    /// Deletes or overwrites each of the records, restores them, and reads them back.
+    private func restore(_ archive: SurveyedArchive, _ records: [ShardValue], _ session: SimulatedSession) async throws
+    {
+        let lossCount = cluster.losses.count
+        let ifAbsent = schedule.random.chance(0.3)
+        var expected = records
+        for (index, record) in records.enumerated() {
+            if schedule.random.chance(0.5) {
+                _ = try await session.write(DeleteRequest(key: record.key), timeout: session.timeouts.plain)
+            } else {
+                _ = try await session.set(record.key, [0], ttl: nil, ifAbsent: false)
+                if ifAbsent { (expected[index].value, expected[index].ttlMillisecondsRemaining) = ([0], 0) }
+            }
+        }
+        let restore = Restore(archive, into: session, ifAbsent: ifAbsent)
+        if schedule.random.chance(0.3), try await restore.clusterHasKeys(makeTransfer(session)) {
+            _ = try await restore.forecast(makeTransfer(session))
+        }
+        _ = try await restore.run(makeTransfer(session))
+        for record in expected {
+            let found = try await session.get(record.key)
+            let expires = record.ttlMillisecondsRemaining != 0
+            // A recovery may have cost the restored value, and a value that expires may be gone.
+            guard cluster.losses.count == lossCount, found.wasFound || !expires else { continue }
+            checkers.verdict.count(.linearizability)
+            if found.value == record.value, (found.ttlMillisecondsRemaining != 0) == expires,
+                found.version > record.version
+            {
+                continue
+            }
+            checkers.verdict.report(.wrongAnswer, "after a restore of \(record), a Get returns \(found)")
+        }
+    }
+}
