@@ -64,6 +64,8 @@ final class ShardChecker {
     private var lastStart: UInt64 = 0
     private var pending = Circumstances()
     private var recoveries: [Recovery] = []
+    /// The rebuilds of the registry before which a snapshot had replaced the only disk with the newest views.
+    private var rebuildRollbacks: [Rollback] = []
     /// An operator has run `recover` for this shard.
     private var isGivenUp = false
     /// The last entry that each process has appended.
@@ -129,7 +131,7 @@ final class ShardChecker {
     private func checkHolders() {
         guard let text = holderChecker.violation(in: cluster) else { return }
         // A view cannot claim copies of a write that a snapshot has cost. `checkSaved` covers that loss.
-        let rollbacks = ([pending] + recoveries.map(\.circumstances)).compactMap(\.rollback)
+        let rollbacks = ([pending] + recoveries.map(\.circumstances)).compactMap(\.rollback) + rebuildRollbacks
         if !rollbacks.contains(where: { $0.explains(lossOf: holderChecker.newestTold) }) { fail(.tooFewHolders, text) }
     }
 
@@ -138,6 +140,11 @@ final class ShardChecker {
     /// A rebuild of the registry is about to write this view. It may still claim copies if the level was lowered while
     /// the disks could not record that. The answers since then are not promised (a price in docs/consistency.md).
     func noteRebuild(_ view: ShardView) {
+        if let old = newestView, let name = view.primary?.node,
+            let rollback = Rollback(after: old, by: name, holderChecker, cluster, ledger)
+        {
+            rebuildRollbacks.append(rollback)
+        }
         guard view.durableCopies > 0, let loweredAt else { return }
         holderChecker.forgetLowerLevel()
         acknowledgements = acknowledgements.filter { $0.value.isDurable || $0.value.instant < loweredAt }

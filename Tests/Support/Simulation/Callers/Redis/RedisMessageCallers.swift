@@ -1,5 +1,8 @@
 internal import KVHistory
+internal import KVNode
+internal import KVShard
 internal import KVSharding
+internal import Synchronization
 
 /// A publisher of numbered messages, which also deletes keys and lets them expire, and a subscriber of both. The
 /// subscriber must get each message once and in order, or be disconnected before a gap. An event must have happened.
@@ -165,6 +168,10 @@ final class RedisMessageCallers {
             clients.doubt("message \(later) comes before \(number)", since: messages[number].begin)
         }
         guard let subscription else { return }
+        // Key events are lost when their journal lacks memory (F2), and a tiny one may not hold a single event.
+        for process in cluster.processes.values {
+            process.node.budget.journalLimitBytes.store(.max, ordering: .relaxed)
+        }
         let (views, begin) = (cluster.viewCount, cluster.instant())
         var deleted: String??
         removeKey(expires: false) { deleted = $0 }
