@@ -25,7 +25,12 @@ struct DoubtChecker {
             || [.clockJump, .clockSkew, .wrongClockAtBoot].contains {
                 checkers.ledger.counts[$0] != nil
             }
-        let isRefused = errors.contains { [.memoryFull, .wrongClock].contains($0.reason) }
+        // A node that forwards a write in doubt passes a refusal on as UNKNOWN.
+        let shortages: [Fault] = [.writeErrors, .fullDisk, .stalledFlushes, .narrowDisk, .littleMemory]
+        let mayLackResources = shortages.contains { checkers.ledger.counts[$0] != nil }
+        let isRefused = errors.contains {
+            $0.code == .resourceExhausted || $0.reason == .wrongClock || mayLackResources && $0.code == .unknown
+        }
         let isForgotten = mayForget && errors.contains { $0.reason == .tooOld || $0.code == .unknown }
         if cluster.now >= timeoutAt || isRefused || isForgotten { return }
         checkers.verdict.report(.needlessDoubt, "a write is in doubt before its timeout: \(failure)")

@@ -61,10 +61,13 @@ final class SimulatedPlacement {
     }
 
     private func plannedMode(_ planning: Scenario.Planning) -> ChangePolicyRequest {
-        ChangePolicyRequest(
+        // Nodes may have been removed while the cluster followed a map file.
+        let wanted = (cluster.policy ?? planning.policy).replicas
+        let replicas = min(wanted, cluster.map?.nodes.count ?? wanted)
+        return ChangePolicyRequest(
             mode: .planned,
-            replicas: (cluster.policy ?? planning.policy).replicas,
-            minMembers: planning.policy.minMembers ?? 0,
+            replicas: replicas,
+            minMembers: min(replicas, planning.policy.minMembers ?? 0),
             replaceAfterMilliseconds: max(1000, planning.policy.replaceAfterMilliseconds)
         )
     }
