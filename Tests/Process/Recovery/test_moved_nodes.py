@@ -46,7 +46,7 @@ def test_all_nodes_have_moved() -> None:
             addresses = [node.address for node in cluster.nodes.values()]
             stranger = other.nodes["n1"].address
 
-            with pytest.raises(HarnessError, match="nothing from n3.*add the present one to --url") as refusal:
+            with pytest.raises(HarnessError, match=r"nothing from n3.*add the present one to --url") as refusal:
                 rebuild(cluster, addresses[:2])
             assert "--without" not in str(refusal.value)
             with pytest.raises(HarnessError, match="n3 answers"):
