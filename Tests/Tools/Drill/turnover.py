@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 import redis
 from access import LONG_TTL_SECONDS, connect_redis
 from drill import Drill
-from harness import HarnessError
+from harness import HarnessError, Node
 from ledger import Kind, Violation
 from steps import MIB, Step
 
@@ -35,15 +35,14 @@ def _store(client: redis.Redis, sessions: dict[bytes, bytes]) -> None:
     pipeline.execute()
 
 
-def _share(drill: Drill) -> float:
-    node = drill.cluster.nodes["n1"]
+def _share(node: Node) -> float:
     return node.metric("memory_limited_bytes") / node.metric("memory_limit_bytes")
 
 
 def fill(drill: Drill) -> None:
     """sessions of one Redis database fill the records' share to 85 %"""
     with connect_redis(drill.cluster, DATABASE) as client:
-        while drill.batch_count % 5 or _share(drill) < SHARE:
+        while drill.batch_count % 5 or _share(drill.cluster.nodes["n1"]) < SHARE:
             _store(client, _sessions("old", drill.batch_count))
             drill.batch_count += 1
 
@@ -62,7 +61,8 @@ def return_after_a_turnover(drill: Drill) -> None:
 
 def restart_after_growth(drill: Drill) -> None:
     """the sessions grow by 9 %, and a node is killed"""
-    count = drill.batch_count * 100 // 109
+    # The drill's own clients keep adding sessions, so a quarter of these make way.
+    count = drill.batch_count * 3 // 4
     with connect_redis(drill.cluster, DATABASE) as client:
         for batch in range(count, drill.batch_count):
             client.delete(*_sessions("new", batch))
@@ -82,7 +82,8 @@ def _failures(drill: Drill) -> Counter[str]:
 
 def _return(drill: Drill, when: str, name: str) -> None:
     """Starts a node, while logins go to the full database too."""
-    share, is_over, logins, refusals = _share(drill), threading.Event(), itertools.count(), []
+    share = _share(drill.cluster.nodes["n1"])
+    is_over, logins, refusals = threading.Event(), itertools.count(), []
     earlier = _failures(drill)
 
     def log_in() -> None:
