@@ -649,6 +649,51 @@ void   kv__transact_request__free_unpacked
   assert(message->base.descriptor == &kv__transact_request__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
+void   kv__refused_step__init
+                     (Kv__RefusedStep         *message)
+{
+  static const Kv__RefusedStep init_value = KV__REFUSED_STEP__INIT;
+  *message = init_value;
+}
+size_t kv__refused_step__get_packed_size
+                     (const Kv__RefusedStep *message)
+{
+  assert(message->base.descriptor == &kv__refused_step__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t kv__refused_step__pack
+                     (const Kv__RefusedStep *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &kv__refused_step__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t kv__refused_step__pack_to_buffer
+                     (const Kv__RefusedStep *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &kv__refused_step__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Kv__RefusedStep *
+       kv__refused_step__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Kv__RefusedStep *)
+     protobuf_c_message_unpack (&kv__refused_step__descriptor,
+                                allocator, len, data);
+}
+void   kv__refused_step__free_unpacked
+                     (Kv__RefusedStep *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &kv__refused_step__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 void   kv__lock_request__init
                      (Kv__LockRequest         *message)
 {
@@ -3007,6 +3052,83 @@ const ProtobufCMessageDescriptor kv__transact_request__descriptor =
   (ProtobufCMessageInit) kv__transact_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
+static const ProtobufCFieldDescriptor kv__refused_step__field_descriptors[4] =
+{
+  {
+    "in_otherwise",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__RefusedStep, in_otherwise),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "index",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Kv__RefusedStep, index),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "counter",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_SINT64,
+    offsetof(Kv__RefusedStep, by_limit_case),
+    offsetof(Kv__RefusedStep, counter),
+    NULL,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "ttl_ms_remaining",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_INT64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__RefusedStep, ttl_ms_remaining),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__refused_step__field_indices_by_name[] = {
+  2,   /* field[2] = counter */
+  0,   /* field[0] = in_otherwise */
+  1,   /* field[1] = index */
+  3,   /* field[3] = ttl_ms_remaining */
+};
+static const ProtobufCIntRange kv__refused_step__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 4 }
+};
+const ProtobufCMessageDescriptor kv__refused_step__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.RefusedStep",
+  "RefusedStep",
+  "Kv__RefusedStep",
+  "kv",
+  sizeof(Kv__RefusedStep),
+  4,
+  kv__refused_step__field_descriptors,
+  kv__refused_step__field_indices_by_name,
+  1,  kv__refused_step__number_ranges,
+  (ProtobufCMessageInit) kv__refused_step__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
 static const ProtobufCFieldDescriptor kv__lock_request__field_descriptors[8] =
 {
   {
@@ -4455,7 +4577,7 @@ const ProtobufCMessageDescriptor kv__hello__descriptor =
   (ProtobufCMessageInit) kv__hello__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__error__field_descriptors[4] =
+static const ProtobufCFieldDescriptor kv__error__field_descriptors[5] =
 {
   {
     "message",
@@ -4505,17 +4627,30 @@ static const ProtobufCFieldDescriptor kv__error__field_descriptors[4] =
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "refused_step",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Kv__Error, refused_step),
+    &kv__refused_step__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__error__field_indices_by_name[] = {
   3,   /* field[3] = call_floor_ms */
   0,   /* field[0] = message */
+  4,   /* field[4] = refused_step */
   1,   /* field[1] = server_time_ms */
   2,   /* field[2] = view */
 };
 static const ProtobufCIntRange kv__error__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 0, 5 }
 };
 const ProtobufCMessageDescriptor kv__error__descriptor =
 {
@@ -4525,7 +4660,7 @@ const ProtobufCMessageDescriptor kv__error__descriptor =
   "Kv__Error",
   "kv",
   sizeof(Kv__Error),
-  4,
+  5,
   kv__error__field_descriptors,
   kv__error__field_indices_by_name,
   1,  kv__error__number_ranges,

@@ -14,6 +14,7 @@ extension RPCError {
             view: details?.view,
             callCutoffMilliseconds: details?.callCutoffMilliseconds ?? 0
         )
+        refusedStep = details?.refusedStep
     }
 
     package var maxEncodedBytes: Int { details.maxEncodedBytes }
@@ -25,7 +26,8 @@ extension RPCError {
             message: message,
             serverTimeMilliseconds: serverTimeMilliseconds,
             view: view,
-            callCutoffMilliseconds: callCutoffMilliseconds
+            callCutoffMilliseconds: callCutoffMilliseconds,
+            refusedStep: refusedStep
         )
     }
 }

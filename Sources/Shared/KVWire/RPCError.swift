@@ -13,6 +13,8 @@ package struct RPCError: Error, Sendable, Hashable, CustomStringConvertible {
     /// Set if the reason is `tooOld`: the shard accepts only calls that began after this time, in milliseconds since
     /// 1970.
     package var callCutoffMilliseconds: UInt64
+    /// Set if the reason is `stepRefused`.
+    package var refusedStep: RefusedStep?
 
     package init(
         _ code: StatusCode,
@@ -30,6 +32,15 @@ package struct RPCError: Error, Sendable, Hashable, CustomStringConvertible {
         self.serverTimeMilliseconds = serverTimeMilliseconds
         self.view = view
         self.callCutoffMilliseconds = callCutoffMilliseconds
+    }
+
+    /// The result of a transaction that a step has stopped. The message names the step too, because clients and
+    /// forwarding nodes of 0.2.0 keep nothing else.
+    package init(_ step: RefusedStep) {
+        let name = "\(step.isInOtherwise ? "otherwise" : "then")[\(step.index)]"
+        let cause = step.counter.map { "would take its counter from \($0) past its limit" } ?? "failed its condition"
+        self.init(.failedPrecondition, "the transaction wrote nothing: step \(name) \(cause)", reason: .stepRefused)
+        refusedStep = step
     }
 
     @usableFromInline package var description: String { "\(code.name): \(message)" }

@@ -83,4 +83,7 @@ package enum Reason: UInt8, Sendable, CaseIterable {
     case shardedDatabase = 17
     /// UNAVAILABLE, only between nodes: a forwarded Lock is still waiting. The forwarding node resends it at once.
     case lockIsHeld = 18
+    /// FAILED_PRECONDITION: a condition or a limit has refused a step of a transaction. This is the call's result, so
+    /// no attempt of the call has written anything, or ever will.
+    case stepRefused = 19
 }

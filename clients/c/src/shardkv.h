@@ -79,7 +79,9 @@ typedef enum {
     /* Another request had the same id. */
     SHARDKV_REASON_ID_REUSED = 16,
     SHARDKV_REASON_SHARDED_DATABASE = 17,
-    SHARDKV_REASON_LOCK_IS_HELD = 18
+    SHARDKV_REASON_LOCK_IS_HELD = 18,
+    /* A condition or a limit has refused a step of a transaction, so nothing was written. */
+    SHARDKV_REASON_STEP_REFUSED = 19
 } shardkv_reason;
 
 /* How a call ended. Numbers that this release does not know became UNKNOWN and NONE. */

@@ -299,6 +299,8 @@ def refusals():
             fields["view"] = VIEW
         if reason == "tooOld":
             fields["call_floor_ms"] = str(int(NOW) + 10_000)
+        if reason == "stepRefused":
+            fields["refused_step"] = {"in_otherwise": True, "index": 127, "counter": "-3", "ttl_ms_remaining": "59000"}
         yield refusal(f"a refusal: {reason}", status, reason, fields, load=1, retry_after_ms=250)
     yield refusal("a refusal that says nothing", "UNAVAILABLE", "notReady", {}, load=65535, retry_after_ms=65535)
     yield refusal("a refusal with a view without members", "NOT_FOUND", "notHosted", {"view": {"shard": 1}})

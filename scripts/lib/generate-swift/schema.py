@@ -54,6 +54,7 @@ FIELD_NAMES = {
     "RecoverRequest.node": "recipient",
     "RecoverRequest.without": "without node",
     "RecoverResponse.message": "text",
+    "RefusedStep.in_otherwise": "isInOtherwise",
     "RemovalReport.in_force": "isInForce",
     "ShardStatus.epoch": "view",
     "StoreRequest.now_ms": "now",

@@ -31,6 +31,7 @@ typedef struct Kv__TouchRequest Kv__TouchRequest;
 typedef struct Kv__TransactRequest Kv__TransactRequest;
 typedef struct Kv__TransactRequest__Check Kv__TransactRequest__Check;
 typedef struct Kv__TransactRequest__Operation Kv__TransactRequest__Operation;
+typedef struct Kv__RefusedStep Kv__RefusedStep;
 typedef struct Kv__LockRequest Kv__LockRequest;
 typedef struct Kv__RunRequest Kv__RunRequest;
 typedef struct Kv__RunRequest__WatchedKey Kv__RunRequest__WatchedKey;
@@ -566,7 +567,10 @@ struct  Kv__TransactRequest__Operation
 
 /*
  * Checks conditions, and then runs operations, all as one step. All keys must be of one shard: in a map with hashTags,
- * give them the same {tag}. Each list has at most 128 items. If an operation is an error, nothing is written.
+ * give them the same {tag}. Each list has at most 128 items.
+ * A transaction is all or nothing. If an operation is an error, nothing is written. The same holds if its own condition
+ * or limit refuses an operation: the call and its retries then fail with FAILED_PRECONDITION and a RefusedStep. A
+ * primary of 0.2.0 skips only that operation instead, and sets condition_failed in its result.
  */
 struct  Kv__TransactRequest
 {
@@ -604,10 +608,49 @@ struct  Kv__TransactRequest
     , 0,NULL, 0,NULL, 0,NULL, 0, NULL, (char *)protobuf_c_empty_string }
 
 
+typedef enum {
+  KV__REFUSED_STEP__BY_LIMIT__NOT_SET = 0,
+  KV__REFUSED_STEP__BY_LIMIT_COUNTER = 3
+    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(KV__REFUSED_STEP__BY_LIMIT__CASE)
+} Kv__RefusedStep__ByLimitCase;
+
+/*
+ * The operation that has stopped a transaction. The native port sends it in Error, with the reason stepRefused. The
+ * gRPC port sends it among the details of google.rpc.Status.
+ */
+struct  Kv__RefusedStep
+{
+  ProtobufCMessage base;
+  /*
+   * The operation is one of `otherwise`, not of `then`.
+   */
+  protobuf_c_boolean in_otherwise;
+  /*
+   * Its position in that list, from 0.
+   */
+  uint32_t index;
+  /*
+   * That counter's time to live, rounded up. 0 means that it never expires.
+   */
+  int64_t ttl_ms_remaining;
+  Kv__RefusedStep__ByLimitCase by_limit_case;
+  union {
+    /*
+     * Set only if a limit has refused an Increment: the counter as it found it, after the operations before it.
+     */
+    int64_t counter;
+  };
+};
+#define KV__REFUSED_STEP__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__refused_step__descriptor) \
+    , 0, 0, 0, KV__REFUSED_STEP__BY_LIMIT__NOT_SET, {0} }
+
+
 /*
  * Takes a lock: a key whose value names its owner. If the key has no value, or has this owner already, the owner
  * becomes its value, and the new version is the fencing token. Otherwise the request waits for its turn. To renew the
- * lock, send Touch, and to release it, Delete, each with the condition that the value is the owner.
+ * lock, send Touch, and to release it, Delete, each with the condition that the value is the owner. A transaction
+ * with that check writes only while the lock is held. A check of the token would fail after the first renewal.
  */
 struct  Kv__LockRequest
 {
@@ -1061,10 +1104,14 @@ struct  Kv__Error
    * With the reason tooOld: the shard takes only calls that began after this time, in milliseconds since 1970.
    */
   uint64_t call_floor_ms;
+  /*
+   * With the reason stepRefused: the operation that has stopped the transaction.
+   */
+  Kv__RefusedStep *refused_step;
 };
 #define KV__ERROR__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__error__descriptor) \
-    , (char *)protobuf_c_empty_string, 0, NULL, 0 }
+    , (char *)protobuf_c_empty_string, 0, NULL, 0, NULL }
 
 
 struct  Kv__GetShardMapRequest
@@ -1447,6 +1494,25 @@ Kv__TransactRequest *
                       const uint8_t       *data);
 void   kv__transact_request__free_unpacked
                      (Kv__TransactRequest *message,
+                      ProtobufCAllocator *allocator);
+/* Kv__RefusedStep methods */
+void   kv__refused_step__init
+                     (Kv__RefusedStep         *message);
+size_t kv__refused_step__get_packed_size
+                     (const Kv__RefusedStep   *message);
+size_t kv__refused_step__pack
+                     (const Kv__RefusedStep   *message,
+                      uint8_t             *out);
+size_t kv__refused_step__pack_to_buffer
+                     (const Kv__RefusedStep   *message,
+                      ProtobufCBuffer     *buffer);
+Kv__RefusedStep *
+       kv__refused_step__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   kv__refused_step__free_unpacked
+                     (Kv__RefusedStep *message,
                       ProtobufCAllocator *allocator);
 /* Kv__LockRequest methods */
 void   kv__lock_request__init
@@ -1852,6 +1918,9 @@ typedef void (*Kv__TransactRequest__Operation_Closure)
 typedef void (*Kv__TransactRequest_Closure)
                  (const Kv__TransactRequest *message,
                   void *closure_data);
+typedef void (*Kv__RefusedStep_Closure)
+                 (const Kv__RefusedStep *message,
+                  void *closure_data);
 typedef void (*Kv__LockRequest_Closure)
                  (const Kv__LockRequest *message,
                   void *closure_data);
@@ -2096,6 +2165,7 @@ extern const ProtobufCMessageDescriptor kv__touch_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__transact_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__transact_request__check__descriptor;
 extern const ProtobufCMessageDescriptor kv__transact_request__operation__descriptor;
+extern const ProtobufCMessageDescriptor kv__refused_step__descriptor;
 extern const ProtobufCMessageDescriptor kv__lock_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__run_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__run_request__watched_key__descriptor;

@@ -721,7 +721,11 @@ package struct TouchRequest: GeneratedMessage, Hashable {
 }
 
 /// Checks conditions, and then runs operations, all as one step. All keys must be of one shard: in a map with hashTags,
-/// give them the same {tag}. Each list has at most 128 items. If an operation is an error, nothing is written.
+/// give them the same {tag}. Each list has at most 128 items.
+///
+/// A transaction is all or nothing. If an operation is an error, nothing is written. The same holds if its own condition
+/// or limit refuses an operation: the call and its retries then fail with FAILED_PRECONDITION and a RefusedStep. A
+/// primary of 0.2.0 skips only that operation instead, and sets condition_failed in its result.
 package struct TransactRequest: GeneratedMessage, Hashable {
     package var checks: [TransactRequest.Check]
     /// The operations to run if all checks hold.
@@ -918,9 +922,71 @@ extension TransactRequest {
     }
 }
 
+/// The operation that has stopped a transaction. The native port sends it in Error, with the reason stepRefused. The
+/// gRPC port sends it among the details of google.rpc.Status.
+package struct RefusedStep: GeneratedMessage, Hashable {
+    /// The operation is one of `otherwise`, not of `then`.
+    package var isInOtherwise: Bool
+    /// Its position in that list, from 0.
+    package var index: Int
+    /// Set only if a limit has refused an Increment: the counter as it found it, after the operations before it.
+    package var counter: Int64?
+    /// That counter's time to live, rounded up. 0 means that it never expires.
+    package var ttlMillisecondsRemaining: Int64
+
+    package init(
+        isInOtherwise: Bool = false,
+        index: Int = 0,
+        counter: Int64? = nil,
+        ttlMillisecondsRemaining: Int64 = 0
+    ) {
+        self.isInOtherwise = isInOtherwise
+        self.index = index
+        self.counter = counter
+        self.ttlMillisecondsRemaining = ttlMillisecondsRemaining
+    }
+
+    package init(_ message: Kv__RefusedStep) {
+        self.isInOtherwise = message.in_otherwise != 0
+        self.index = Int(clamping: message.index)
+        switch message.by_limit_case.rawValue {
+        case 3: self.counter = .some(message.counter)
+        default: self.counter = nil
+        }
+        self.ttlMillisecondsRemaining = message.ttl_ms_remaining
+    }
+
+    package var maxEncodedBytes: Int {
+        34
+    }
+
+    @inline(__always)
+    static var blank: Kv__RefusedStep {
+        var message = Kv__RefusedStep()
+        kv__refused_step__init(&message)
+        return message
+    }
+
+    package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    package func cMessage(in arena: inout Arena) -> Kv__RefusedStep {
+        var message = Self.blank
+        message.in_otherwise = self.isInOtherwise ? 1 : 0
+        message.index = UInt32(clamping: self.index)
+        if case .some(let value) = self.counter {
+            message.by_limit_case = .init(3)
+            message.counter = value
+        }
+        message.ttl_ms_remaining = self.ttlMillisecondsRemaining
+        return message
+    }
+}
+
 /// Takes a lock: a key whose value names its owner. If the key has no value, or has this owner already, the owner
 /// becomes its value, and the new version is the fencing token. Otherwise the request waits for its turn. To renew the
-/// lock, send Touch, and to release it, Delete, each with the condition that the value is the owner.
+/// lock, send Touch, and to release it, Delete, each with the condition that the value is the owner. A transaction
+/// with that check writes only while the lock is held. A check of the token would fail after the first renewal.
 package struct LockRequest: GeneratedMessage, Hashable {
     package var key: [UInt8]
     /// Identifies the caller. It must not be empty, and must differ between callers that compete for the lock.
@@ -1886,17 +1952,21 @@ package struct ErrorDetails: GeneratedMessage, Hashable {
     package var view: View?
     /// With the reason tooOld: the shard takes only calls that began after this time, in milliseconds since 1970.
     package var callCutoffMilliseconds: UInt64
+    /// With the reason stepRefused: the operation that has stopped the transaction.
+    package var refusedStep: RefusedStep?
 
     package init(
         message: String = "",
         serverTimeMilliseconds: UInt64 = 0,
         view: View? = nil,
-        callCutoffMilliseconds: UInt64 = 0
+        callCutoffMilliseconds: UInt64 = 0,
+        refusedStep: RefusedStep? = nil
     ) {
         self.message = message
         self.serverTimeMilliseconds = serverTimeMilliseconds
         self.view = view
         self.callCutoffMilliseconds = callCutoffMilliseconds
+        self.refusedStep = refusedStep
     }
 
     package init(_ message: Kv__Error) {
@@ -1904,12 +1974,14 @@ package struct ErrorDetails: GeneratedMessage, Hashable {
         self.serverTimeMilliseconds = message.server_time_ms
         self.view = message.view == nil ? nil : View(message.view!.pointee)
         self.callCutoffMilliseconds = message.call_floor_ms
+        self.refusedStep = message.refused_step == nil ? nil : RefusedStep(message.refused_step!.pointee)
     }
 
     package var maxEncodedBytes: Int {
-        var count = 34
+        var count = 41
         count += self.message.utf8.count
         count += self.view?.maxEncodedBytes ?? 0
+        count += self.refusedStep?.maxEncodedBytes ?? 0
         return count
     }
 
@@ -1929,6 +2001,7 @@ package struct ErrorDetails: GeneratedMessage, Hashable {
         message.server_time_ms = self.serverTimeMilliseconds
         message.view = self.view?.stored(in: &arena)
         message.call_floor_ms = self.callCutoffMilliseconds
+        message.refused_step = self.refusedStep?.stored(in: &arena)
         return message
     }
 }

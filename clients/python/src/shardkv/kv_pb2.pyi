@@ -71,16 +71,18 @@ class DeleteResponse(_message.Message):
     def __init__(self, condition_failed: bool = ..., version: _Optional[int] = ..., was_found: bool = ..., value: _Optional[bytes] = ...) -> None: ...
 
 class Error(_message.Message):
-    __slots__ = ["call_floor_ms", "message", "server_time_ms", "view"]
+    __slots__ = ["call_floor_ms", "message", "refused_step", "server_time_ms", "view"]
     CALL_FLOOR_MS_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    REFUSED_STEP_FIELD_NUMBER: _ClassVar[int]
     SERVER_TIME_MS_FIELD_NUMBER: _ClassVar[int]
     VIEW_FIELD_NUMBER: _ClassVar[int]
     call_floor_ms: int
     message: str
+    refused_step: RefusedStep
     server_time_ms: int
     view: View
-    def __init__(self, message: _Optional[str] = ..., server_time_ms: _Optional[int] = ..., view: _Optional[_Union[View, _Mapping]] = ..., call_floor_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, message: _Optional[str] = ..., server_time_ms: _Optional[int] = ..., view: _Optional[_Union[View, _Mapping]] = ..., call_floor_ms: _Optional[int] = ..., refused_step: _Optional[_Union[RefusedStep, _Mapping]] = ...) -> None: ...
 
 class GetRequest(_message.Message):
     __slots__ = ["key", "metadata_only", "stale_allowed", "view", "with_metadata"]
@@ -264,6 +266,18 @@ class Receipt(_message.Message):
     version: int
     view: int
     def __init__(self, view: _Optional[int] = ..., version: _Optional[int] = ..., response: _Optional[bytes] = ...) -> None: ...
+
+class RefusedStep(_message.Message):
+    __slots__ = ["counter", "in_otherwise", "index", "ttl_ms_remaining"]
+    COUNTER_FIELD_NUMBER: _ClassVar[int]
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    IN_OTHERWISE_FIELD_NUMBER: _ClassVar[int]
+    TTL_MS_REMAINING_FIELD_NUMBER: _ClassVar[int]
+    counter: int
+    in_otherwise: bool
+    index: int
+    ttl_ms_remaining: int
+    def __init__(self, in_otherwise: bool = ..., index: _Optional[int] = ..., counter: _Optional[int] = ..., ttl_ms_remaining: _Optional[int] = ...) -> None: ...
 
 class ReplicateRequest(_message.Message):
     __slots__ = ["shard", "write", "write_method"]

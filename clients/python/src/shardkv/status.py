@@ -51,6 +51,7 @@ class Reason(enum.IntEnum):
     ID_REUSED = 16
     SHARDED_DATABASE = 17
     LOCK_IS_HELD = 18
+    STEP_REFUSED = 19
 
     @classmethod
     def _missing_(cls, value: object) -> Reason:
