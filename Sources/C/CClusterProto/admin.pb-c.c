@@ -322,6 +322,51 @@ void   kv__memory_part__free_unpacked
   assert(message->base.descriptor == &kv__memory_part__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
+void   kv__database_memory__init
+                     (Kv__DatabaseMemory         *message)
+{
+  static const Kv__DatabaseMemory init_value = KV__DATABASE_MEMORY__INIT;
+  *message = init_value;
+}
+size_t kv__database_memory__get_packed_size
+                     (const Kv__DatabaseMemory *message)
+{
+  assert(message->base.descriptor == &kv__database_memory__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t kv__database_memory__pack
+                     (const Kv__DatabaseMemory *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &kv__database_memory__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t kv__database_memory__pack_to_buffer
+                     (const Kv__DatabaseMemory *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &kv__database_memory__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Kv__DatabaseMemory *
+       kv__database_memory__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Kv__DatabaseMemory *)
+     protobuf_c_message_unpack (&kv__database_memory__descriptor,
+                                allocator, len, data);
+}
+void   kv__database_memory__free_unpacked
+                     (Kv__DatabaseMemory *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &kv__database_memory__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 void   kv__connection_usage__init
                      (Kv__ConnectionUsage         *message)
 {
@@ -569,6 +614,51 @@ void   kv__settings__free_unpacked
   if(!message)
     return;
   assert(message->base.descriptor == &kv__settings__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   kv__database_limit__init
+                     (Kv__DatabaseLimit         *message)
+{
+  static const Kv__DatabaseLimit init_value = KV__DATABASE_LIMIT__INIT;
+  *message = init_value;
+}
+size_t kv__database_limit__get_packed_size
+                     (const Kv__DatabaseLimit *message)
+{
+  assert(message->base.descriptor == &kv__database_limit__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t kv__database_limit__pack
+                     (const Kv__DatabaseLimit *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &kv__database_limit__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t kv__database_limit__pack_to_buffer
+                     (const Kv__DatabaseLimit *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &kv__database_limit__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Kv__DatabaseLimit *
+       kv__database_limit__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Kv__DatabaseLimit *)
+     protobuf_c_message_unpack (&kv__database_limit__descriptor,
+                                allocator, len, data);
+}
+void   kv__database_limit__free_unpacked
+                     (Kv__DatabaseLimit *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &kv__database_limit__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   kv__change_settings_request__init
@@ -1252,7 +1342,7 @@ const ProtobufCMessageDescriptor kv__get_status_request__descriptor =
   (ProtobufCMessageInit) kv__get_status_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__get_status_response__field_descriptors[22] =
+static const ProtobufCFieldDescriptor kv__get_status_response__field_descriptors[23] =
 {
   {
     "node",
@@ -1518,10 +1608,23 @@ static const ProtobufCFieldDescriptor kv__get_status_response__field_descriptors
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "databases",
+    26,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Kv__GetStatusResponse, n_databases),
+    offsetof(Kv__GetStatusResponse, databases),
+    &kv__database_memory__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__get_status_response__field_indices_by_name[] = {
   10,   /* field[10] = cluster */
   12,   /* field[12] = connections */
+  22,   /* field[22] = databases */
   9,   /* field[9] = draining */
   21,   /* field[21] = etcd_members */
   20,   /* field[20] = has_disk */
@@ -1549,7 +1652,7 @@ static const ProtobufCIntRange kv__get_status_response__number_ranges[4 + 1] =
   { 12, 10 },
   { 15, 12 },
   { 17, 13 },
-  { 0, 22 }
+  { 0, 23 }
 };
 const ProtobufCMessageDescriptor kv__get_status_response__descriptor =
 {
@@ -1559,7 +1662,7 @@ const ProtobufCMessageDescriptor kv__get_status_response__descriptor =
   "Kv__GetStatusResponse",
   "kv",
   sizeof(Kv__GetStatusResponse),
-  22,
+  23,
   kv__get_status_response__field_descriptors,
   kv__get_status_response__field_indices_by_name,
   4,  kv__get_status_response__number_ranges,
@@ -2040,6 +2143,83 @@ const ProtobufCMessageDescriptor kv__memory_part__descriptor =
   kv__memory_part__field_indices_by_name,
   1,  kv__memory_part__number_ranges,
   (ProtobufCMessageInit) kv__memory_part__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__database_memory__field_descriptors[4] =
+{
+  {
+    "database",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Kv__DatabaseMemory, database),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "bytes",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__DatabaseMemory, bytes),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "message_bytes",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__DatabaseMemory, message_bytes),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "script_bytes",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__DatabaseMemory, script_bytes),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__database_memory__field_indices_by_name[] = {
+  1,   /* field[1] = bytes */
+  0,   /* field[0] = database */
+  2,   /* field[2] = message_bytes */
+  3,   /* field[3] = script_bytes */
+};
+static const ProtobufCIntRange kv__database_memory__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 4 }
+};
+const ProtobufCMessageDescriptor kv__database_memory__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.DatabaseMemory",
+  "DatabaseMemory",
+  "Kv__DatabaseMemory",
+  "kv",
+  sizeof(Kv__DatabaseMemory),
+  4,
+  kv__database_memory__field_descriptors,
+  kv__database_memory__field_indices_by_name,
+  1,  kv__database_memory__number_ranges,
+  (ProtobufCMessageInit) kv__database_memory__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor kv__connection_usage__field_descriptors[7] =
@@ -2842,7 +3022,7 @@ const ProtobufCMessageDescriptor kv__get_top_response__descriptor =
   (ProtobufCMessageInit) kv__get_top_response__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__settings__field_descriptors[6] =
+static const ProtobufCFieldDescriptor kv__settings__field_descriptors[7] =
 {
   {
     "durability",
@@ -2916,8 +3096,21 @@ static const ProtobufCFieldDescriptor kv__settings__field_descriptors[6] =
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "database_limits",
+    7,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Kv__Settings, n_database_limits),
+    offsetof(Kv__Settings, database_limits),
+    &kv__database_limit__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__settings__field_indices_by_name[] = {
+  6,   /* field[6] = database_limits */
   0,   /* field[0] = durability */
   5,   /* field[5] = format */
   4,   /* field[4] = last_backup_ms */
@@ -2928,7 +3121,7 @@ static const unsigned kv__settings__field_indices_by_name[] = {
 static const ProtobufCIntRange kv__settings__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 6 }
+  { 0, 7 }
 };
 const ProtobufCMessageDescriptor kv__settings__descriptor =
 {
@@ -2938,14 +3131,65 @@ const ProtobufCMessageDescriptor kv__settings__descriptor =
   "Kv__Settings",
   "kv",
   sizeof(Kv__Settings),
-  6,
+  7,
   kv__settings__field_descriptors,
   kv__settings__field_indices_by_name,
   1,  kv__settings__number_ranges,
   (ProtobufCMessageInit) kv__settings__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__change_settings_request__field_descriptors[5] =
+static const ProtobufCFieldDescriptor kv__database_limit__field_descriptors[2] =
+{
+  {
+    "database",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Kv__DatabaseLimit, database),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "bytes",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__DatabaseLimit, bytes),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__database_limit__field_indices_by_name[] = {
+  1,   /* field[1] = bytes */
+  0,   /* field[0] = database */
+};
+static const ProtobufCIntRange kv__database_limit__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor kv__database_limit__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.DatabaseLimit",
+  "DatabaseLimit",
+  "Kv__DatabaseLimit",
+  "kv",
+  sizeof(Kv__DatabaseLimit),
+  2,
+  kv__database_limit__field_descriptors,
+  kv__database_limit__field_indices_by_name,
+  1,  kv__database_limit__number_ranges,
+  (ProtobufCMessageInit) kv__database_limit__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__change_settings_request__field_descriptors[6] =
 {
   {
     "durability",
@@ -3007,8 +3251,21 @@ static const ProtobufCFieldDescriptor kv__change_settings_request__field_descrip
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "database_limits",
+    6,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Kv__ChangeSettingsRequest, n_database_limits),
+    offsetof(Kv__ChangeSettingsRequest, database_limits),
+    &kv__database_limit__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__change_settings_request__field_indices_by_name[] = {
+  5,   /* field[5] = database_limits */
   0,   /* field[0] = durability */
   4,   /* field[4] = format */
   3,   /* field[3] = last_backup_ms */
@@ -3018,7 +3275,7 @@ static const unsigned kv__change_settings_request__field_indices_by_name[] = {
 static const ProtobufCIntRange kv__change_settings_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 5 }
+  { 0, 6 }
 };
 const ProtobufCMessageDescriptor kv__change_settings_request__descriptor =
 {
@@ -3028,7 +3285,7 @@ const ProtobufCMessageDescriptor kv__change_settings_request__descriptor =
   "Kv__ChangeSettingsRequest",
   "kv",
   sizeof(Kv__ChangeSettingsRequest),
-  5,
+  6,
   kv__change_settings_request__field_descriptors,
   kv__change_settings_request__field_indices_by_name,
   1,  kv__change_settings_request__number_ranges,

@@ -1258,7 +1258,7 @@ const ProtobufCMessageDescriptor kv__heartbeat_request__descriptor =
   (ProtobufCMessageInit) kv__heartbeat_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__heartbeat_response__field_descriptors[17] =
+static const ProtobufCFieldDescriptor kv__heartbeat_response__field_descriptors[18] =
 {
   {
     "process",
@@ -1464,6 +1464,18 @@ static const ProtobufCFieldDescriptor kv__heartbeat_response__field_descriptors[
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "full_databases",
+    19,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Kv__HeartbeatResponse, full_databases),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__heartbeat_response__field_indices_by_name[] = {
   16,   /* field[16] = calls_crowded */
@@ -1472,6 +1484,7 @@ static const unsigned kv__heartbeat_response__field_indices_by_name[] = {
   13,   /* field[13] = disk_fails */
   8,   /* field[8] = down */
   12,   /* field[12] = flush_ms */
+  17,   /* field[17] = full_databases */
   2,   /* field[2] = granted */
   6,   /* field[6] = has_room */
   1,   /* field[1] = incarnation */
@@ -1488,7 +1501,7 @@ static const ProtobufCIntRange kv__heartbeat_response__number_ranges[2 + 1] =
 {
   { 1, 0 },
   { 9, 7 },
-  { 0, 17 }
+  { 0, 18 }
 };
 const ProtobufCMessageDescriptor kv__heartbeat_response__descriptor =
 {
@@ -1498,7 +1511,7 @@ const ProtobufCMessageDescriptor kv__heartbeat_response__descriptor =
   "Kv__HeartbeatResponse",
   "kv",
   sizeof(Kv__HeartbeatResponse),
-  17,
+  18,
   kv__heartbeat_response__field_descriptors,
   kv__heartbeat_response__field_indices_by_name,
   2,  kv__heartbeat_response__number_ranges,

@@ -23,6 +23,7 @@ typedef struct Kv__ProblemReport Kv__ProblemReport;
 typedef struct Kv__PeerStatus Kv__PeerStatus;
 typedef struct Kv__LoadSample Kv__LoadSample;
 typedef struct Kv__MemoryPart Kv__MemoryPart;
+typedef struct Kv__DatabaseMemory Kv__DatabaseMemory;
 typedef struct Kv__ConnectionUsage Kv__ConnectionUsage;
 typedef struct Kv__ShardStatus Kv__ShardStatus;
 typedef struct Kv__GetTopRequest Kv__GetTopRequest;
@@ -32,6 +33,7 @@ typedef struct Kv__GetTopResponse__Client Kv__GetTopResponse__Client;
 typedef struct Kv__GetTopResponse__Prefix Kv__GetTopResponse__Prefix;
 typedef struct Kv__GetTopResponse__SlowRequest Kv__GetTopResponse__SlowRequest;
 typedef struct Kv__Settings Kv__Settings;
+typedef struct Kv__DatabaseLimit Kv__DatabaseLimit;
 typedef struct Kv__ChangeSettingsRequest Kv__ChangeSettingsRequest;
 typedef struct Kv__Policy Kv__Policy;
 typedef struct Kv__GetPolicyRequest Kv__GetPolicyRequest;
@@ -221,10 +223,15 @@ struct  Kv__GetStatusResponse
    */
   size_t n_etcd_members;
   Kv__EtcdMember **etcd_members;
+  /*
+   * The Redis databases that have records at this node.
+   */
+  size_t n_databases;
+  Kv__DatabaseMemory **databases;
 };
 #define KV__GET_STATUS_RESPONSE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__get_status_response__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0,NULL, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, NULL, 0,NULL, 0,NULL, 0,NULL, NULL, 0,NULL, 0, 0, 0, 0,NULL }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0,NULL, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, NULL, 0,NULL, 0,NULL, 0,NULL, NULL, 0,NULL, 0, 0, 0, 0,NULL, 0,NULL }
 
 
 struct  Kv__EtcdMember
@@ -360,6 +367,25 @@ struct  Kv__MemoryPart
 #define KV__MEMORY_PART__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__memory_part__descriptor) \
     , (char *)protobuf_c_empty_string, 0 }
+
+
+/*
+ * The memory that one Redis database takes at a node.
+ */
+struct  Kv__DatabaseMemory
+{
+  ProtobufCMessage base;
+  uint32_t database;
+  /*
+   * What counts against the database's limit: its keys, and the scripts beyond their allowance.
+   */
+  uint64_t bytes;
+  uint64_t message_bytes;
+  uint64_t script_bytes;
+};
+#define KV__DATABASE_MEMORY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__database_memory__descriptor) \
+    , 0, 0, 0, 0 }
 
 
 struct  Kv__ConnectionUsage
@@ -589,10 +615,35 @@ struct  Kv__Settings
    * The format of all that the nodes store and send to each other.
    */
   uint32_t format;
+  /*
+   * The Redis databases that have a memory limit.
+   */
+  size_t n_database_limits;
+  Kv__DatabaseLimit **database_limits;
 };
 #define KV__SETTINGS__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__settings__descriptor) \
-    , KV__DURABILITY__DURABILITY_UNSPECIFIED, 0, 0, 0, 0, 0 }
+    , KV__DURABILITY__DURABILITY_UNSPECIFIED, 0, 0, 0, 0, 0, 0,NULL }
+
+
+/*
+ * The most memory that a Redis database may take at each node.
+ */
+struct  Kv__DatabaseLimit
+{
+  ProtobufCMessage base;
+  /*
+   * From 0 to 15.
+   */
+  uint32_t database;
+  /*
+   * 0 removes the limit.
+   */
+  uint64_t bytes;
+};
+#define KV__DATABASE_LIMIT__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__database_limit__descriptor) \
+    , 0, 0 }
 
 
 /*
@@ -614,10 +665,15 @@ struct  Kv__ChangeSettingsRequest
    * It cannot be lowered.
    */
   uint32_t format;
+  /*
+   * The other databases keep their limits.
+   */
+  size_t n_database_limits;
+  Kv__DatabaseLimit **database_limits;
 };
 #define KV__CHANGE_SETTINGS_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__change_settings_request__descriptor) \
-    , KV__DURABILITY__DURABILITY_UNSPECIFIED, 0, 0, 0, 0 }
+    , KV__DURABILITY__DURABILITY_UNSPECIFIED, 0, 0, 0, 0, 0,NULL }
 
 
 /*
@@ -1136,6 +1192,25 @@ Kv__MemoryPart *
 void   kv__memory_part__free_unpacked
                      (Kv__MemoryPart *message,
                       ProtobufCAllocator *allocator);
+/* Kv__DatabaseMemory methods */
+void   kv__database_memory__init
+                     (Kv__DatabaseMemory         *message);
+size_t kv__database_memory__get_packed_size
+                     (const Kv__DatabaseMemory   *message);
+size_t kv__database_memory__pack
+                     (const Kv__DatabaseMemory   *message,
+                      uint8_t             *out);
+size_t kv__database_memory__pack_to_buffer
+                     (const Kv__DatabaseMemory   *message,
+                      ProtobufCBuffer     *buffer);
+Kv__DatabaseMemory *
+       kv__database_memory__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   kv__database_memory__free_unpacked
+                     (Kv__DatabaseMemory *message,
+                      ProtobufCAllocator *allocator);
 /* Kv__ConnectionUsage methods */
 void   kv__connection_usage__init
                      (Kv__ConnectionUsage         *message);
@@ -1242,6 +1317,25 @@ Kv__Settings *
                       const uint8_t       *data);
 void   kv__settings__free_unpacked
                      (Kv__Settings *message,
+                      ProtobufCAllocator *allocator);
+/* Kv__DatabaseLimit methods */
+void   kv__database_limit__init
+                     (Kv__DatabaseLimit         *message);
+size_t kv__database_limit__get_packed_size
+                     (const Kv__DatabaseLimit   *message);
+size_t kv__database_limit__pack
+                     (const Kv__DatabaseLimit   *message,
+                      uint8_t             *out);
+size_t kv__database_limit__pack_to_buffer
+                     (const Kv__DatabaseLimit   *message,
+                      ProtobufCBuffer     *buffer);
+Kv__DatabaseLimit *
+       kv__database_limit__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   kv__database_limit__free_unpacked
+                     (Kv__DatabaseLimit *message,
                       ProtobufCAllocator *allocator);
 /* Kv__ChangeSettingsRequest methods */
 void   kv__change_settings_request__init
@@ -1532,6 +1626,9 @@ typedef void (*Kv__LoadSample_Closure)
 typedef void (*Kv__MemoryPart_Closure)
                  (const Kv__MemoryPart *message,
                   void *closure_data);
+typedef void (*Kv__DatabaseMemory_Closure)
+                 (const Kv__DatabaseMemory *message,
+                  void *closure_data);
 typedef void (*Kv__ConnectionUsage_Closure)
                  (const Kv__ConnectionUsage *message,
                   void *closure_data);
@@ -1558,6 +1655,9 @@ typedef void (*Kv__GetTopResponse_Closure)
                   void *closure_data);
 typedef void (*Kv__Settings_Closure)
                  (const Kv__Settings *message,
+                  void *closure_data);
+typedef void (*Kv__DatabaseLimit_Closure)
+                 (const Kv__DatabaseLimit *message,
                   void *closure_data);
 typedef void (*Kv__ChangeSettingsRequest_Closure)
                  (const Kv__ChangeSettingsRequest *message,
@@ -1711,6 +1811,7 @@ extern const ProtobufCMessageDescriptor kv__problem_report__descriptor;
 extern const ProtobufCMessageDescriptor kv__peer_status__descriptor;
 extern const ProtobufCMessageDescriptor kv__load_sample__descriptor;
 extern const ProtobufCMessageDescriptor kv__memory_part__descriptor;
+extern const ProtobufCMessageDescriptor kv__database_memory__descriptor;
 extern const ProtobufCMessageDescriptor kv__connection_usage__descriptor;
 extern const ProtobufCMessageDescriptor kv__shard_status__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_top_request__descriptor;
@@ -1720,6 +1821,7 @@ extern const ProtobufCMessageDescriptor kv__get_top_response__client__descriptor
 extern const ProtobufCMessageDescriptor kv__get_top_response__prefix__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_top_response__slow_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__settings__descriptor;
+extern const ProtobufCMessageDescriptor kv__database_limit__descriptor;
 extern const ProtobufCMessageDescriptor kv__change_settings_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__policy__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_policy_request__descriptor;

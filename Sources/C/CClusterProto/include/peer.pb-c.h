@@ -205,10 +205,14 @@ struct  Kv__HeartbeatResponse
    * The node's deduplication tables are short of memory, so primaries should forget calls early.
    */
   protobuf_c_boolean calls_crowded;
+  /*
+   * Bit N is set if Redis database N has reached its memory limit at the node.
+   */
+  uint32_t full_databases;
 };
 #define KV__HEARTBEAT_RESPONSE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__heartbeat_response__descriptor) \
-    , 0, 0, 0, 0,NULL, 0, 0, 0, 0, 0,NULL, 0,NULL, 0,NULL, {0,NULL}, 0, 0, 0, 0, 0 }
+    , 0, 0, 0, 0,NULL, 0, 0, 0, 0, 0,NULL, 0,NULL, 0,NULL, {0,NULL}, 0, 0, 0, 0, 0, 0 }
 
 
 /*

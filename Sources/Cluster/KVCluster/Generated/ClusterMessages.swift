@@ -87,6 +87,8 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
     /// The voting members of etcd at this node's last probe. The list is empty if the registry is a directory, or they are
     /// unknown.
     package var etcdMembers: [EtcdMember]
+    /// The Redis databases that have records at this node.
+    package var databases: [DatabaseMemory]
 
     package init(
         node: String = "",
@@ -110,7 +112,8 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
         memoryBudgetBytes: Int = 0,
         isPlanned: Bool = false,
         hasDisk: Bool = false,
-        etcdMembers: [EtcdMember] = []
+        etcdMembers: [EtcdMember] = [],
+        databases: [DatabaseMemory] = []
     ) {
         self.node = node
         self.serverVersion = serverVersion
@@ -134,6 +137,7 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
         self.isPlanned = isPlanned
         self.hasDisk = hasDisk
         self.etcdMembers = etcdMembers
+        self.databases = databases
     }
 
     package init(_ message: Kv__GetStatusResponse) {
@@ -159,10 +163,11 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
         self.isPlanned = message.is_planned != 0
         self.hasDisk = message.has_disk != 0
         self.etcdMembers = UnsafeBufferPointer(start: message.etcd_members, count: message.n_etcd_members).map { EtcdMember($0!.pointee) }
+        self.databases = UnsafeBufferPointer(start: message.databases, count: message.n_databases).map { DatabaseMemory($0!.pointee) }
     }
 
     package var maxEncodedBytes: Int {
-        var count = 162
+        var count = 169
         count += self.node.utf8.count
         count += self.serverVersion.utf8.count
         count += 7 * self.shards.count
@@ -182,6 +187,8 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
         for element in self.memoryParts { count += element.maxEncodedBytes }
         count += 7 * self.etcdMembers.count
         for element in self.etcdMembers { count += element.maxEncodedBytes }
+        count += 7 * self.databases.count
+        for element in self.databases { count += element.maxEncodedBytes }
         return count
     }
 
@@ -225,6 +232,8 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
         message.has_disk = self.hasDisk ? 1 : 0
         message.n_etcd_members = self.etcdMembers.count
         message.etcd_members = arena.list(self.etcdMembers) { element, arena in element.stored(in: &arena) }
+        message.n_databases = self.databases.count
+        message.databases = arena.list(self.databases) { element, arena in element.stored(in: &arena) }
         return message
     }
 }
@@ -546,6 +555,57 @@ package struct MemoryPart: GeneratedMessage, Hashable {
         var message = Self.blank
         message.name = arena.text(self.name)
         message.bytes = UInt64(clamping: self.bytes)
+        return message
+    }
+}
+
+/// The memory that one Redis database takes at a node.
+package struct DatabaseMemory: GeneratedMessage, Hashable {
+    package var database: Int
+    /// What counts against the database's limit: its keys, and the scripts beyond their allowance.
+    package var bytes: Int
+    package var messageBytes: Int
+    package var scriptBytes: Int
+
+    package init(
+        database: Int = 0,
+        bytes: Int = 0,
+        messageBytes: Int = 0,
+        scriptBytes: Int = 0
+    ) {
+        self.database = database
+        self.bytes = bytes
+        self.messageBytes = messageBytes
+        self.scriptBytes = scriptBytes
+    }
+
+    package init(_ message: Kv__DatabaseMemory) {
+        self.database = Int(clamping: message.database)
+        self.bytes = Int(clamping: message.bytes)
+        self.messageBytes = Int(clamping: message.message_bytes)
+        self.scriptBytes = Int(clamping: message.script_bytes)
+    }
+
+    package var maxEncodedBytes: Int {
+        37
+    }
+
+    @inline(__always)
+    static var blank: Kv__DatabaseMemory {
+        var message = Kv__DatabaseMemory()
+        kv__database_memory__init(&message)
+        return message
+    }
+
+    package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    package func cMessage(in arena: inout Arena) -> Kv__DatabaseMemory {
+        var message = Self.blank
+        message.database = UInt32(clamping: self.database)
+        message.bytes = UInt64(clamping: self.bytes)
+        message.message_bytes = UInt64(clamping: self.messageBytes)
+        message.script_bytes = UInt64(clamping: self.scriptBytes)
         return message
     }
 }
@@ -1099,6 +1159,8 @@ package struct SettingsReport: GeneratedMessage, Hashable {
     package var lastBackupMilliseconds: UInt64
     /// The format of all that the nodes store and send to each other.
     package var format: Int
+    /// The Redis databases that have a memory limit.
+    package var databaseLimits: [DatabaseLimit]
 
     package init(
         durability: DurabilityLevel = .sameLevel,
@@ -1106,7 +1168,8 @@ package struct SettingsReport: GeneratedMessage, Hashable {
         maxValueBytes: Int = 0,
         revision: UInt64 = 0,
         lastBackupMilliseconds: UInt64 = 0,
-        format: Int = 0
+        format: Int = 0,
+        databaseLimits: [DatabaseLimit] = []
     ) {
         self.durability = durability
         self.maxKeyBytes = maxKeyBytes
@@ -1114,6 +1177,7 @@ package struct SettingsReport: GeneratedMessage, Hashable {
         self.revision = revision
         self.lastBackupMilliseconds = lastBackupMilliseconds
         self.format = format
+        self.databaseLimits = databaseLimits
     }
 
     package init(_ message: Kv__Settings) {
@@ -1123,10 +1187,14 @@ package struct SettingsReport: GeneratedMessage, Hashable {
         self.revision = message.revision
         self.lastBackupMilliseconds = message.last_backup_ms
         self.format = Int(clamping: message.format)
+        self.databaseLimits = UnsafeBufferPointer(start: message.database_limits, count: message.n_database_limits).map { DatabaseLimit($0!.pointee) }
     }
 
     package var maxEncodedBytes: Int {
-        45
+        var count = 52
+        count += 7 * self.databaseLimits.count
+        for element in self.databaseLimits { count += element.maxEncodedBytes }
+        return count
     }
 
     @inline(__always)
@@ -1147,6 +1215,50 @@ package struct SettingsReport: GeneratedMessage, Hashable {
         message.revision = self.revision
         message.last_backup_ms = self.lastBackupMilliseconds
         message.format = UInt32(clamping: self.format)
+        message.n_database_limits = self.databaseLimits.count
+        message.database_limits = arena.list(self.databaseLimits) { element, arena in element.stored(in: &arena) }
+        return message
+    }
+}
+
+/// The most memory that a Redis database may take at each node.
+package struct DatabaseLimit: GeneratedMessage, Hashable {
+    /// From 0 to 15.
+    package var database: Int
+    /// 0 removes the limit.
+    package var bytes: Int
+
+    package init(
+        database: Int = 0,
+        bytes: Int = 0
+    ) {
+        self.database = database
+        self.bytes = bytes
+    }
+
+    package init(_ message: Kv__DatabaseLimit) {
+        self.database = Int(clamping: message.database)
+        self.bytes = Int(clamping: message.bytes)
+    }
+
+    package var maxEncodedBytes: Int {
+        17
+    }
+
+    @inline(__always)
+    static var blank: Kv__DatabaseLimit {
+        var message = Kv__DatabaseLimit()
+        kv__database_limit__init(&message)
+        return message
+    }
+
+    package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    package func cMessage(in arena: inout Arena) -> Kv__DatabaseLimit {
+        var message = Self.blank
+        message.database = UInt32(clamping: self.database)
+        message.bytes = UInt64(clamping: self.bytes)
         return message
     }
 }
@@ -1162,19 +1274,23 @@ package struct ChangeSettingsRequest: GeneratedMessage, Hashable {
     package var lastBackupMilliseconds: UInt64
     /// It cannot be lowered.
     package var format: Int
+    /// The other databases keep their limits.
+    package var databaseLimits: [DatabaseLimit]
 
     package init(
         durability: DurabilityLevel = .sameLevel,
         maxKeyBytes: Int = 0,
         maxValueBytes: Int = 0,
         lastBackupMilliseconds: UInt64 = 0,
-        format: Int = 0
+        format: Int = 0,
+        databaseLimits: [DatabaseLimit] = []
     ) {
         self.durability = durability
         self.maxKeyBytes = maxKeyBytes
         self.maxValueBytes = maxValueBytes
         self.lastBackupMilliseconds = lastBackupMilliseconds
         self.format = format
+        self.databaseLimits = databaseLimits
     }
 
     package init(_ message: Kv__ChangeSettingsRequest) {
@@ -1183,10 +1299,14 @@ package struct ChangeSettingsRequest: GeneratedMessage, Hashable {
         self.maxValueBytes = Int(clamping: message.max_value_bytes)
         self.lastBackupMilliseconds = message.last_backup_ms
         self.format = Int(clamping: message.format)
+        self.databaseLimits = UnsafeBufferPointer(start: message.database_limits, count: message.n_database_limits).map { DatabaseLimit($0!.pointee) }
     }
 
     package var maxEncodedBytes: Int {
-        35
+        var count = 42
+        count += 7 * self.databaseLimits.count
+        for element in self.databaseLimits { count += element.maxEncodedBytes }
+        return count
     }
 
     @inline(__always)
@@ -1206,6 +1326,8 @@ package struct ChangeSettingsRequest: GeneratedMessage, Hashable {
         message.max_value_bytes = UInt32(clamping: self.maxValueBytes)
         message.last_backup_ms = self.lastBackupMilliseconds
         message.format = UInt32(clamping: self.format)
+        message.n_database_limits = self.databaseLimits.count
+        message.database_limits = arena.list(self.databaseLimits) { element, arena in element.stored(in: &arena) }
         return message
     }
 }
@@ -2340,6 +2462,8 @@ package struct HeartbeatResponse: GeneratedMessage, Hashable {
     package var memoryPercent: Int
     /// The node's deduplication tables are short of memory, so primaries should forget calls early.
     package var callsCrowded: Bool
+    /// Bit N is set if Redis database N has reached its memory limit at the node.
+    package var fullDatabases: Int
 
     package init(
         process: UInt64 = 0,
@@ -2358,7 +2482,8 @@ package struct HeartbeatResponse: GeneratedMessage, Hashable {
         diskFails: Bool = false,
         isCopying: Bool = false,
         memoryPercent: Int = 0,
-        callsCrowded: Bool = false
+        callsCrowded: Bool = false,
+        fullDatabases: Int = 0
     ) {
         self.process = process
         self.incarnation = incarnation
@@ -2377,6 +2502,7 @@ package struct HeartbeatResponse: GeneratedMessage, Hashable {
         self.isCopying = isCopying
         self.memoryPercent = memoryPercent
         self.callsCrowded = callsCrowded
+        self.fullDatabases = fullDatabases
     }
 
     package init(_ message: Kv__HeartbeatResponse) {
@@ -2397,10 +2523,11 @@ package struct HeartbeatResponse: GeneratedMessage, Hashable {
         self.isCopying = message.copying != 0
         self.memoryPercent = Int(clamping: message.memory_percent)
         self.callsCrowded = message.calls_crowded != 0
+        self.fullDatabases = Int(clamping: message.full_databases)
     }
 
     package var maxEncodedBytes: Int {
-        var count = 107
+        var count = 114
         count += 7 * self.views.count
         for element in self.views { count += element.maxEncodedBytes }
         count += 7 * self.down.count
@@ -2446,6 +2573,7 @@ package struct HeartbeatResponse: GeneratedMessage, Hashable {
         message.copying = self.isCopying ? 1 : 0
         message.memory_percent = UInt32(clamping: self.memoryPercent)
         message.calls_crowded = self.callsCrowded ? 1 : 0
+        message.full_databases = UInt32(clamping: self.fullDatabases)
         return message
     }
 }

@@ -53,18 +53,20 @@ class ChangePolicyRequest(_message.Message):
     def __init__(self, mode: _Optional[_Union[PlacementMode, str]] = ..., replicas: _Optional[int] = ..., min_members: _Optional[int] = ..., replace_after_ms: _Optional[int] = ..., pause_ms: _Optional[int] = ..., remove: _Optional[_Iterable[str]] = ..., add: _Optional[_Iterable[str]] = ..., address: _Optional[str] = ..., zone: _Optional[str] = ..., shard_map: _Optional[str] = ..., dry_run: bool = ...) -> None: ...
 
 class ChangeSettingsRequest(_message.Message):
-    __slots__ = ["durability", "format", "last_backup_ms", "max_key_bytes", "max_value_bytes"]
+    __slots__ = ["database_limits", "durability", "format", "last_backup_ms", "max_key_bytes", "max_value_bytes"]
+    DATABASE_LIMITS_FIELD_NUMBER: _ClassVar[int]
     DURABILITY_FIELD_NUMBER: _ClassVar[int]
     FORMAT_FIELD_NUMBER: _ClassVar[int]
     LAST_BACKUP_MS_FIELD_NUMBER: _ClassVar[int]
     MAX_KEY_BYTES_FIELD_NUMBER: _ClassVar[int]
     MAX_VALUE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    database_limits: _containers.RepeatedCompositeFieldContainer[DatabaseLimit]
     durability: Durability
     format: int
     last_backup_ms: int
     max_key_bytes: int
     max_value_bytes: int
-    def __init__(self, durability: _Optional[_Union[Durability, str]] = ..., max_key_bytes: _Optional[int] = ..., max_value_bytes: _Optional[int] = ..., last_backup_ms: _Optional[int] = ..., format: _Optional[int] = ...) -> None: ...
+    def __init__(self, durability: _Optional[_Union[Durability, str]] = ..., max_key_bytes: _Optional[int] = ..., max_value_bytes: _Optional[int] = ..., last_backup_ms: _Optional[int] = ..., format: _Optional[int] = ..., database_limits: _Optional[_Iterable[_Union[DatabaseLimit, _Mapping]]] = ...) -> None: ...
 
 class ConnectionUsage(_message.Message):
     __slots__ = ["bytes", "count", "ended_for_memory", "limit", "limit_bytes", "reserved", "turned_away"]
@@ -83,6 +85,26 @@ class ConnectionUsage(_message.Message):
     reserved: int
     turned_away: int
     def __init__(self, count: _Optional[int] = ..., limit: _Optional[int] = ..., reserved: _Optional[int] = ..., bytes: _Optional[int] = ..., limit_bytes: _Optional[int] = ..., ended_for_memory: _Optional[int] = ..., turned_away: _Optional[int] = ...) -> None: ...
+
+class DatabaseLimit(_message.Message):
+    __slots__ = ["bytes", "database"]
+    BYTES_FIELD_NUMBER: _ClassVar[int]
+    DATABASE_FIELD_NUMBER: _ClassVar[int]
+    bytes: int
+    database: int
+    def __init__(self, database: _Optional[int] = ..., bytes: _Optional[int] = ...) -> None: ...
+
+class DatabaseMemory(_message.Message):
+    __slots__ = ["bytes", "database", "message_bytes", "script_bytes"]
+    BYTES_FIELD_NUMBER: _ClassVar[int]
+    DATABASE_FIELD_NUMBER: _ClassVar[int]
+    MESSAGE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    SCRIPT_BYTES_FIELD_NUMBER: _ClassVar[int]
+    bytes: int
+    database: int
+    message_bytes: int
+    script_bytes: int
+    def __init__(self, database: _Optional[int] = ..., bytes: _Optional[int] = ..., message_bytes: _Optional[int] = ..., script_bytes: _Optional[int] = ...) -> None: ...
 
 class EtcdMember(_message.Message):
     __slots__ = ["address", "failure", "id", "is_unlisted", "name"]
@@ -147,9 +169,10 @@ class GetStatusRequest(_message.Message):
     def __init__(self, with_load: bool = ..., node: _Optional[str] = ...) -> None: ...
 
 class GetStatusResponse(_message.Message):
-    __slots__ = ["cluster", "connections", "draining", "etcd_members", "has_disk", "is_planned", "load", "map_epoch", "map_error", "memory_budget_bytes", "memory_bytes", "memory_limit_bytes", "memory_parts", "node", "num_shards", "peers", "problems", "registry", "server_version", "settings", "shards", "uptime_ms"]
+    __slots__ = ["cluster", "connections", "databases", "draining", "etcd_members", "has_disk", "is_planned", "load", "map_epoch", "map_error", "memory_budget_bytes", "memory_bytes", "memory_limit_bytes", "memory_parts", "node", "num_shards", "peers", "problems", "registry", "server_version", "settings", "shards", "uptime_ms"]
     CLUSTER_FIELD_NUMBER: _ClassVar[int]
     CONNECTIONS_FIELD_NUMBER: _ClassVar[int]
+    DATABASES_FIELD_NUMBER: _ClassVar[int]
     DRAINING_FIELD_NUMBER: _ClassVar[int]
     ETCD_MEMBERS_FIELD_NUMBER: _ClassVar[int]
     HAS_DISK_FIELD_NUMBER: _ClassVar[int]
@@ -172,6 +195,7 @@ class GetStatusResponse(_message.Message):
     UPTIME_MS_FIELD_NUMBER: _ClassVar[int]
     cluster: str
     connections: ConnectionUsage
+    databases: _containers.RepeatedCompositeFieldContainer[DatabaseMemory]
     draining: bool
     etcd_members: _containers.RepeatedCompositeFieldContainer[EtcdMember]
     has_disk: bool
@@ -192,7 +216,7 @@ class GetStatusResponse(_message.Message):
     settings: Settings
     shards: _containers.RepeatedCompositeFieldContainer[ShardStatus]
     uptime_ms: int
-    def __init__(self, node: _Optional[str] = ..., server_version: _Optional[str] = ..., map_epoch: _Optional[int] = ..., num_shards: _Optional[int] = ..., uptime_ms: _Optional[int] = ..., memory_bytes: _Optional[int] = ..., memory_limit_bytes: _Optional[int] = ..., shards: _Optional[_Iterable[_Union[ShardStatus, _Mapping]]] = ..., map_error: _Optional[str] = ..., draining: bool = ..., cluster: _Optional[str] = ..., registry: _Optional[str] = ..., connections: _Optional[_Union[ConnectionUsage, _Mapping]] = ..., problems: _Optional[_Iterable[_Union[ProblemReport, _Mapping]]] = ..., peers: _Optional[_Iterable[_Union[PeerStatus, _Mapping]]] = ..., load: _Optional[_Iterable[_Union[LoadSample, _Mapping]]] = ..., settings: _Optional[_Union[Settings, _Mapping]] = ..., memory_parts: _Optional[_Iterable[_Union[MemoryPart, _Mapping]]] = ..., memory_budget_bytes: _Optional[int] = ..., is_planned: bool = ..., has_disk: bool = ..., etcd_members: _Optional[_Iterable[_Union[EtcdMember, _Mapping]]] = ...) -> None: ...
+    def __init__(self, node: _Optional[str] = ..., server_version: _Optional[str] = ..., map_epoch: _Optional[int] = ..., num_shards: _Optional[int] = ..., uptime_ms: _Optional[int] = ..., memory_bytes: _Optional[int] = ..., memory_limit_bytes: _Optional[int] = ..., shards: _Optional[_Iterable[_Union[ShardStatus, _Mapping]]] = ..., map_error: _Optional[str] = ..., draining: bool = ..., cluster: _Optional[str] = ..., registry: _Optional[str] = ..., connections: _Optional[_Union[ConnectionUsage, _Mapping]] = ..., problems: _Optional[_Iterable[_Union[ProblemReport, _Mapping]]] = ..., peers: _Optional[_Iterable[_Union[PeerStatus, _Mapping]]] = ..., load: _Optional[_Iterable[_Union[LoadSample, _Mapping]]] = ..., settings: _Optional[_Union[Settings, _Mapping]] = ..., memory_parts: _Optional[_Iterable[_Union[MemoryPart, _Mapping]]] = ..., memory_budget_bytes: _Optional[int] = ..., is_planned: bool = ..., has_disk: bool = ..., etcd_members: _Optional[_Iterable[_Union[EtcdMember, _Mapping]]] = ..., databases: _Optional[_Iterable[_Union[DatabaseMemory, _Mapping]]] = ...) -> None: ...
 
 class GetTopRequest(_message.Message):
     __slots__ = ["node"]
@@ -423,20 +447,22 @@ class ReplicaMove(_message.Message):
     def __init__(self, shard: _Optional[int] = ..., source: _Optional[str] = ..., target: _Optional[str] = ...) -> None: ...
 
 class Settings(_message.Message):
-    __slots__ = ["durability", "format", "last_backup_ms", "max_key_bytes", "max_value_bytes", "revision"]
+    __slots__ = ["database_limits", "durability", "format", "last_backup_ms", "max_key_bytes", "max_value_bytes", "revision"]
+    DATABASE_LIMITS_FIELD_NUMBER: _ClassVar[int]
     DURABILITY_FIELD_NUMBER: _ClassVar[int]
     FORMAT_FIELD_NUMBER: _ClassVar[int]
     LAST_BACKUP_MS_FIELD_NUMBER: _ClassVar[int]
     MAX_KEY_BYTES_FIELD_NUMBER: _ClassVar[int]
     MAX_VALUE_BYTES_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
+    database_limits: _containers.RepeatedCompositeFieldContainer[DatabaseLimit]
     durability: Durability
     format: int
     last_backup_ms: int
     max_key_bytes: int
     max_value_bytes: int
     revision: int
-    def __init__(self, durability: _Optional[_Union[Durability, str]] = ..., max_key_bytes: _Optional[int] = ..., max_value_bytes: _Optional[int] = ..., revision: _Optional[int] = ..., last_backup_ms: _Optional[int] = ..., format: _Optional[int] = ...) -> None: ...
+    def __init__(self, durability: _Optional[_Union[Durability, str]] = ..., max_key_bytes: _Optional[int] = ..., max_value_bytes: _Optional[int] = ..., revision: _Optional[int] = ..., last_backup_ms: _Optional[int] = ..., format: _Optional[int] = ..., database_limits: _Optional[_Iterable[_Union[DatabaseLimit, _Mapping]]] = ...) -> None: ...
 
 class ShardStatus(_message.Message):
     __slots__ = ["awaited", "bytes", "copied_bytes", "copied_keys", "copy_elapsed_ms", "digest", "epoch", "ids_refused_ms", "joining", "keys", "last_version", "members", "shard", "source", "state", "tombstones"]

@@ -142,13 +142,14 @@ class HeartbeatRequest(_message.Message):
     def __init__(self, node: _Optional[str] = ..., process: _Optional[int] = ..., incarnation: _Optional[int] = ..., known_process: _Optional[int] = ..., known_change: _Optional[int] = ..., wall_ms: _Optional[int] = ..., padding: _Optional[bytes] = ..., frequent: bool = ...) -> None: ...
 
 class HeartbeatResponse(_message.Message):
-    __slots__ = ["calls_crowded", "change", "copying", "disk_fails", "down", "flush_ms", "granted", "has_room", "incarnation", "late", "leaving", "memory_percent", "padding", "process", "slow", "views", "wall_ms"]
+    __slots__ = ["calls_crowded", "change", "copying", "disk_fails", "down", "flush_ms", "full_databases", "granted", "has_room", "incarnation", "late", "leaving", "memory_percent", "padding", "process", "slow", "views", "wall_ms"]
     CALLS_CROWDED_FIELD_NUMBER: _ClassVar[int]
     CHANGE_FIELD_NUMBER: _ClassVar[int]
     COPYING_FIELD_NUMBER: _ClassVar[int]
     DISK_FAILS_FIELD_NUMBER: _ClassVar[int]
     DOWN_FIELD_NUMBER: _ClassVar[int]
     FLUSH_MS_FIELD_NUMBER: _ClassVar[int]
+    FULL_DATABASES_FIELD_NUMBER: _ClassVar[int]
     GRANTED_FIELD_NUMBER: _ClassVar[int]
     HAS_ROOM_FIELD_NUMBER: _ClassVar[int]
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
@@ -166,6 +167,7 @@ class HeartbeatResponse(_message.Message):
     disk_fails: bool
     down: _containers.RepeatedScalarFieldContainer[str]
     flush_ms: int
+    full_databases: int
     granted: bool
     has_room: bool
     incarnation: int
@@ -177,7 +179,7 @@ class HeartbeatResponse(_message.Message):
     slow: _containers.RepeatedScalarFieldContainer[str]
     views: _containers.RepeatedCompositeFieldContainer[RegistryEntry]
     wall_ms: int
-    def __init__(self, process: _Optional[int] = ..., incarnation: _Optional[int] = ..., granted: bool = ..., views: _Optional[_Iterable[_Union[RegistryEntry, _Mapping]]] = ..., change: _Optional[int] = ..., wall_ms: _Optional[int] = ..., has_room: bool = ..., leaving: bool = ..., down: _Optional[_Iterable[str]] = ..., late: _Optional[_Iterable[str]] = ..., slow: _Optional[_Iterable[str]] = ..., padding: _Optional[bytes] = ..., flush_ms: _Optional[int] = ..., disk_fails: bool = ..., copying: bool = ..., memory_percent: _Optional[int] = ..., calls_crowded: bool = ...) -> None: ...
+    def __init__(self, process: _Optional[int] = ..., incarnation: _Optional[int] = ..., granted: bool = ..., views: _Optional[_Iterable[_Union[RegistryEntry, _Mapping]]] = ..., change: _Optional[int] = ..., wall_ms: _Optional[int] = ..., has_room: bool = ..., leaving: bool = ..., down: _Optional[_Iterable[str]] = ..., late: _Optional[_Iterable[str]] = ..., slow: _Optional[_Iterable[str]] = ..., padding: _Optional[bytes] = ..., flush_ms: _Optional[int] = ..., disk_fails: bool = ..., copying: bool = ..., memory_percent: _Optional[int] = ..., calls_crowded: bool = ..., full_databases: _Optional[int] = ...) -> None: ...
 
 class IntroduceRequest(_message.Message):
     __slots__ = ["caller", "challenge", "cluster", "is_replication", "node", "process", "proof"]
