@@ -36,7 +36,8 @@ package protocol ScriptRunner: AnyObject {
     var nanosecondsInRun: UInt64 { get }
 
     /// The node calls this before each Run (a batch of commands), whose scripts share one time limit.
-    func beginRun()
+    /// - Parameter caller: identifies the token that has sent the Run.
+    func beginRun(of caller: UInt64)
     /// Writes exactly one reply, unless it throws. A script that fails or is killed changes nothing in the keyspace.
     /// - Throws: `scriptsBusy` if the script could not run, through no fault of its own, and `limit` if the script or
     ///   one of its commands has exceeded a limit.

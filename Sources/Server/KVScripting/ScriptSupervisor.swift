@@ -71,6 +71,14 @@ package final class ScriptSupervisor: Sendable {
 
     package var statistics: Statistics { state.withLock { $0.statistics } }
 
+    /// Returns whether `take` would have to wait for a worker to start.
+    func isStartingSpare() -> Bool {
+        guard state.withLock({ $0.spare == nil }) else { return false }
+        // After a failure the thread waits for the next demand.
+        work.signal()
+        return true
+    }
+
     /// Returns the spare worker, and starts a new spare. Returns nil if no worker is ready within that time.
     func take(waitingNanoseconds: UInt64) throws(StartFailure) -> Worker? {
         let end = StopwatchTime(of: CLOCK_MONOTONIC).later(byNanoseconds: waitingNanoseconds)

@@ -6,6 +6,9 @@ package import KVRedis
 ///
 /// The loop blocks while a script runs, and its scheduler charges that time to the script's caller. A *Run* is one
 /// request with a batch of Redis commands.
+///
+/// A new worker takes a while to start. A caller with endless scripts would destroy each one as soon as it is ready,
+/// and the others would find none. So a caller that has lost a worker runs only while a spare can replace the next.
 package final class ScriptWorkers: ScriptRunner {
     /// How long the scripts of one Run may block the loop. It is a tenth of the default read lease, so that the
     /// heartbeats that renew the lease are not held up for too long.
@@ -14,6 +17,8 @@ package final class ScriptWorkers: ScriptRunner {
     private static var startNanoseconds: UInt64 { 50_000_000 }
     /// A worker that misses the deadline with less CPU time than this was held up by the machine, not by its script.
     private static var starvedNanoseconds: UInt64 { 20_000_000 }
+    /// For how long after its last loss a caller needs a spare worker.
+    private static var probationNanoseconds: UInt64 { 10_000_000_000 }
 
     private let supervisor: ScriptSupervisor
     private var worker: ScriptSupervisor.Worker?
@@ -23,10 +28,14 @@ package final class ScriptWorkers: ScriptRunner {
     /// The last script that timed out for lack of CPU, and the total CPU time of its attempts. Such a script may be
     /// retried until the total reaches `starvedNanoseconds`, so that an endless loop is not retried forever.
     private var starved: (source: CopiedBytes, cpuNanoseconds: UInt64)?
+    private var caller: UInt64 = 0
+    /// When the probation ends, for each caller that has lost a worker.
+    private var probations: [UInt64: StopwatchTime] = [:]
 
     package init(_ supervisor: ScriptSupervisor) { self.supervisor = supervisor }
 
-    package func beginRun() {
+    package func beginRun(of caller: UInt64) {
+        self.caller = caller
         nanosecondsInRun = 0
         cpuTimeBeforeRun = nil
     }
@@ -51,12 +60,21 @@ package final class ScriptWorkers: ScriptRunner {
     }
 
     private func currentWorker() throws(RunFailure) -> ScriptSupervisor.Worker {
-        if let worker { return worker }
-        do { worker = try supervisor.take(waitingNanoseconds: Self.startNanoseconds) } catch {
-            throw .limit(ExceededLimit(.scriptWorker))
+        let needsSpare = !probations.isEmpty && isOnProbation()
+        if worker == nil {
+            do { worker = try supervisor.take(waitingNanoseconds: needsSpare ? 0 : Self.startNanoseconds) } catch {
+                throw .limit(ExceededLimit(.scriptWorker))
+            }
         }
-        guard let worker else { throw .scriptsBusy }
+        guard let worker, !needsSpare || !supervisor.isStartingSpare() else { throw .scriptsBusy }
         return worker
+    }
+
+    private func isOnProbation() -> Bool {
+        guard let end = probations[caller] else { return false }
+        if StopwatchTime(of: CLOCK_MONOTONIC) < end { return true }
+        probations[caller] = nil
+        return false
     }
 
     /// Runs `body` under the time limit, and replaces the worker if that fails.
@@ -87,6 +105,7 @@ package final class ScriptWorkers: ScriptRunner {
             let loss = loss(of: source, after: error, cpuNanoseconds: cpuTime)
             self.worker = nil
             cpuSample.at = .zero
+            probations[caller] = start.later(byNanoseconds: Self.probationNanoseconds)
             supervisor.discard(worker, because: loss)
             throw failure(after: loss)
         }

@@ -2,10 +2,16 @@
 
 from __future__ import annotations
 
+import contextlib
+import os
 import resource
+import signal
 import socket
 import ssl
-from collections.abc import Callable
+import threading
+import time
+from collections.abc import Callable, Iterator
+from pathlib import Path
 
 import pytest
 from harness import Cluster, eventually
@@ -48,11 +54,54 @@ def test_locks_are_released_beside_an_overload(cluster: Cluster, heavy_token: st
     assert all(client.ping() for client in clients)
     with LOADS[load](cluster, heavy_token):
         for client in clients * 3:
-            assert client.set("lock", "owner", nx=True, px=60_000)
-            assert client.eval(RELEASE, 1, "lock", "owner") == 1
+            assert client.set(f"lock:{load}", "owner", nx=True, px=60_000)
+            assert client.eval(RELEASE, 1, f"lock:{load}", "owner") == 1
         assert members() == [set(cluster.nodes)] * len(members())
     for client in clients:
         client.close()
+
+
+@contextlib.contextmanager
+def slowly_starting_workers(server: int) -> Iterator[None]:
+    """Each new child of the server stands still for 0.2 s, as on a host that is short of CPU."""
+    end = threading.Event()
+
+    def children() -> set[int]:
+        return {int(child) for path in Path(f"/proc/{server}").glob("task/*/children") for child in words(path)}
+
+    def words(path: Path) -> list[str]:
+        with contextlib.suppress(OSError):
+            return path.read_text().split()
+        return []
+
+    def hold_up(known: set[int]) -> None:
+        while not end.wait(0.001):
+            for child in children() - known:
+                known.add(child)
+                with contextlib.suppress(ProcessLookupError):
+                    os.kill(child, signal.SIGSTOP)
+                    time.sleep(0.2)
+                    os.kill(child, signal.SIGCONT)
+
+    thread = threading.Thread(target=hold_up, args=(children(),))
+    thread.start()
+    try:
+        yield
+    finally:
+        end.set()
+        thread.join()
+
+
+@pytest.mark.long
+def test_endless_scripts_leave_a_worker_for_other_tokens(cluster: Cluster, heavy_token: str) -> None:
+    with contextlib.ExitStack() as stack:
+        clients = [stack.enter_context(connect(cluster, node)) for node in cluster.nodes]
+        for node in cluster.nodes.values():
+            stack.enter_context(slowly_starting_workers(node.process.id))
+        stack.enter_context(LOADS["endless scripts"](cluster, heavy_token))
+        for client in clients * 15:
+            assert client.eval(RELEASE, 1, "absent", "owner") == 0
+            time.sleep(0.1)
 
 
 @pytest.mark.parametrize("version", [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3])

@@ -8,7 +8,7 @@ struct InterpreterTests {
     private final class Scripts: ScriptRunner {
         var nanosecondsInRun: UInt64 = 0
 
-        func beginRun() {}
+        func beginRun(of caller: UInt64) {}
         func compileError(of source: Bytes) -> String? { source.text == "bad" ? "ERR bad" : nil }
         func run(_ call: ScriptCall, in keyspace: any Keyspace, reply: ReplyWriter) {
             nanosecondsInRun = call.source.text == "slow" ? 5_000_000 : 1000

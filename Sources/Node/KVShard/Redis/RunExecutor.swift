@@ -93,7 +93,7 @@ package final class RunExecutor {
     @discardableResult
     func run(in draft: inout Draft, _ response: Draft.Response) throws(Refusal) -> Version {
         if !location.partition.isSharded { try checkLayout(in: draft.store) }
-        scripts?.beginRun()
+        scripts?.beginRun(of: caller!.id.rawValue)
         keyspace.begin(request, from: caller!, in: location.partition, tag: tag, on: draft)
         do throws(RunFailure) {
             if hasChangedWatchedKey {
