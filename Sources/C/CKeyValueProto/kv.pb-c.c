@@ -3310,7 +3310,7 @@ const ProtobufCMessageDescriptor kv__run_request__watched_key__descriptor =
   (ProtobufCMessageInit) kv__run_request__watched_key__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__run_request__field_descriptors[11] =
+static const ProtobufCFieldDescriptor kv__run_request__field_descriptors[12] =
 {
   {
     "database",
@@ -3444,6 +3444,18 @@ static const ProtobufCFieldDescriptor kv__run_request__field_descriptors[11] =
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "transaction_sizes",
+    14,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_UINT32,
+    offsetof(Kv__RunRequest, n_transaction_sizes),
+    offsetof(Kv__RunRequest, transaction_sizes),
+    NULL,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__run_request__field_indices_by_name[] = {
   7,   /* field[7] = atomic */
@@ -3454,15 +3466,17 @@ static const unsigned kv__run_request__field_indices_by_name[] = {
   8,   /* field[8] = read_only */
   5,   /* field[5] = request_id */
   6,   /* field[6] = resp3 */
+  11,   /* field[11] = transaction_sizes */
   3,   /* field[3] = view */
   10,   /* field[10] = watched */
   9,   /* field[9] = with_version */
 };
-static const ProtobufCIntRange kv__run_request__number_ranges[2 + 1] =
+static const ProtobufCIntRange kv__run_request__number_ranges[3 + 1] =
 {
   { 1, 0 },
   { 7, 5 },
-  { 0, 11 }
+  { 14, 11 },
+  { 0, 12 }
 };
 const ProtobufCMessageDescriptor kv__run_request__descriptor =
 {
@@ -3472,10 +3486,10 @@ const ProtobufCMessageDescriptor kv__run_request__descriptor =
   "Kv__RunRequest",
   "kv",
   sizeof(Kv__RunRequest),
-  11,
+  12,
   kv__run_request__field_descriptors,
   kv__run_request__field_indices_by_name,
-  2,  kv__run_request__number_ranges,
+  3,  kv__run_request__number_ranges,
   (ProtobufCMessageInit) kv__run_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

@@ -39,10 +39,12 @@ package final class Interpreter {
     ///
     /// In such a Run a limit fails only its command, unless the Run has changed pages, or earlier replies have taken
     /// the room. Then the whole Run fails, and the Redis port sends its commands one by one.
+    /// - Parameter transactionSizes: an atomic Run may also end early after each of these numbers of commands.
     /// - Returns: the number of commands at the end that did not run.
     package func run(
         _ commands: Bytes,
         atomic: Bool,
+        transactionSizes: [Int] = [],
         maxReplyBytes: Int,
         in keyspace: any Keyspace,
         reply: ReplyWriter
@@ -56,12 +58,22 @@ package final class Interpreter {
         var rest = commands
         var executed = 0
         var haveScriptsTakenLong = false
+        var transactionCount = 0
+        // The Run cannot end before this many commands have run.
+        var nextEnd = 0
         while !rest.isEmpty {
-            if !atomic, executed > 0,
-                executed == Self.maxCommands || reply.output.count >= usualLimit || budget.isLow || keyspace.isFull
-                    || haveScriptsTakenLong || pages?.isFull == true
-            {
-                break
+            if executed >= nextEnd {
+                if executed > 0,
+                    executed >= Self.maxCommands || reply.output.count >= usualLimit || budget.isLow
+                        || keyspace.isFull || haveScriptsTakenLong || pages?.isFull == true
+                {
+                    break
+                }
+                if atomic {
+                    let hasSize = transactionCount < transactionSizes.count
+                    nextEnd = hasSize ? executed + transactionSizes[transactionCount] : .max
+                    transactionCount += 1
+                }
             }
             let arguments = try takeCommand(from: &rest)
             let info = CommandTable.find(name: arguments[0])

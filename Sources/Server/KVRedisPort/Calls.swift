@@ -5,8 +5,8 @@ internal import KVWire
 /// Tracks the *calls* of a Redis connection: the ShardKV requests that it sends to the local node to carry out
 /// commands. The batches of ordinary data commands are tracked by `Pipeline` instead.
 ///
-/// A command counts as running only while it has a pending call. The completion of its last call must therefore reply
-/// or start another call; otherwise the next command would begin with this one unanswered.
+/// A command counts as running only while it has a pending call or step. The last of them must therefore reply
+/// or start another; otherwise the next command would begin with this one unanswered.
 ///
 /// A subscriber has a call for each of its channels, so nothing here may search through all calls.
 final class Calls {
@@ -40,12 +40,14 @@ final class Calls {
     @exclusivity(unchecked) private var cancelled: [UInt32] = []
     @exclusivity(unchecked) private var blockingCount = 0
     @exclusivity(unchecked) private var waitingCount = 0
+    @exclusivity(unchecked) private var step: (() -> Void)?
     private var lastID = Pipeline.requestID
     @exclusivity(unchecked) private(set) var heldBytes = 0
 
-    var isCommandUnderWay: Bool { blockingCount > 0 }
+    var isCommandUnderWay: Bool { blockingCount > 0 || hasStep }
     var isCommandWaiting: Bool { waitingCount > 0 }
     var hasReady: Bool { !ready.isEmpty }
+    var hasStep: Bool { step != nil }
     var hasDelayed: Bool { !delayed.isEmpty }
 
     /// Queues a request for the node, and returns the call's id for `cancel`.
@@ -72,6 +74,12 @@ final class Calls {
         return lastID
     }
 
+    /// Continues the current command in the connection's next turn. A response from another node arrives outside of any
+    /// turn, so much work in its completion would be charged to nobody.
+    func continueInTurn(_ work: @escaping () -> Void) { step = work }
+
+    func runStep() { step.take()?() }
+
     /// Cancels a call without running its completion.
     func cancel(_ id: UInt32) {
         remove(id)
@@ -79,7 +87,10 @@ final class Calls {
     }
 
     /// Drops all calls, to break the reference cycles between their completions and the connection.
-    func removeAll() { calls = [:] }
+    func removeAll() {
+        calls = [:]
+        step = nil
+    }
 
     // MARK: The node's side
 

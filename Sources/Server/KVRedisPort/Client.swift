@@ -17,6 +17,10 @@ final class Client {
     var name: [UInt8] = []
     /// The memory that the current command holds: copies of its arguments, and its partial results.
     @exclusivity(unchecked) var collectedBytes = 0
+    /// The memory of the keys that KEYS has found so far. Only the connections' memory budget limits it.
+    @exclusivity(unchecked) var listedBytes = 0
+    /// It is sent before `replies`, so that no published message gets into it.
+    @exclusivity(unchecked) var longReply = LongReply()
     /// The memory of the subscriptions' patterns, and of the messages that they hold back.
     @exclusivity(unchecked) var subscriptionBytes = 0
     /// Whether the connection runs no further commands, and closes once its replies are sent.
@@ -42,6 +46,14 @@ final class Client {
         reply.error(error.text)
         if let limit = error.limit { port.host.noteExceeded(limit) }
         if error.isOutage { queue.refuseQueued() }
+    }
+
+    /// Replies with an array whose elements are encoded already. They are sent over several turns.
+    func reply(withArrayOf count: Int, in pieces: [[UInt8]]) {
+        reply.array(count)
+        longReply = LongReply([Array(replies.bytes)] + pieces)
+        replies.clear()
+        listedBytes = 0
     }
 
     func close(with error: ErrorReply? = nil) {

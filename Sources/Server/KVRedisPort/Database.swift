@@ -240,6 +240,13 @@ extension MutationResponse {
     fileprivate var mayHaveDeleted: Bool { value.isEmpty || value[0] == UInt8(ascii: ":") }
 }
 
+extension ScriptCache {
+    /// Returns the command as a hash slot can execute it, or nil if that takes a request for its script first.
+    func resolve(_ command: Command, in database: Int, now: MonotonicTime) -> Command? {
+        command.scriptSHA.flatMap { source(of: Key(database: database, sha: $0), now: now) }.map(command.evaluating)
+    }
+}
+
 extension Command {
     /// The SHA-1 of the script that the command runs, or nil if it runs none.
     fileprivate var scriptSHA: [UInt8]? {

@@ -15,6 +15,7 @@ final class Dispatcher {
     }
 
     var heldBytes: Int { transaction.heldBytes }
+    var isWatching: Bool { transaction.isWatching }
     var allowsFastPath: Bool { client.isKnown && !transaction.isOpen && !isSubscriber && !client.queue.isFirstRefused }
 
     /// Whether the client is subscribed in RESP2. That protocol cannot tell replies from published messages, so only a
@@ -95,7 +96,7 @@ final class Dispatcher {
 
             case .scan: try Scans(Database(client)).scan(arguments)
             case .keys: try Scans(Database(client)).keys(matching: arguments[1])
-            case .dbsize: try Scans(Database(client)).count()
+            case .dbsize: try KeyCensus.replyWithSize(of: Database(client))
             case .flushdb, .flushall: try Scans(Database(client)).flush(arguments, all: info.session == .flushall)
             case .script where arguments[1].spells("flush"): try Scans(Database(client)).flushScripts(arguments)
 

@@ -52,6 +52,8 @@ struct ErrorReply: Error {
         limit: .reply
     )
     static let notExecuted = Self("TRYAGAIN not executed, because an earlier command of this pipeline has failed")
+    /// The encoded stand-in for a reply that the node's response lacks.
+    static var malformedReply: Bytes { Bytes(literal: "-ERR the reply is malformed\r\n") }
 
     static func unknownSubcommand(_ arguments: Arguments) -> Self {
         let name = arguments[1].word

@@ -43,7 +43,7 @@ final class RedisSession: PortSession {
         client.port.statistics.clients.subtract(1, ordering: .relaxed)
     }
 
-    private var isBusy: Bool { pipeline.isUnderWay || client.calls.isCommandUnderWay }
+    private var isBusy: Bool { pipeline.isUnderWay || client.calls.isCommandUnderWay || !client.longReply.isEmpty }
     private var canBeginCommand: Bool { client.queue.mayHaveCommand && !isBusy && !client.isClosing }
 
     // MARK: Commands
@@ -67,8 +67,10 @@ final class RedisSession: PortSession {
                 requests.initializeElement(at: 0, to: request)
                 return 1
             }
-            guard canBeginCommand, exchange(&isFirst, with: false) || !turn.isOver else { break }
-            beginCommand()
+            guard client.calls.hasStep || canBeginCommand, exchange(&isFirst, with: false) || !turn.isOver else {
+                break
+            }
+            client.calls.hasStep ? client.calls.runStep() : beginCommand()
         }
         return 0
     }
@@ -87,11 +89,17 @@ final class RedisSession: PortSession {
             if isDraining { hasInputEnded = true }
             let info = arguments.first.flatMap(CommandTable.find)
             if let info, dispatcher.allowsFastPath,
-                pipeline.begin(with: info, arguments, length: length, maxRequestBytes: limit)
+                pipeline.begin(
+                    with: info,
+                    arguments,
+                    length: length,
+                    isWatching: dispatcher.isWatching,
+                    maxRequestBytes: limit
+                )
             {
                 return
             }
-            if !arguments.isEmpty { dispatcher.dispatch(info, arguments) }
+            if let first = client.queue.command(at: 0) { dispatcher.dispatch(info, first.arguments) }
             client.queue.removeFirst(bytes: length)
         }
     }
@@ -115,17 +123,26 @@ final class RedisSession: PortSession {
     }
 
     func write(to output: OutputBuffer, limit: Int) -> Bool {
+        if !client.longReply.isEmpty {
+            client.longReply.write(to: output)
+            hasMoved = true
+            if !client.longReply.isEmpty { return true }
+        }
         if receivedBytes > 0 { output.append(client.replies.bytes) }
         client.replies.clear()
-        if !isBusy { client.collectedBytes = 0 }
-        return canBeginCommand || pipeline.isReady || client.calls.hasReady
+        if !isBusy {
+            client.collectedBytes = 0
+            client.listedBytes = 0
+        }
+        return canBeginCommand || pipeline.isReady || client.calls.hasReady || client.calls.hasStep
     }
 
     // MARK: Limits
 
     var heldBytes: Int {
         client.queue.heldBytes + client.replies.chargedBytes + client.calls.heldBytes + client.collectedBytes
-            + client.subscriptionBytes + pipeline.heldBytes + dispatcher.heldBytes
+            + client.listedBytes + client.longReply.heldBytes + client.subscriptionBytes + pipeline.heldBytes
+            + dispatcher.heldBytes
     }
 
     func takeProgress() -> Bool { exchange(&hasMoved, with: false) }

@@ -50,19 +50,11 @@ struct Scans {
     }
 
     func keys(matching pattern: Bytes) throws(ErrorReply) {
-        var found: Set<[UInt8]> = []
+        let listing = KeyListing()
         readKeys(matching: try Self.glob(pattern)) { page, readOn in
-            found.formUnion(page.keys)
-            client.collectedBytes += page.keys.reduce(0) { $0 + 64 + $1.count }
-            page.cursor == 0 ? reply(with: Array(found)) : readOn()
-        }
-    }
-
-    func count() {
-        var total = 0
-        readKeys { page, readOn in
-            total += page.keys.count
-            page.cursor == 0 ? client.reply.integer(total) : readOn()
+            listing.add(page.keys)
+            client.listedBytes = listing.heldBytes
+            page.cursor == 0 ? client.reply(withArrayOf: listing.count, in: listing.pieces) : readOn()
         }
     }
 
@@ -158,7 +150,9 @@ struct Scans {
         let token = withUnsafeBytes(of: cursor.littleEndian) { [UInt8]($0) }
         database.send(ScanRequest(prefix: prefix, pageToken: token, keysOnly: true, maxPageBytes: pageBytes)) { page in
             let next = page.nextPageToken.reversed().reduce(0) { $0 << 8 | UInt64($1) }
-            visit((page.items.map(\.key), next)) { readRecords(prefix, from: next, pageBytes: pageBytes, visit) }
+            client.calls.continueInTurn {
+                visit((page.items.map(\.key), next)) { readRecords(prefix, from: next, pageBytes: pageBytes, visit) }
+            }
         }
     }
 }

@@ -31,13 +31,16 @@ final class Transaction {
 
     private let client: Client
     private var queue = Queue(database: 0)
-    private var watches = Watches()
+    @exclusivity(unchecked) private var watches = Watches()
     /// An upper bound on the size of the commands and watched keys in the request.
     private var encodedBytes = 0
     @exclusivity(unchecked) private(set) var isOpen = false
     @exclusivity(unchecked) private(set) var heldBytes = 0
 
     init(_ client: Client) { self.client = client }
+
+    /// Whether the next EXEC depends on a WATCH.
+    var isWatching: Bool { watches.database != nil || watches.unconfirmedCount > 0 }
 
     func reset() {
         isOpen = false
@@ -148,7 +151,7 @@ final class Transaction {
                 var reader = ReplyReader(replies)
                 for command in queue.commands {
                     if command.info.isInterpreted {
-                        client.replies.append(reader.skip() ?? Bytes(literal: "-ERR the reply is malformed\r\n"))
+                        client.replies.append(reader.skip() ?? ErrorReply.malformedReply)
                     } else {
                         command.withArguments { execute(command.info, $0) }
                     }

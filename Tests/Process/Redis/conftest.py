@@ -26,6 +26,18 @@ def client(cluster: Cluster) -> Iterator[redis.Redis]:
     cluster.check_running()
 
 
+@pytest.fixture(scope="session")
+def sharded(cluster: Cluster) -> int:
+    cluster.run("redis", "shard", 13)
+    return 13
+
+
+@pytest.fixture(params=["ordinary", "sharded"])
+def database(request: pytest.FixtureRequest) -> int:
+    """Runs a test with an ordinary database, and with a sharded one."""
+    return 0 if request.param == "ordinary" else int(request.getfixturevalue("sharded"))
+
+
 @pytest.fixture
 def own() -> Iterator[Cluster]:
     """A small cluster for one test that stops nodes."""

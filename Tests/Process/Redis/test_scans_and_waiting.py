@@ -12,17 +12,6 @@ from servers import connect
 from wire import Wire
 
 
-@pytest.fixture(scope="module")
-def sharded(cluster: Cluster) -> int:
-    cluster.run("redis", "shard", 13)
-    return 13
-
-
-@pytest.fixture(params=["ordinary", "sharded"])
-def database(request: pytest.FixtureRequest) -> int:
-    return 0 if request.param == "ordinary" else int(request.getfixturevalue("sharded"))
-
-
 @pytest.fixture
 def client(cluster: Cluster, database: int) -> Iterator[redis.Redis]:
     with connect(cluster, db=database, decode_responses=True) as connected:
@@ -47,6 +36,47 @@ def test_a_cursor_works_at_every_node(cluster: Cluster, client: redis.Redis, dat
     assert list(client.scan_iter(_type="hash", count=1000)) == ["hash"]
     assert sorted(client.keys("{[12]}:7")) == ["{1}:7", "{2}:7"]
     assert client.dbsize() == 501
+
+
+def test_a_long_listing_is_whole_and_in_its_place(cluster: Cluster, client: redis.Redis, database: int) -> None:
+    """The reply is sent over several turns. Neither later replies nor published messages may get into it."""
+    keys = [f"{{{number // 1000}}}{number:0200}" for number in range(10_000)]
+    for start in range(0, len(keys), 1000):
+        client.mset(dict.fromkeys(keys[start : start + 1000], 1))
+    with Wire(cluster) as wire:
+        assert wire.ask(f"SELECT {database}", "HELLO 3", "SUBSCRIBE news")[2] == ">[subscribe news :1]"
+        wire.send("ECHO before", "KEYS *", "DBSIZE")
+        for _ in range(10):
+            client.publish("news", "hello")
+        replies = [reply for _ in range(13) if (reply := wire.read()) != ">[message news hello]"]
+    assert (replies[0], sorted(replies[1][1:-1].split()), replies[2:]) == ("before", keys, [":10000"])
+
+
+def test_dbsize_does_not_scan(cluster: Cluster, client: redis.Redis, database: int) -> None:
+    def scans() -> float:
+        return sum(node.metric('requests_total{method="Scan"}') for node in cluster.nodes.values())
+
+    for number in range(20):
+        client.set(f"key{number}", 1, ex=1000 if number % 2 else None)
+    client.publish("news", "no key")
+    before = scans()
+    assert [connect(cluster, node, db=database).dbsize() for node in cluster.nodes] == [20] * 3
+    assert scans() == before
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("database", ["ordinary"], indirect=True)
+def test_listing_a_million_keys_drops_no_node(cluster: Cluster, client: redis.Redis) -> None:
+    def views() -> list[int]:
+        return [shard["view"] for shard in cluster.status()["shards"]]
+
+    for start in range(0, 1_500_000, 2000):
+        client.mset({f"session:{number:032}": 1 for number in range(start, start + 2000)})
+    before = views()
+    for node in cluster.nodes:
+        assert len(connect(cluster, node).keys()) == 1_500_000
+    assert views() == before
+    client.flushdb()
 
 
 def test_a_flush_spares_other_records(cluster: Cluster, client: redis.Redis) -> None:

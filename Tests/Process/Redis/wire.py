@@ -29,9 +29,12 @@ class Wire:
     def send(self, *commands: str) -> None:
         self.socket.sendall(b"".join(encode(*command.split()) for command in commands))
 
+    def read_line(self) -> bytes:
+        return self._replies.readline()
+
     def read(self) -> str:
         """One reply: a bulk string as its content, an array as "[a b]", and others as their line. "" at the end."""
-        line = self._replies.readline().decode().rstrip("\r\n")
+        line = self.read_line().decode().rstrip("\r\n")
         if not line or line[0] not in "$*>%" or line[1] == "-":
             return line
         if line[0] == "$":

@@ -74,13 +74,16 @@ final class Database: Keyspace {
     func collect() { while collectOnce() {} }
 
     /// Runs commands whose words are separated by spaces. A Run that fails writes nothing, as at a node.
-    private func execute(_ commands: [String], atomic: Bool) throws -> (output: OutputBuffer, remaining: Int) {
+    private func execute(_ commands: [String], atomic: Bool, transactionSizes: [Int] = []) throws -> (
+        output: OutputBuffer, remaining: Int
+    ) {
         let (output, before) = (OutputBuffer(capacity: 256), (records, writes))
         do {
             let remaining = try commands.flatMap(encoded).withUnsafeBytes {
                 try interpreter.run(
                     $0,
                     atomic: atomic,
+                    transactionSizes: transactionSizes,
                     maxReplyBytes: 4 << 20,
                     in: self,
                     reply: .init(output, resp3: false)
@@ -111,8 +114,10 @@ final class Database: Keyspace {
     }
 
     /// Runs commands whose words are separated by spaces. In the replies, spaces replace the line ends.
-    func run(_ commands: [String], atomic: Bool = false) throws -> (replies: [String], remaining: Int) {
-        let (output, remaining) = try execute(commands, atomic: atomic)
+    func run(_ commands: [String], atomic: Bool = false, transactionSizes: [Int] = []) throws -> (
+        replies: [String], remaining: Int
+    ) {
+        let (output, remaining) = try execute(commands, atomic: atomic, transactionSizes: transactionSizes)
         var reader = ReplyReader(output.bytes)
         var replies: [String] = []
         while let reply = reader.skip() {

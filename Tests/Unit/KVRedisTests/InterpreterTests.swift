@@ -134,6 +134,16 @@ struct InterpreterTests {
         #expect(replies == ["*2 $3 999 $6 999501", "*2 $3 999 $6 999502"])
     }
 
+    @Test func aRunOfSeveralTransactionsEndsOnlyBetweenThem() throws {
+        let database = Database(scripts: Scripts())
+        let commands = ["EVAL x 0", "PING", "EVAL slow 0", "PING", "PING", "PING"]
+        #expect(try database.run(commands, atomic: true, transactionSizes: [2, 3, 1]).remaining == 1)
+        #expect(try database.run(commands, atomic: true, transactionSizes: [2]).remaining == 0)
+        database.isFull = true
+        #expect(try database.run(commands, atomic: true, transactionSizes: [2, 3, 1]).remaining == 4)
+        #expect(try database.run(commands, atomic: true, transactionSizes: [0, 0, 0]).remaining == 5)
+    }
+
     @Test func aSlowScriptEndsARunButDoesNotCutATransaction() throws {
         let database = Database(scripts: Scripts())
         #expect(try database.run(["EVAL x 0", "EVAL slow 0", "PING", "EVAL x 0"]).remaining == 2)

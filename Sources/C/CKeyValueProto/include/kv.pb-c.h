@@ -778,10 +778,19 @@ struct  Kv__RunRequest
   protobuf_c_boolean with_version;
   size_t n_watched;
   Kv__RunRequest__WatchedKey **watched;
+  /*
+   * Divides an atomic Run into transactions, by their numbers of commands. A Run that has grown large may then end
+   * between two of them. A refusal still undoes them all. Version 0.2.0 ignores this, and runs them all.
+   */
+  /*
+   * per_attempt
+   */
+  size_t n_transaction_sizes;
+  uint32_t *transaction_sizes;
 };
 #define KV__RUN_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__run_request__descriptor) \
-    , 0, {0,NULL}, 0, 0, NULL, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0,NULL }
+    , 0, {0,NULL}, 0, 0, NULL, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0,NULL, 0,NULL }
 
 
 /*

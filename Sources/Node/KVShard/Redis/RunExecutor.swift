@@ -88,6 +88,9 @@ package final class RunExecutor {
     /// Whether the Run can write. Otherwise it is a read, which leaves no result in the deduplication table.
     package var mayWrite: Bool { !request.readOnly && keyspace.allows(caller!, in: location.partition, writing: true) }
 
+    /// Whether the Run asks for the number of keys, which depends on every write of the shard.
+    var countsKeys: Bool { request.commands.isEmpty }
+
     /// Runs the commands under the shard's lock, and fills in the response. If it throws, the draft must be dropped.
     /// - Returns: the version of the newest record that the commands have read.
     @discardableResult
@@ -98,13 +101,14 @@ package final class RunExecutor {
         do throws(RunFailure) {
             if hasChangedWatchedKey {
                 response.isConditionFailed = true
-            } else if request.commands.isEmpty {
+            } else if countsKeys {
                 replyWithKeyCount(in: draft.store)
             } else {
                 response.counter = Int64(
                     try interpreter.run(
                         request.commands,
                         atomic: request.atomic,
+                        transactionSizes: request.atomic ? Array(request.transactionSizes) : [],
                         maxReplyBytes: table.settings.maxEntryBytes,
                         in: keyspace,
                         reply: ReplyWriter(replies, resp3: request.resp3)
@@ -139,7 +143,8 @@ package final class RunExecutor {
         }
         let commands = request.commands
         guard case .complete(_, let firstLength) = sampleParser.parse(commands) else { return }
-        if request.atomic || firstLength == commands.count { support.noteExceeded(kind) }
+        let isOneTransaction = request.atomic && request.transactionSizes.isEmpty
+        if isOneTransaction || firstLength == commands.count { support.noteExceeded(kind) }
     }
 
     /// Releases the memory of a Run whose entry and response have been written.
@@ -149,8 +154,8 @@ package final class RunExecutor {
         return keyspace.end()
     }
 
-    /// Answers a Run without commands with two integers, for INFO: the database's keys in this shard, and those of them
-    /// that expire. A caller that may not read all of them gets no reply.
+    /// Answers a Run without commands with two integers, for DBSIZE and INFO: the database's keys in this shard, and
+    /// those that expire. A caller that may not read all of them gets no reply.
     @inline(never)
     private func replyWithKeyCount(in store: ShardStore) {
         let database = location.partition.database

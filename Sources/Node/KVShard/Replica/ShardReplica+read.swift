@@ -85,7 +85,8 @@ extension ShardReplica {
             )
             let response = draft.makeResponse()
             do throws(Refusal) {
-                let newest = try runs.run(in: &draft, response)
+                let newestRead = try runs.run(in: &draft, response)
+                let newest = runs.countsKeys ? last : newestRead
                 guard let version = try settle(draft, newest: newest, hasLease: hasLease, context) else {
                     return .needsPrimary()
                 }

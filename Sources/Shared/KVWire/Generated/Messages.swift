@@ -1095,6 +1095,9 @@ package struct RunRequest: GeneratedMessage, Hashable {
     package var readOnly: Bool
     package var withVersion: Bool
     package var watched: [RunRequest.WatchedKey]
+    /// Divides an atomic Run into transactions, by their numbers of commands. A Run that has grown large may then end
+    /// between two of them. A refusal still undoes them all. Version 0.2.0 ignores this, and runs them all.
+    package var transactionSizes: [Int]
 
     package init(
         database: Int = 0,
@@ -1107,7 +1110,8 @@ package struct RunRequest: GeneratedMessage, Hashable {
         atomic: Bool = false,
         readOnly: Bool = false,
         withVersion: Bool = false,
-        watched: [RunRequest.WatchedKey] = []
+        watched: [RunRequest.WatchedKey] = [],
+        transactionSizes: [Int] = []
     ) {
         self.database = database
         self.commands = commands
@@ -1120,6 +1124,7 @@ package struct RunRequest: GeneratedMessage, Hashable {
         self.readOnly = readOnly
         self.withVersion = withVersion
         self.watched = watched
+        self.transactionSizes = transactionSizes
     }
 
     package init(_ message: Kv__RunRequest) {
@@ -1134,15 +1139,17 @@ package struct RunRequest: GeneratedMessage, Hashable {
         self.readOnly = message.read_only != 0
         self.withVersion = message.with_version != 0
         self.watched = UnsafeBufferPointer(start: message.watched, count: message.n_watched).map { RunRequest.WatchedKey($0!.pointee) }
+        self.transactionSizes = UnsafeBufferPointer(start: message.transaction_sizes, count: message.n_transaction_sizes).map { Int(clamping: $0) }
     }
 
     package var maxEncodedBytes: Int {
-        var count = 64
+        var count = 71
         count += self.commands.count
         count += self.call.maxEncodedBytes
         count += self.requestID.utf8.count
         count += 7 * self.watched.count
         for element in self.watched { count += element.maxEncodedBytes }
+        count += 7 * self.transactionSizes.count
         return count
     }
 
@@ -1170,6 +1177,8 @@ package struct RunRequest: GeneratedMessage, Hashable {
         message.with_version = self.withVersion ? 1 : 0
         message.n_watched = self.watched.count
         message.watched = arena.list(self.watched) { element, arena in element.stored(in: &arena) }
+        message.n_transaction_sizes = self.transactionSizes.count
+        message.transaction_sizes = arena.list(self.transactionSizes) { element, arena in UInt32(clamping: element) }
         return message
     }
 }

@@ -290,7 +290,7 @@ class ReplicateRequest(_message.Message):
     def __init__(self, shard: _Optional[int] = ..., write_method: _Optional[int] = ..., write: _Optional[bytes] = ...) -> None: ...
 
 class RunRequest(_message.Message):
-    __slots__ = ["atomic", "call", "commands", "database", "partition", "read_only", "request_id", "resp3", "view", "watched", "with_version"]
+    __slots__ = ["atomic", "call", "commands", "database", "partition", "read_only", "request_id", "resp3", "transaction_sizes", "view", "watched", "with_version"]
     class WatchedKey(_message.Message):
         __slots__ = ["key", "version"]
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -306,6 +306,7 @@ class RunRequest(_message.Message):
     READ_ONLY_FIELD_NUMBER: _ClassVar[int]
     REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
     RESP3_FIELD_NUMBER: _ClassVar[int]
+    TRANSACTION_SIZES_FIELD_NUMBER: _ClassVar[int]
     VIEW_FIELD_NUMBER: _ClassVar[int]
     WATCHED_FIELD_NUMBER: _ClassVar[int]
     WITH_VERSION_FIELD_NUMBER: _ClassVar[int]
@@ -317,10 +318,11 @@ class RunRequest(_message.Message):
     read_only: bool
     request_id: str
     resp3: bool
+    transaction_sizes: _containers.RepeatedScalarFieldContainer[int]
     view: int
     watched: _containers.RepeatedCompositeFieldContainer[RunRequest.WatchedKey]
     with_version: bool
-    def __init__(self, database: _Optional[int] = ..., commands: _Optional[bytes] = ..., partition: _Optional[int] = ..., view: _Optional[int] = ..., call: _Optional[_Union[CallId, _Mapping]] = ..., request_id: _Optional[str] = ..., resp3: bool = ..., atomic: bool = ..., read_only: bool = ..., with_version: bool = ..., watched: _Optional[_Iterable[_Union[RunRequest.WatchedKey, _Mapping]]] = ...) -> None: ...
+    def __init__(self, database: _Optional[int] = ..., commands: _Optional[bytes] = ..., partition: _Optional[int] = ..., view: _Optional[int] = ..., call: _Optional[_Union[CallId, _Mapping]] = ..., request_id: _Optional[str] = ..., resp3: bool = ..., atomic: bool = ..., read_only: bool = ..., with_version: bool = ..., watched: _Optional[_Iterable[_Union[RunRequest.WatchedKey, _Mapping]]] = ..., transaction_sizes: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class ScanRequest(_message.Message):
     __slots__ = ["keys_only", "max_page_bytes", "page_token", "prefix"]

@@ -46,10 +46,10 @@ final class RedisDataCaller {
         _ = cluster.run(atMost: 10_000) { isDone }
         let begin = cluster.instant()
         // A shard may still be moving.
-        let replies = (1...5).lazy.map { [self] _ in clients.call([["FLUSHDB"], ["DBSIZE"]], on: pool()) }
+        let replies = (1...5).lazy.map { [self] _ in clients.call([["FLUSHDB"], ["KEYS", "*"]], on: pool()) }
             .first { !$0.contains { $0.isInDoubt || $0.isRefusal } }
-        guard replies == [.status("OK"), .integer(0)] else {
-            return clients.doubt("FLUSHDB and DBSIZE give \(replies ?? [])", since: begin)
+        guard replies == [.status("OK"), .list([])] else {
+            return clients.doubt("FLUSHDB and KEYS give \(replies ?? [])", since: begin)
         }
         let prefix = Array("{db\(Self.database)}!t".utf8)
         let shard = cluster.shard(of: prefix)
@@ -58,16 +58,24 @@ final class RedisDataCaller {
                 .count { $0.key.starts(with: prefix) }
         }
         for _ in 1...200 {
-            if pageCount() == 0 { return }
+            // DBSIZE counts an expired key until the primary has deleted it.
+            if pageCount() == 0, clients.call([["DBSIZE"]], on: pool()) == [.integer(0)] { return }
             cluster.run(milliseconds: 100)
         }
-        clients.doubt("\(pageCount()) pages of deleted collections remain", since: 0, needsOlderRecords: true)
+        clients.doubt(
+            "DBSIZE is not 0 after FLUSHDB, or \(pageCount()) pages remain",
+            since: 0,
+            needsOlderRecords: true
+        )
     }
 
     // MARK: Pipelines
 
     private func randomParts() -> [Part] {
-        (1...clients.random.number(1...12)).map { _ in clients.random.chance(0.15) ? transaction() : part(steps.next())
+        // Some pipelines are mostly transactions, which then share a Run.
+        let share = clients.random.chance(0.2) ? 0.8 : 0.15
+        return (1...clients.random.number(1...12)).map { _ in
+            clients.random.chance(share) ? transaction() : part(steps.next())
         }
     }
 

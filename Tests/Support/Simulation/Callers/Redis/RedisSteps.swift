@@ -114,7 +114,7 @@ struct RedisSteps {
         case 5: return .on([letter == "l" ? "HLEN" : "LLEN", key]) { $0.exists ? ["-WRONGTYPE"] : 0.asReply }
         case 6: return .unordered(["KEYS", prefix + pick(["*", "?[0-2]", "[^0-9]*", "*?"])]) { Array($0.values.keys) }
         case 7:
-            // Earlier keys may be left, and keys may be counted twice.
+            // Keys of earlier generations may be left.
             return RedisStep(["DBSIZE"]) { model, reply in
                 Int(reply.joined().dropFirst()) ?? -1 >= model.values.count ? reply : model.values.count.asReply
             }

@@ -1,0 +1,173 @@
+internal import KVRedis
+internal import KVWire
+
+/// The front of a pipeline with whole transactions, as one atomic Run, so that they share one commit and one flush.
+///
+/// The node gets only the data commands, and the places at which it may end the Run. The port adds the replies to MULTI
+/// and SELECT. If one transaction exceeds a limit, the node refuses the whole Run, and `Pipeline` sends each alone.
+///
+/// Scripts of a sharded database come this way too, because their commands must be rewritten.
+struct TransactionBatch {
+    /// A part of the pipeline that is answered as a whole.
+    struct Step {
+        enum Kind {
+            case command
+            /// MULTI, its commands and EXEC.
+            case transaction
+            /// A SELECT of the database that is selected already. Some libraries send one before each command.
+            case select
+        }
+
+        let kind: Kind
+        /// Its length in the connection's queue.
+        var bytes = 0
+        /// The number of commands that the node executes.
+        var count = 0
+        var writes = false
+    }
+
+    private let client: Client
+    private let isSharded: Bool
+    private let allowsTransactions: Bool
+    private(set) var steps: [Step] = []
+    private var commands: [UInt8] = []
+    private var commandCount = 0
+    private var partition: Int?
+
+    /// Takes as many steps from the front of the client's queue as fit into one Run.
+    /// - Parameter allowsTransactions: false if the next EXEC depends on watched keys.
+    /// - Returns: nil if fewer than two steps would share the Run.
+    init?(_ client: Client, allowsTransactions: Bool, maxBytes: Int) {
+        self.client = client
+        self.allowsTransactions = allowsTransactions
+        isSharded = client.port.layouts.isSharded(client.database)
+        var offset = 0
+        var usedBytes = 0
+        while steps.count < 2 * Pipeline.maxCommands, let step = takeStep(at: offset, maxBytes: maxBytes) {
+            steps.append(step)
+            offset += step.bytes
+            usedBytes = commands.count
+        }
+        commands.removeLast(commands.count - usedBytes)
+        guard executedSteps.count > 1 else { return nil }
+    }
+
+    var executedSteps: [Step] { steps.filter { $0.count > 0 } }
+
+    var request: RunRequest {
+        var request = RunRequest(database: client.database, commands: commands)
+        request.partition = partition ?? 0
+        request.resp3 = client.resp3
+        request.atomic = true
+        request.readOnly = !steps.contains(where: \.writes)
+        request.transactionSizes = executedSteps.map(\.count)
+        return request
+    }
+
+    // MARK: Collecting
+
+    private mutating func takeStep(at offset: Int, maxBytes: Int) -> Step? {
+        guard let first = command(at: offset) else { return nil }
+        switch first.info.session {
+        case .select:
+            return first.arguments[1].integer == client.database ? Step(kind: .select, bytes: first.length) : nil
+        case .multi:
+            var step = Step(kind: .transaction, bytes: first.length)
+            while allowsTransactions, let next = command(at: offset + step.bytes) {
+                if next.info.session == .exec {
+                    step.bytes += next.length
+                    return step.count > 0 ? step : nil
+                }
+                guard next.info.isAllowedInMulti, add(next, to: &step, maxBytes: maxBytes) else { break }
+            }
+            return nil
+        default:
+            var step = Step(kind: .command)
+            return add(first, to: &step, maxBytes: maxBytes) ? step : nil
+        }
+    }
+
+    /// A command in the queue. It is valid until the next one is parsed.
+    private struct Queued {
+        let info: CommandInfo
+        let arguments: Arguments
+        let offset: Int
+        let length: Int
+    }
+
+    /// Returns nil unless the command has arrived, is known, and has a valid number of arguments.
+    private func command(at offset: Int) -> Queued? {
+        guard let (arguments, length) = client.queue.command(at: offset),
+            let info = CommandTable.find(name: arguments[0]), info.accepts(argumentCount: arguments.count)
+        else { return nil }
+        return Queued(info: info, arguments: arguments, offset: offset, length: length)
+    }
+
+    /// Adds a data command to the Run, or returns false if it cannot be part of it.
+    private mutating func add(_ command: Queued, to step: inout Step, maxBytes: Int) -> Bool {
+        guard commandCount < Pipeline.maxCommands, commands.count + command.length <= maxBytes,
+            let own = Pipeline.partition(
+                of: command.info,
+                command.arguments,
+                in: client.database,
+                isSharded: isSharded
+            ),
+            own == partition ?? own
+        else { return false }
+        if isSharded, command.info.group == .scripts, Slots(of: command.info, command.arguments) != .none {
+            let script = Command(command.info, command.arguments)
+            guard let resolved = client.port.scripts.resolve(script, in: client.database, now: client.port.host.now),
+                commands.count + resolved.heldBytes <= maxBytes
+            else { return false }
+            commands += Command.encode(resolved.words)
+        } else {
+            commands += client.queue.bytes.part(command.offset..<command.offset + command.length)
+        }
+        partition = own
+        commandCount += 1
+        step.bytes += command.length
+        step.count += 1
+        step.writes = step.writes || command.info.writes
+        return true
+    }
+
+    // MARK: Replying
+
+    /// Answers the steps that the node has executed, and removes them from the queue.
+    /// - Parameter remaining: the number of commands at the end that did not run.
+    func complete(with replies: Bytes, remaining: Int) {
+        var executed = steps.reduce(0) { $0 + $1.count } - remaining
+        var reader = ReplyReader(replies)
+        for step in steps {
+            executed -= step.count
+            guard executed >= 0 else { return }
+            answer(step) {
+                if step.kind == .transaction { client.reply.array(step.count) }
+                for _ in 0..<step.count { client.replies.append(reader.skip() ?? ErrorReply.malformedReply) }
+            }
+        }
+    }
+
+    /// Answers all steps with the error of their Run, and removes them from the queue.
+    func fail(with error: RPCError) {
+        for step in steps { answer(step) { client.fail(ErrorReply(error, mayHaveWritten: step.writes)) } }
+    }
+
+    /// - Parameter writeResult: writes the reply to the data command, or to EXEC.
+    private func answer(_ step: Step, _ writeResult: () -> Void) {
+        switch step.kind {
+        case .select:
+            client.reply.ok()
+            client.countCommands(1)
+        case .command:
+            writeResult()
+            client.countCommands(1)
+        case .transaction:
+            client.reply.ok()
+            for _ in 0..<step.count { client.reply.status("QUEUED") }
+            writeResult()
+            client.countCommands(step.count + 2)
+        }
+        client.queue.removeFirst(bytes: step.bytes)
+    }
+}
