@@ -23,7 +23,10 @@ print("visits:", cluster.call("Increment", kv.IncrementRequest(key=b"visits", am
 with Lock(cluster, b"lock:report", ttl_ms=3000) as lock:
     print("fencing token:", lock.token)
     time.sleep(3.5)  # The work takes longer than the TTL.
-    print("the lock is", "still held" if lock.is_held() else "lost")
+    # The tag puts the report into the lock's shard, which checks the lock in the same step as it writes.
+    write = {"set": kv.SetRequest(key=b"{lock:report}:body", value=b"done")}
+    answer = cluster.call("Transact", kv.TransactRequest(checks=[lock.still_held], then=[write]))
+    print("the lock is", "lost" if answer.condition_failed else "still held")
 
 for sessions in watch(cluster, b"session:"):
     if session not in sessions:

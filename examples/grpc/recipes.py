@@ -22,6 +22,11 @@ class Lock:
     def is_held(self):
         return time.monotonic() < self._valid_until and not self._released.is_set()
 
+    @property
+    def still_held(self):
+        """A check for a Transact in the lock's shard. Unlike a check of the token, it survives renewals."""
+        return kv.TransactRequest.Check(key=self._key, condition={"value": self._owner})
+
     def __enter__(self):
         # The wait is shorter than an attempt. The ticket keeps the place in the queue from one request to the next.
         request = kv.LockRequest(key=self._key, owner=self._owner, ttl_ms=self._ttl_ms, wait_ms=500)

@@ -20,8 +20,21 @@ public final class HeldLock: Sendable {
 
     /// The fencing token. Each later holder of the lock has a greater one. Send it with every protected write, and have
     /// the receiver reject any token lower than the highest it has seen. It exceeds 2^53, so put it into JSON as a
-    /// string.
+    /// string. For writes to the lock's own shard use ``stillHeld``: each renewal gives the lock's key a new version,
+    /// so a condition on the token would fail.
     public var token: Entry.Version { lease.token }
+
+    /// The condition "I still hold this lock", for a transaction whose keys have the lock's `{tag}`.
+    /// ```swift
+    /// try await store.withLock("{report}:lock") { lock in
+    ///     let outcome = try await store.transact(if: [lock.stillHeld], then: [.set("{report}:body", body)])
+    ///     if !outcome.succeeded { print("the lock is lost, and nothing was written") }
+    /// }
+    /// ```
+    /// The shard checks it in the same step as the writes, so it also stops a holder that was paused. It holds through
+    /// all renewals, and never again once the lock has expired or been released, even if the same program takes the
+    /// lock anew.
+    public var stillHeld: Transaction.Check { .value(of: holder.key, is: holder.owner) }
 
     /// The value of the lock's key: the owner's name and a slash, if a name was given, and then a random suffix.
     public var owner: String { String(decoding: holder.owner, as: UTF8.self) }

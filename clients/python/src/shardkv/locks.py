@@ -19,6 +19,7 @@ from . import arguments, kv_pb2
 from .arguments import Duration, Key, Value
 from .call_ids import CallSeries, new_client_number
 from .errors import ClientClosedError, LockLostError, LockTimeoutError, ShardKVError
+from .operations import Check, If
 from .retries import retry_wait
 from .sessions import Session, finish
 from .writes import RunningWrite, WriteRequest
@@ -200,8 +201,20 @@ class _Lock:
 
     @property
     def token(self) -> int:
-        """The fencing token: each later holder has a greater one. It exceeds 2^53: in JSON, send it as a string."""
+        """The fencing token: each later holder has a greater one. It exceeds 2^53: in JSON, send it as a string.
+
+        For writes to the lock's own shard use `still_held`. A condition on the token would fail after a renewal.
+        """
         return self._begun().token
+
+    @property
+    def still_held(self) -> Check:
+        """The check "I still hold this lock", for a transaction whose keys have the lock's `{tag}`.
+
+        The shard tests it in the same step as the writes, so it also stops a holder that was paused. It holds through
+        all renewals, and fails once the lock has expired or been released, even if this handle has taken it again.
+        """
+        return If.value(self.key, self.owner)
 
     @property
     def owner(self) -> bytes:
