@@ -3,7 +3,7 @@
 import signal
 import sys
 
-from shardkv import BeginAgainError, Client, LockLostError, Options
+from shardkv import BeginAgainError, Client, Do, LockLostError, Options
 
 
 def say(line: str) -> None:
@@ -17,7 +17,8 @@ def run_for_leader(client: Client, name: str) -> None:
             with client.lock("leader", owner=name) as lock:
                 say(f"{name} leads with the token {lock.token}")
                 while not lock.lost.wait(1):
-                    pass  # Do the leader's work here, and send the token with it.
+                    # The leader's work. Nothing is written if the lock has been lost meanwhile.
+                    client.transact([lock.still_held], then=[Do.set("{leader}:report", f"written by {name}")])
         except LockLostError:
             say(f"{name} leads no more")
 

@@ -197,6 +197,11 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
     private mutating func failed(_ attempt: WriteAttempt, _ error: RPCError, _ context: CallContext) {
         failures.removeAll { $0.node == attempt.node }
         failures.append(CallFailure.Replica(node: attempt.node, error: error))
+        if error.reason == .stepRefused {
+            // This is the call's result, so it also holds for the attempts without an answer.
+            outcome = .failure(.unanswered([CallFailure.Replica(node: attempt.node, error: error)]))
+            return
+        }
         if error.mayHaveExecuted || error.code == .unknown { isInDoubt = true }
         if error.reason == .tooOld {
             if let shard { calls.adjust(shard, to: error) }

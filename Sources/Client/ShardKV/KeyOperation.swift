@@ -121,7 +121,8 @@ extension WriteOptions.Condition {
 extension KeyOperation {
     /// The result of an operation.
     public struct Outcome: Hashable, Sendable {
-        /// Whether the condition failed or the counter would have passed its limit. If so, nothing has changed.
+        /// Whether the condition failed or the counter would have passed its limit. If so, nothing has changed. A
+        /// transaction throws instead.
         public var isRefused: Bool
         /// Whether the key had a value before. A set reports this only with `returnsValue`.
         public var wasFound: Bool

@@ -38,8 +38,8 @@ public struct ShardKVError: Error, Hashable, Sendable, CustomStringConvertible {
         public static let permissionDenied = Code(status: .permissionDenied)
         /// The server's memory limit is reached, too much is waiting to be sent, or an answer is too large.
         public static let resourceExhausted = Code(status: .resourceExhausted)
-        /// The stored value has the wrong form, as when a counter is not a number, or the server's state does not allow
-        /// the call.
+        /// A step of a transaction was refused, the stored value has the wrong form, as when a counter is not a number,
+        /// or the server's state does not allow the call.
         public static let failedPrecondition = Code(status: .failedPrecondition)
         /// A lock was lost, or the shard's replicas changed at every attempt.
         public static let aborted = Code(status: .aborted)
@@ -98,6 +98,8 @@ public struct ShardKVError: Error, Hashable, Sendable, CustomStringConvertible {
     public let isRetryBudgetExhausted: Bool
     /// Each failed replica, in the order in which they failed; empty if no replica was asked.
     public let replicaFailures: [ReplicaFailure]
+    /// The operation that has stopped a transaction, if that is why the call failed. Nothing was written.
+    public private(set) var refusedStep: Transaction.RefusedStep?
 
     /// Creates an error, for use in tests or in a custom ``KeyValueStore``.
     public init(
@@ -116,6 +118,12 @@ public struct ShardKVError: Error, Hashable, Sendable, CustomStringConvertible {
         self.replicaFailures = replicaFailures
     }
 
+    /// Creates the error of a transaction that a step has stopped, for use in tests or in a custom ``KeyValueStore``.
+    public init(refusedStep: Transaction.RefusedStep) {
+        self.init(.failedPrecondition, RPCError(RefusedStep(refusedStep)).message)
+        self.refusedStep = refusedStep
+    }
+
     package init(_ failure: CallFailure) {
         self.init(
             Code(status: failure.code),
@@ -131,6 +139,7 @@ public struct ShardKVError: Error, Hashable, Sendable, CustomStringConvertible {
                 return failure
             }
         )
+        refusedStep = failure.replicas.last?.error.refusedStep.map { Transaction.RefusedStep($0) }
     }
 
     /// `CODE: message`, on one line.

@@ -1,4 +1,5 @@
-/// Checks conditions on several keys and then runs operations, as one atomic step. No crash leaves it partly applied.
+/// Checks conditions on several keys and then runs operations, as one atomic step. It is all or nothing: neither a
+/// crash nor a ``RefusedStep`` leaves it partly applied.
 ///
 /// All keys must belong to one shard. Give them the same `{tag}`, in a shard map with `"hashTags": true`.
 public struct Transaction: Hashable, Sendable {
@@ -46,6 +47,27 @@ public struct Transaction: Hashable, Sendable {
         }
     }
 
+    /// The operation that its own condition or limit has refused, so that the transaction wrote nothing. It comes in
+    /// ``ShardKVError/refusedStep``.
+    public struct RefusedStep: Hashable, Sendable {
+        /// Whether the operation is one of `otherwise`, and not of `then`.
+        public var isInOtherwise: Bool
+        /// The operation's position in that list, from 0.
+        public var index: Int
+        /// The counter as a refused increment found it, after the operations before it. Nil if a condition has failed.
+        public var counter: Int64?
+        /// That counter's remaining time to live, or nil if it never expires.
+        public var ttl: Duration?
+
+        /// Creates a refused step, for use in tests or in a custom ``KeyValueStore``.
+        public init(isInOtherwise: Bool = false, index: Int, counter: Int64? = nil, ttl: Duration? = nil) {
+            self.isInOtherwise = isInOtherwise
+            self.index = index
+            self.counter = counter
+            self.ttl = ttl
+        }
+    }
+
     private static let maxItems = 128
 
     /// The conditions that decide which operations run, at most 128.
@@ -89,10 +111,10 @@ extension KeyValueStore {
     ///     otherwise: [.get("{eve}:order:17")]
     /// )
     /// ```
-    /// An operation that is refused by its own condition or limit does not stop the others. If an operation fails with
-    /// an error, nothing is written.
-    /// - Throws: INVALID_ARGUMENT if the keys belong to different shards; RESOURCE_EXHAUSTED if the results have more
-    ///   than 1 MiB of values; otherwise the same errors as the individual operations.
+    /// If an operation fails with an error, or its own condition or limit refuses it, nothing is written.
+    /// - Throws: FAILED_PRECONDITION with ``ShardKVError/refusedStep`` if an operation is refused; INVALID_ARGUMENT if
+    ///   the keys belong to different shards; RESOURCE_EXHAUSTED if the results have more than 1 MiB of values;
+    ///   otherwise the same errors as the individual operations.
     @discardableResult
     public func transact(
         if checks: [Transaction.Check] = [],

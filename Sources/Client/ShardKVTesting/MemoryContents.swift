@@ -68,8 +68,10 @@ struct MemoryContents {
                 throw ShardKVError(.failedPrecondition, "the value is not a whole number of 64 bits")
             }
             let (sum, overflow) = number.addingReportingOverflow(amount)
-            if overflow { throw ShardKVError(.outOfRange, "\(number) + \(amount) is beyond 64 bits") }
-            result.isRefused = limit.map { amount < 0 ? sum < $0 : sum > $0 } ?? false
+            result.isRefused = limit.map { overflow || (amount < 0 ? sum < $0 : sum > $0) } ?? false
+            if overflow, !result.isRefused {
+                throw ShardKVError(.outOfRange, "\(number) + \(amount) is beyond 64 bits")
+            }
             if !result.isRefused { put(key, String(sum).bytes, ttl: old == nil ? ttl : old?.ttl) }
             result.counter = result.isRefused ? number : sum
             result.ttl = entry(key)?.ttl
@@ -94,7 +96,13 @@ struct MemoryContents {
             // All writes of a transaction get the same version.
             let written = changed.newestVersion
             changed.newestVersion = newestVersion
-            results.append(try changed.perform(operation, isInTransaction: true))
+            let result = try changed.perform(operation, isInTransaction: true)
+            if result.isRefused {
+                var step = Transaction.RefusedStep(isInOtherwise: !succeeded, index: results.count, ttl: result.ttl)
+                if case .increment = operation.action { step.counter = result.counter }
+                throw ShardKVError(refusedStep: step)
+            }
+            results.append(result)
             changed.newestVersion = max(written, changed.newestVersion)
         }
         self = changed

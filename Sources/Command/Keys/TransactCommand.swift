@@ -13,10 +13,11 @@ struct TransactCommand: AsyncParsableCommand {
             A test is absent, present, value VALUE, or version NUMBER. The commands are those of 'shardkv shell' that \
             work on one key: get, set, add, getset, delete, getdelete, touch, gettouch and incr. Each prints a line. \
             All keys must belong to one shard: give them the same {tag}. The exit code is 1 if a test failed, so that \
-            the commands after else ran.
+            the commands after else ran. If its own test or limit refuses a command, nothing is written, the error \
+            names that command, counting from 0, and the exit code is 2.
 
             EXAMPLES
-              shardkv transact then incr {bank}eve -30 and incr {bank}bob 30
+              shardkv transact then incr {bank}eve -30 limit 0 and incr {bank}bob 30
               shardkv transact if {eve}order absent then set {eve}order book 1d and incr {eve}orders else get {eve}order
             """
     )
@@ -32,6 +33,21 @@ struct TransactCommand: AsyncParsableCommand {
     private struct Document: Encodable {
         let succeeded: Bool
         let results: [KeyDocument]
+    }
+
+    private struct RefusalDocument: Encodable {
+        struct Step: Encodable {
+            let branch: String
+            let index: Int
+            let counter: String?
+        }
+
+        let refusedStep: Step
+
+        init(_ step: Transaction.RefusedStep) {
+            let branch = step.isInOtherwise ? "otherwise" : "then"
+            refusedStep = Step(branch: branch, index: step.index, counter: step.counter.map { "\($0)" })
+        }
     }
 
     func validate() throws { _ = try transaction() }
@@ -52,7 +68,14 @@ struct TransactCommand: AsyncParsableCommand {
 
     func run() async throws {
         let transaction = try transaction()
-        let outcome = try await options.withAccess { try await $0.commit(transaction) }
+        let outcome = try await options.withAccess { access in
+            do throws(ShardKVError) { return try await access.commit(transaction) } catch {
+                if json.isOn, let step = error.refusedStep {
+                    try StandardStream.output.writeReply(RefusalDocument(step).jsonLine)
+                }
+                throw error
+            }
+        }
         let results = zip(outcome.succeeded ? transaction.then : transaction.otherwise, outcome.results)
         try StandardStream.output.writeReply(
             json.isOn

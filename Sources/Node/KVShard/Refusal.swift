@@ -38,6 +38,9 @@ package enum Refusal: Error {
     case notACounter
     /// The lock has another owner. The request joins the lock's queue instead of failing.
     case lockIsHeld
+    /// Its own condition or limit has refused the step of a transaction that has the response's last result. This never
+    /// leaves the replica, which makes it the call's result.
+    case stepRefused(byLimit: Bool)
     case overflow(counter: Int64)
     /// The shard can no longer tell whether this call is a retry, or the call's start time is in the future. The shard
     /// accepts new calls that began after `cutoff` (rule S5 of docs/replication.md).

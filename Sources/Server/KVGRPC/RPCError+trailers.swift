@@ -35,8 +35,8 @@ extension RPCError {
             ? message : String(decoding: message.utf8.prefix(Self.longestMessage), as: UTF8.self) + "…"
     }
 
-    /// The encoded `google.rpc.Status`, with an `ErrorInfo` if there is a reason, and a `RetryInfo` if there is a retry
-    /// delay.
+    /// The encoded `google.rpc.Status`, with an `ErrorInfo` if there is a reason, a `RetryInfo` if there is a retry
+    /// delay, and the `RefusedStep` of a transaction.
     private var details: [UInt8] {
         let builder = MessageBuilder()
         var details: [(type: String, message: [UInt8])] = []
@@ -54,6 +54,7 @@ extension RPCError {
             info.pointee.retry_delay = delay
             details.append(("google.rpc.RetryInfo", builder.pack(info)))
         }
+        if let refusedStep { details.append(("kv.RefusedStep", refusedStep.encoded())) }
         let status = builder.make(standard__status__init)
         status.pointee.code = Int32(code.rawValue)
         status.pointee.message = builder.text(shortMessage)

@@ -8,9 +8,11 @@ import time
 import unittest
 import uuid
 
+import grpc
 import harness
 import kv_pb2 as kv
 from cluster import Cluster, connect, failure
+from grpc_status import rpc_status
 
 
 def new_id(seconds_ahead: float = 0) -> str:
@@ -67,6 +69,22 @@ class RequestTests(unittest.TestCase):
             other = increment(b"other", request.request_id)
             self.assertEqual(failure(store.Increment, other), "INVALID_ARGUMENT/ID_REUSED")
             self.assertEqual((read(store, b"lock").value, read(store, b"other").was_found), (b"first", False))
+
+    def test_a_refused_step_is_an_error_that_each_retry_gets(self) -> None:
+        key = b"refused"
+        steps = [{"set": {"key": key, "value": b"30"}}, {"increment": {"key": key, "amount": -50, "limit": 0}}]
+        request = kv.TransactRequest(checks=[{"key": key, "condition": {"absent": True}}], then=steps)
+        request.request_id = new_id()
+        for store in self.stores:
+            self.assertEqual(failure(store.Transact, request, "then[1]"), "FAILED_PRECONDITION/STEP_REFUSED")
+            with self.assertRaises(grpc.RpcError) as caught:
+                store.Transact(request, timeout=60)
+            step = kv.RefusedStep()
+            self.assertTrue(any(detail.Unpack(step) for detail in rpc_status.from_call(caught.exception).details))
+            self.assertEqual(step, kv.RefusedStep(index=1, counter=30))
+            self.assertNotEqual(read(store, key).value, b"30")
+            # From now on a new execution would run `otherwise`.
+            store.Set(kv.SetRequest(key=key, value=b"other"), timeout=60)
 
     def test_a_wrong_clock_is_named(self) -> None:
         for store in self.stores:

@@ -18,6 +18,8 @@ extension ProcessTests {
             try await sessions(store)
             try await counters(store)
             try await transactions(store)
+            try await refusedSteps(store)
+            try await guardedWrites(store)
             try await scansAndWatches(store)
             await client?.close()
         }
@@ -79,6 +81,50 @@ extension ProcessTests {
                 try await store.transact(then: [.set("a", ""), .set("b", "")])
             }
             #expect(error?.code == .invalidArgument && error?.message.contains("{") == true, "\(error)")
+        }
+
+        private func refusedSteps(_ store: any KeyValueStore) async throws {
+            try await store.set("{ada}cash", "30")
+            let credit = KeyOperation.increment("{ada}savings", by: 50)
+            let steps: [(operation: KeyOperation, counter: Int64?)] = [
+                (.increment("{ada}cash", by: -50, limit: 0), 30), (.increment("{ada}cash", by: .max, limit: 99), 30),
+                (.set("{ada}cash", "", if: .absent), nil), (.delete("{ada}cash", if: .equals("31")), nil),
+                (.touch("{ada}none", ttl: hour, if: .present), nil),
+            ]
+            for (operation, counter) in steps {
+                for isInOtherwise in [false, true] {
+                    let check = Transaction.Check("{ada}cash", isInOtherwise ? .absent : .present)
+                    let error = await #expect(throws: ShardKVError.self) {
+                        try await store.transact(
+                            if: [check],
+                            then: [credit, operation],
+                            otherwise: [credit, operation]
+                        )
+                    }
+                    #expect(error?.refusedStep == .init(isInOtherwise: isInOtherwise, index: 1, counter: counter))
+                    #expect(error?.code == .failedPrecondition && error?.isIndeterminate == false)
+                }
+            }
+            let left = try await store.transact(then: [.get("{ada}cash"), .get("{ada}savings")])
+            #expect(left.results.map(\.value) == ["30".bytes, nil])
+        }
+
+        private func guardedWrites(_ store: any KeyValueStore) async throws {
+            func writes(if check: Transaction.Check) async throws -> Bool {
+                try await store.transact(if: [check], then: [.increment("{job}writes")]).succeeded
+            }
+            let first = try await store.acquireLock("{job}lock", owner: "same", ttl: hour)
+            // This is what a renewal does.
+            #expect(try await store.touch("{job}lock", ttl: hour, if: .equals(first.owner)))
+            #expect(try await !writes(if: .version(of: "{job}lock", is: first.token)))
+            #expect(try await writes(if: first.stillHeld))
+            try await first.release()
+            #expect(try await !writes(if: first.stillHeld))
+            let second = try await store.acquireLock("{job}lock", owner: "same", ttl: hour)
+            #expect(try await !writes(if: first.stillHeld))
+            #expect(try await writes(if: second.stillHeld))
+            try await second.release()
+            #expect(try await store.get("{job}writes") == "2".bytes)
         }
 
         private func scansAndWatches(_ store: any KeyValueStore) async throws {

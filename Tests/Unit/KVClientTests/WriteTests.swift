@@ -121,6 +121,14 @@ import Testing
         return Result { try cluster.end(of: write) }
     }
 
+    @Test func aRefusedStepEndsTheDoubt() throws {
+        let cluster = try cluster()
+        cluster.network.script("n1", .cut, .fail(RPCError(RefusedStep(index: 3))))
+        let failure = #expect(throws: CallFailure.self) { try cluster.set("v") }
+        #expect(failure?.code == .failedPrecondition && failure?.isIndeterminate == false)
+        #expect(failure?.replicas.last?.error.refusedStep?.index == 3)
+    }
+
     @Test func aCallInDoubtThatIsTooOldStaysInDoubt() throws {
         let cluster = try cluster()
         let failure = #expect(throws: CallFailure.self) { try forgottenWrite(cluster).get() }

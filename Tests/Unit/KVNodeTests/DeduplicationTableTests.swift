@@ -1,6 +1,7 @@
 import KVCore
 import KVHistory
 import KVSharding
+import KVWire
 import Testing
 
 @testable import KVNode
@@ -154,6 +155,22 @@ extension DeduplicationTable {
         }
         let differing = traffic.calls.filter { copy.knowledge(of: $0) != source.knowledge(of: $0) }
         #expect(differing.isEmpty)
+    }
+
+    @Test func aCopyHasTheRefusedSteps() {
+        let call = CallID(client: 1, number: 1, firstOpen: 1, began: 5)
+        let step = RefusedStep(isInOtherwise: true, index: 127, counter: .min, ttlMillisecondsRemaining: .max)
+        var source = DeduplicationTable(seed: 1)
+        var copy = DeduplicationTable(seed: 2)
+        step.encoded().withUnsafeBytes { response in
+            CallResult.refusalMark.withUnsafeBytes { mark in
+                source.note(call, version: Version(rawValue: 1), CallResult(response: response, references: mark))
+            }
+        }
+        _ = source.part(0, of: 1).withUnsafeBytes { copy.merge($0) }
+        var kept = KeptResponse.forgotten
+        if case .known(_, let response) = copy.find(call) { kept = response }
+        #expect(kept.refusedStep == step && kept.whole(in: nil) == nil)
     }
 
     @Test func closedCallsTakeNoMemory() {

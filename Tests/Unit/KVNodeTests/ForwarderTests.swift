@@ -58,6 +58,13 @@ import Testing
         #expect(write.response != nil)
     }
 
+    @Test func aRefusedStepEndsTheDoubt() throws {
+        let write = n2.submit(SetRequest(key: [1], value: [1]))
+        try nextAttempt().sent.complete(.failure(.connectionLost))
+        try nextAttempt().sent.complete(.failure(RPCError(RefusedStep(index: 3))))
+        #expect(write.error == RPCError(RefusedStep(index: 3)))
+    }
+
     @Test func aBusyPrimaryGetsOneAttemptAtATime() throws {
         let write = n2.submit(SetRequest(key: [1], value: [1]))
         let first = try nextAttempt()

@@ -99,6 +99,29 @@ import Testing
         #expect(try !get(key).wasFound)
     }
 
+    @Test(arguments: [false, true]) func aRefusedStepWritesNothing(isInOtherwise: Bool) throws {
+        _ = try server.call(SetRequest(key: key, value: Array("30".utf8), ttlMilliseconds: 900))
+        let before = try get(key)
+        let steps: [(request: TransactRequest.Operation.Request, counter: Int64?)] = [
+            (.increment(IncrementRequest(key: key, amount: -50, limit: 0)), 30),
+            (.set(SetRequest(key: key, value: [1], condition: .absent)), nil),
+            (.delete(DeleteRequest(key: key, condition: .value([1]))), nil),
+            (.touch(TouchRequest(key: other, ttlMilliseconds: 1, condition: .absent)), nil),
+        ]
+        for (step, counter) in steps {
+            let credit = TransactRequest.Operation(request: .increment(IncrementRequest(key: other, amount: 50)))
+            let operations = [credit, .init(request: step), credit]
+            let check = TransactRequest.Check(key: key, condition: isInOtherwise ? .absent : .present)
+            let request = TransactRequest(checks: [check], then: operations, otherwise: operations)
+            let error = #expect(throws: RPCError.self) { try server.call(request) }
+            var expected = RefusedStep(isInOtherwise: isInOtherwise, index: 1, counter: counter)
+            if counter != nil { expected.ttlMillisecondsRemaining = 900 }
+            #expect(error?.code == .failedPrecondition && error?.reason == .stepRefused)
+            #expect(error?.refusedStep == expected)
+            #expect(try get(key) == before && !get(other).wasFound)
+        }
+    }
+
     @Test func keysOfTwoShardsAreNamed() {
         let server = Server()
         let checks = [1, 2].map { TransactRequest.Check(key: server.key(shard: $0), condition: .absent) }
@@ -147,6 +170,42 @@ import Testing
         let second = replicas.n2.submit(request)
         #expect(first.response?.counter == 5 && second.response == first.response)
         #expect(replicas.n3.record([1])?.value == Array("5".utf8))
+    }
+
+    /// It writes the key 2, and then needs a value in the key 1.
+    private func guarded(_ replicas: Replicas) -> TransactRequest {
+        let sets = [SetRequest(key: [2], value: [2]), SetRequest(key: [1], value: [2], condition: .present)]
+        return TransactRequest(then: sets.map { .init(request: .set($0)) }, view: replicas.view, call: replicas.call())
+    }
+
+    @Test func aRefusedStepIsCommittedBeforeItIsReportedAndStaysRefused() {
+        let replicas = Replicas()
+        let request = guarded(replicas)
+        let first = replicas.n1.submit(request)
+        let retry = replicas.n1.submit(request)
+        let copy = replicas.n2.submit(ReplicateRequest(request, shard: 1))
+        #expect(first.isWaiting && retry.isWaiting)
+        replicas.settle()
+        #expect(first.error?.refusedStep == RefusedStep(index: 1) && retry.error == first.error)
+        #expect(copy.response == Receipt(view: replicas.view))
+
+        // A new execution would succeed now.
+        replicas.store([1], [1])
+        replicas.publish([replicas.n2, replicas.n3])
+        replicas.settle([replicas.n2, replicas.n3])
+        #expect(replicas.n2.submit(request).error == first.error)
+        #expect(replicas.all.allSatisfy { $0.record([2]) == nil })
+    }
+
+    @Test func aValueWhoseExpiryHasRefusedAStepNeverReturns() {
+        let replicas = Replicas()
+        replicas.store([1], [1], ttl: 100)
+        replicas.n1.now += 100
+        let write = replicas.n1.submit(guarded(replicas))
+        let version = replicas.n1.last
+        replicas.settle()
+        #expect(write.error?.reason == .stepRefused)
+        #expect(replicas.n2.record([1])?.value == nil && replicas.n2.record([1])?.version == version)
     }
 
     @Test func anyReplicaTakesAWriteToThePrimary() {

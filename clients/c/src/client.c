@@ -58,6 +58,7 @@ struct shardkv_client {
     bool is_processing;
     shardkv_status status;
     char message[1024];
+    Kv__RefusedStep refused_step;
 };
 
 static const shardkv_status cancelled = {SHARDKV_CANCELLED, .message = "cancelled"};
@@ -73,10 +74,18 @@ static int64_t least(int64_t first, int64_t second) { return first < second ? fi
 /* Runs the closure of an operation that is in neither list, and frees the operation. */
 static void finish(operation *ended, const ProtobufCMessage *response, shardkv_status status) {
     shardkv_client *self = ended->client;
-    bool is_unknown = response == NULL && ended->is_in_doubt && status.code != SHARDKV_UNKNOWN;
+    /* A refused step is the call's result, so it also holds for the attempts without an answer. */
+    bool has_result = response != NULL || status.reason == SHARDKV_REASON_STEP_REFUSED;
+    bool is_unknown = !has_result && ended->is_in_doubt && status.code != SHARDKV_UNKNOWN;
     snprintf(self->message, sizeof(self->message), "%s%s", is_unknown ? "outcome unknown: " : "", status.message);
     self->status = is_unknown ? (shardkv_status){SHARDKV_UNKNOWN, .reason = SHARDKV_REASON_INDETERMINATE} : status;
     self->status.message = self->message;
+    self->status.refused_step = NULL;
+    if (status.reason == SHARDKV_REASON_STEP_REFUSED && status.refused_step != NULL) {
+        self->refused_step = *status.refused_step;
+        self->refused_step.base.n_unknown_fields = 0;
+        self->status.refused_step = &self->refused_step;
+    }
     self->pending--;
     ended->closure(response, ended->closure_data);
     protobuf_c_message_free_unpacked(ended->request, NULL);
@@ -108,6 +117,7 @@ static void end_attempt(const ProtobufCMessage *response, void *data) {
         snprintf(tried->last_message, sizeof(tried->last_message), "%s", status.message);
         tried->last_error = status;
         tried->last_error.message = tried->last_message;
+        tried->last_error.refused_step = NULL;
     }
     tried->due_ms = least(now + (status.retry_after_ms > 0 ? status.retry_after_ms : PAUSE_MS), tried->deadline_ms);
     TAILQ_INSERT_TAIL(&self->waiting, tried, link);

@@ -39,6 +39,7 @@ void session_set_status(session *self, shardkv_status status, Kv__Error *details
     session_free_message(self->details);
     self->details = details;
     if (details != NULL) status.message = details->message;
+    status.refused_step = details != NULL ? details->refused_step : NULL;
     self->status = status;
 }
 

@@ -92,6 +92,8 @@ typedef struct {
     const char *message;
     /* Wait as long before asking the same server for the same again; 0 = it said nothing. */
     uint16_t retry_after_ms;
+    /* With SHARDKV_REASON_STEP_REFUSED, the operation that has stopped the transaction; otherwise NULL. */
+    const Kv__RefusedStep *refused_step;
 } shardkv_status;
 
 /* "INVALID_ARGUMENT"; "UNKNOWN" for a number that is no code. */

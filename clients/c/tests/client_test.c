@@ -235,6 +235,20 @@ static void only_a_write_in_doubt_is_unknown(void) {
     CHECK(has_failed(&old, SHARDKV_UNKNOWN, SHARDKV_REASON_TOO_OLD));
 }
 
+static void cut_and_refuse_a_step(int peer) {
+    read_frame(peer, NULL);
+    shutdown(peer, SHUT_RDWR);
+    int next = accept_as("ours");
+    answer(next, read_frame(next, NULL).request_id, SHARDKV_FAILED_PRECONDITION, SHARDKV_REASON_STEP_REFUSED);
+    await_close(next);
+    close(next);
+}
+
+static void a_refused_step_ends_the_doubt(void) {
+    outcome result = increment_with(cut_and_refuse_a_step);
+    CHECK(has_failed(&result, SHARDKV_FAILED_PRECONDITION, SHARDKV_REASON_STEP_REFUSED) && result.refused_index == 7);
+}
+
 static void unreachable_nodes_are_reported_by_calls(void) {
     scripted_server server = listen_on_free_port();
     shardkv_client *client = open_client(server.port);
@@ -382,6 +396,7 @@ int main(int count, char **arguments) {
     RUN(waiting_runs_all_closures);
     RUN(a_write_is_retried_with_one_id);
     RUN(only_a_write_in_doubt_is_unknown);
+    RUN(a_refused_step_ends_the_doubt);
     RUN(unreachable_nodes_are_reported_by_calls);
     RUN(a_stream_is_refused_with_a_remedy);
     RUN(urls_are_parsed);

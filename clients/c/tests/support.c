@@ -85,6 +85,9 @@ void append_error(buffer *self, uint8_t type, uint32_t id, shardkv_code code, sh
                   const char *message) {
     Kv__Error error = KV__ERROR__INIT;
     error.message = (char *)message;
+    Kv__RefusedStep step = KV__REFUSED_STEP__INIT;
+    step.index = 7;
+    if (reason == SHARDKV_REASON_STEP_REFUSED) error.refused_step = &step;
     uint16_t status = (uint16_t)(code | reason << 8);
     append_message(self, (frame_header){.type = type, .request_id = id, .code = status}, &error);
 }
@@ -94,6 +97,7 @@ void record(const ProtobufCMessage *response, void *data) {
     self->runs++;
     self->status = *self->source;
     snprintf(self->message, sizeof(self->message), "%s", self->source->message);
+    self->refused_index = self->source->refused_step != NULL ? (int)self->source->refused_step->index : -1;
     self->has_response = response != NULL;
 }
 

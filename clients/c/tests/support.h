@@ -53,6 +53,8 @@ typedef struct {
     /* Copied when the closure ran; `message` is cut. */
     shardkv_status status;
     char message[256];
+    /* Of the status' refused step, or -1. */
+    int refused_index;
     bool has_response;
     bool was_found;
     buffer value;

@@ -66,6 +66,7 @@ class Refusal:
     server_time_ms: int = 0
     view: kv_pb2.View | None = None
     call_floor_ms: int = 0
+    refused_step: kv_pb2.RefusedStep | None = None
 
 
 @dataclass(frozen=True)
@@ -216,6 +217,8 @@ class FakeNode:
         if isinstance(answer, Refusal):
             error = kv_pb2.Error(message="refused", server_time_ms=answer.server_time_ms, view=answer.view)
             error.call_floor_ms = answer.call_floor_ms
+            if answer.refused_step is not None:
+                error.refused_step.CopyFrom(answer.refused_step)
             code = answer.code | answer.reason << 8
             auxiliary = answer.retry_after_ms << 16
             payload = error.SerializeToString()

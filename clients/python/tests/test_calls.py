@@ -12,7 +12,19 @@ import pytest
 from fakes import patient
 from harness import Cluster
 
-from shardkv import AsyncClient, Client, Do, Entry, If, LimitError, LockTimeoutError, ShardKVError, StatusCode
+from shardkv import (
+    AsyncClient,
+    Client,
+    Do,
+    Entry,
+    If,
+    LimitError,
+    LockTimeoutError,
+    ShardKVError,
+    StatusCode,
+    StepRefusedError,
+    locks,
+)
 
 PATIENT = patient(attempt_timeout=5, retry_floor=1000)
 
@@ -99,14 +111,14 @@ def test_transactions(client: Client) -> None:
     move = [
         Do.increment("{bank}:a", -3),
         Do.increment("{bank}:b", 3),
-        Do.increment("{bank}:b", limit=3),
+        Do.increment("{bank}:b", limit=4),
         Do.get("{bank}:b"),
         Do.touch("{bank}:c", 60),
         Do.delete("{bank}:c"),
         Do.set("{bank}:c", "moved"),
     ]
     outcome = client.transact(checks, then=move, otherwise=[Do.get_entry("{bank}:c")])
-    assert outcome and outcome.results[:-1] == [7, 3, None, b"3", False, False]
+    assert outcome and outcome.results[:-1] == [7, 3, 4, b"4", False, False]
     again = client.transact(checks, then=move, otherwise=[Do.get_entry("{bank}:c")])
     assert not again and again.results == [Entry(b"moved", None, outcome.results[-1])]
     with pytest.raises(ShardKVError):
@@ -115,6 +127,47 @@ def test_transactions(client: Client) -> None:
     with pytest.raises(ShardKVError, match="tag") as caught:
         client.transact(then=[Do.set(f"untagged:{number}", "") for number in range(8)])
     assert caught.value.code is StatusCode.INVALID_ARGUMENT and not list(client.scan("untagged:"))
+
+
+@pytest.mark.parametrize("replicate", [False, True])
+def test_a_refused_step_commits_nothing(healthy: Cluster, replicate: bool) -> None:
+    balance, savings = keys = [f"{{ada{replicate}}}:{name}" for name in ("balance", "savings")]
+    credit = Do.increment(savings, 50)
+    with Client(healthy.url, options=patient(attempt_timeout=5, replicate=replicate)) as client:
+        client.set(balance, "30", ttl=600)
+        before = client.get_many(keys)
+        with pytest.raises(StepRefusedError, match=r"then\[1\]") as caught:
+            client.transact(then=[credit, Do.increment(balance, -50, limit=0)])
+        error = caught.value
+        assert (error.in_otherwise, error.index, error.counter) == (False, 1, 30) and 0 < (error.ttl or 0) <= 600
+        for step in (
+            Do.set(balance, "", if_absent=True),
+            Do.delete(balance, if_value="31"),
+            Do.touch(balance, 1, if_version=1),
+        ):
+            with pytest.raises(StepRefusedError) as caught:
+                client.transact([If.absent(balance)], otherwise=[credit, credit, step, credit])
+            error = caught.value
+            assert (error.in_otherwise, error.index, error.counter, error.ttl) == (True, 2, None, None)
+        assert client.get_many(keys) == before
+
+
+def test_a_write_is_guarded_through_renewals_until_the_lock_is_gone(
+    client: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(locks, "RENEW_AFTER_SHARE", 0.00005)  # every 30 ms
+    lock, write = client.lock("{guarded}:lock", ttl=600, owner="same"), [Do.increment("{guarded}:writes")]
+    with lock:
+        first = lock.still_held
+        assert next(client.watch(lock.key, after=lock.token)).value == lock.owner
+        assert not client.transact([If.version(lock.key, lock.token)], then=write)
+        assert client.transact([first], then=write)
+        with pytest.raises(TypeError, match="is_held"):
+            bool(first)
+    assert not client.transact([first], then=write)
+    with lock:
+        assert not client.transact([first], then=write) and client.transact([lock.still_held], then=write)
+    assert client.get("{guarded}:writes") == b"2"
 
 
 async def test_scan(client: Client, healthy: Cluster) -> None:

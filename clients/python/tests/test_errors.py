@@ -17,6 +17,8 @@ from shardkv import (
     ShardKVError,
     ShardMapError,
     StatusCode,
+    StepRefusedError,
+    kv_pb2,
 )
 from shardkv.errors import failure_of
 
@@ -28,6 +30,7 @@ ERRORS = [
     ShardKVError(StatusCode.ABORTED, "message", reason=Reason.WRONG_VIEW, replica_failures=FAILURES),
     InvalidArgumentError("message"),
     ClientClosedError(),
+    StepRefusedError("message", kv_pb2.RefusedStep(index=1, counter=0)),
     ShardMapError(["a fault", "another one"], "map.json"),
     *(
         failure_of(FAILURES, is_indeterminate=is_indeterminate, is_budget_exhausted=is_exhausted)

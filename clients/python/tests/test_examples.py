@@ -97,7 +97,7 @@ def test_the_swift_program_prints_the_same(title: str, tmp_path: Path) -> None:
 
 
 def test_the_code_of_the_page_is_that_of_the_programs() -> None:
-    assert len(SECTIONS) == 4 and PAGE.count("```") == 4 * len(SECTIONS)
+    assert len(SECTIONS) == 5 and PAGE.count("```") == 4 * len(SECTIONS)
     for section in SECTIONS.values():
         (code,), (name,) = blocks("python", section), set(re.findall(r"\((\w+\.py)\)", section))
         assert code in (ROOT / "examples" / name).read_text(encoding="utf-8")
@@ -125,6 +125,15 @@ def test_no_session_returns_after_log_out_everywhere(healthy: Cluster, monkeypat
             assert user_of(log_in("eve")) == "eve"
             assert [user_of(session) for session in old] == [None] * 4
             client.delete("generation:eve")  # As when its shard restarts empty.
+
+
+def test_racing_retries_are_charged_once_and_refused_orders_leave_no_key(healthy: Cluster) -> None:
+    charge = runpy.run_path(str(ROOT / "examples" / "quota.py"))["charge"]
+    with Client(healthy.url, options=patient()) as client, ThreadPoolExecutor(8) as pool:
+        answers = list(pool.map(lambda number: charge(client, "racer", 10, f"order-{number // 2}"), range(30)))
+        assert client.get("{racer}:used") == b"100"
+        assert len({item.key for item in client.scan("{racer}:order:")}) == 10
+    assert sorted(answer.split()[0] for answer in answers) == ["already"] * 10 + ["charged,"] * 10 + ["refused,"] * 10
 
 
 def test_many_callers_get_exactly_their_limit_and_their_balance_while_a_node_dies(real: Cluster) -> None:

@@ -24,6 +24,7 @@ from fakes import (
 )
 
 from shardkv import (
+    Do,
     If,
     IndeterminateWriteError,
     Options,
@@ -31,6 +32,8 @@ from shardkv import (
     RetryBudgetExhaustedError,
     ShardKVError,
     StatusCode,
+    StepRefusedError,
+    kv_pb2,
 )
 from shardkv.frames import Method
 
@@ -77,6 +80,25 @@ async def test_a_retry_is_the_same_request(cluster: FakeCluster) -> None:
         await client.set("key", "value", ttl=60)
     first, last = cluster.requests(Method.SET)
     assert first.message == last.message
+
+
+async def test_a_refused_step_ends_the_doubt(cluster: FakeCluster) -> None:
+    refusal = Refusal(StatusCode.FAILED_PRECONDITION, Reason.STEP_REFUSED, refused_step=kv_pb2.RefusedStep())
+    async with cluster, cluster.client() as client:
+        lose_first_answer(cluster["n1"], refusal)
+        with pytest.raises(StepRefusedError) as caught:
+            await client.transact(then=[Do.set("key", "", if_present=True)])
+    error = caught.value
+    assert (error.is_indeterminate, error.may_pass, error.index, error.counter) == (False, False, 0, None)
+    assert len(cluster.requests(Method.TRANSACT)) == 2
+
+
+async def test_a_step_that_an_old_server_has_skipped_is_no_success(cluster: FakeCluster) -> None:
+    results = [kv_pb2.WriteResponse(counter=50), kv_pb2.WriteResponse(condition_failed=True)]
+    async with cluster, cluster.client() as client:
+        then_store(cluster["n1"], kv_pb2.WriteResponse(results=results).SerializeToString())
+        with pytest.raises(IndeterminateWriteError, match=r"then\[1\].*upgrade"):
+            await client.transact(then=[Do.increment("{a}b", 50), Do.increment("{a}a", -50, limit=0)])
 
 
 async def test_a_call_is_open_until_it_has_any_outcome(cluster: FakeCluster) -> None:

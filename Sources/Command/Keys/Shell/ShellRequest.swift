@@ -57,7 +57,7 @@ enum ShellRequest: Equatable {
     static let helpText =
         commands.map { "\($0.usage)\(String(repeating: " ", count: 45 - $0.usage.count))\($0.effect)\n" }.joined() + """
             A TTL is 250ms, 60s, 7d, a number of milliseconds, or none. A TEST is absent, present, value VALUE, or version
-            NUMBER. If a test or a limit does not allow a write, the reply is (refused).
+            NUMBER. If a test or a limit does not allow a write, the reply is (refused), or an error for a transaction.
             A KEY or VALUE with spaces goes in "…", with \\n \\" \\\\ and \\xNN for a newline, a quote, a backslash, any byte.
 
             """

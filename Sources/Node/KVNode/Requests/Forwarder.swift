@@ -226,8 +226,9 @@ final class Forwarder: Sendable {
     /// may have run.
     private func fail<Request>(_ write: ForwardedWrite<Request>, _ origin: Origin, _ error: RPCError) {
         endCall(write, of: origin.shard)
-        // `idReused` proves that no attempt has run, and UNKNOWN already says that one may have.
-        guard write.isInDoubt, error.reason != .idReused, error.code != .unknown else { return end(origin, error) }
+        // Two reasons prove that no attempt has written anything, and UNKNOWN already says that one may have.
+        let isCertain = error.reason == .idReused || error.reason == .stepRefused
+        guard write.isInDoubt, !isCertain, error.code != .unknown else { return end(origin, error) }
         let mayRepeat = !write.hasAssignedID && error.code == .unavailable
         end(origin, .inDoubt(error.message, mayRepeat: mayRepeat, view: directory.view(of: origin.shard)))
     }

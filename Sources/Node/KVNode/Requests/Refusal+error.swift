@@ -43,6 +43,7 @@ extension Refusal {
         case .notACounter:
             RPCError(.failedPrecondition, "the key's value is not a signed 64-bit integer in decimal digits")
         case .lockIsHeld: .lockIsHeld
+        case .stepRefused: preconditionFailure("the replica answers a transaction that a step has stopped")
         case .overflow(let counter):
             RPCError(.outOfRange, "the counter is \(counter), and the sum would not fit into a signed 64-bit integer")
         case .tooOld(let cutoff): Self.tooOld(cutoff: cutoff, node)

@@ -5,10 +5,19 @@ import Synchronization
 
 /// The result of a write, in the form that is replicated. Stored values in it are replaced by references to their keys.
 struct CallResult {
-    /// The encoded WriteResponse, without the values of `references`.
+    /// The encoded WriteResponse, without the values of `references`; or, if `isRefusal`, an encoded `RefusedStep`.
     var response = UnsafeRawBufferPointer(start: nil, count: 0)
     /// A sequence of encoded `ReplicationEntry.Reference` values.
     var references = UnsafeRawBufferPointer(start: nil, count: 0)
+
+    /// The `references` of a transaction that a step has stopped: one reference without a version, which no stored
+    /// value matches. A replica of 0.2.0 therefore forgets this result at once, as it forgets any whose value it lacks.
+    /// So it can never send the step as if it were a response, and the mark needs no new format.
+    static let refusalMark: [UInt8] = [UInt8(0)].withUnsafeBytes {
+        ReplicationEntry.Reference(key: $0, version: .none, place: 0).encoded
+    }
+
+    var isRefusal: Bool { references.elementsEqual(Self.refusalMark) }
 }
 
 /// A write's response, which a `DeduplicationTable` keeps to answer retries. Short responses are stored inline. The
@@ -29,11 +38,13 @@ struct KeptResponse: BitwiseCopyable {
     }
 
     private static var maxShortBytes: Int { 32 }
-    private static var large: Int { -1 }
+    private static var large: Int32 { -1 }
 
     /// The size of an inline response. It is `large` for a response on the heap, and less than that for a forgotten
     /// one.
     private var size = Self.large - 1
+    /// Whether the response is a `RefusedStep`, which is always inline.
+    private var isRefusal = false
     /// The response, or the address of its block.
     private var words: (UInt64, UInt64, UInt64, UInt64) = (0, 0, 0, 0)
 
@@ -54,11 +65,12 @@ struct KeptResponse: BitwiseCopyable {
         counting bytes: inout Int,
         mayAllocate: () -> Bool
     ) {
-        guard result.references.isEmpty, result.response.count <= Self.maxShortBytes else {
+        guard result.references.isEmpty || result.isRefusal, result.response.count <= Self.maxShortBytes else {
             if mayAllocate() { makeBlock(result, lane: lane, in: store, &shared, counting: &bytes) }
             return
         }
-        size = result.response.count
+        isRefusal = !result.references.isEmpty
+        size = Int32(truncatingIfNeeded: result.response.count)
         if size > 0 { withUnsafeMutableBytes(of: &words) { $0.copyMemory(from: result.response) } }
     }
 
@@ -121,6 +133,7 @@ struct KeptResponse: BitwiseCopyable {
 
     /// Returns an upper bound on the size of the result of `portable`.
     func portableBytes(in store: ShardStore?) -> Int {
+        if isRefusal { return CallResult.refusalMark.count + Self.maxShortBytes }
         let isInTable = loans.allSatisfy { $0.value.record(in: store) != nil }
         return loans.reduce(block?.pointee.responseBytes ?? Self.maxShortBytes) {
             $0 + 16 + (isInTable ? $1.value.key.count : $1.value.bytes(in: store)?.count ?? 0)
@@ -129,15 +142,18 @@ struct KeptResponse: BitwiseCopyable {
 
     /// The encoded response without the stored values that it refers to.
     private var stripped: [UInt8] {
-        guard let block else { return withUnsafeBytes(of: words) { Array($0.prefix(max(0, size))) } }
+        guard let block else { return withUnsafeBytes(of: words) { Array($0.prefix(max(0, Int(size)))) } }
         return Array(
             UnsafeRawBufferPointer(start: loans.baseAddress! + loans.count, count: block.pointee.responseBytes)
         )
     }
 
-    /// The encoded response as its caller got it, or nil if it is forgotten.
+    /// The step that has stopped the call, if it is such a transaction.
+    var refusedStep: RefusedStep? { isRefusal ? try? RefusedStep(decoding: stripped) : nil }
+
+    /// The encoded response as its caller got it, or nil if it is forgotten, or the call has a `refusedStep` instead.
     func whole(in store: ShardStore?) -> [UInt8]? {
-        if isForgotten { return nil }
+        if isForgotten || isRefusal { return nil }
         if loans.isEmpty { return stripped }
         guard var response = try? MutationResponse(decoding: stripped) else { return nil }
         for loan in loans {
@@ -155,12 +171,11 @@ struct KeptResponse: BitwiseCopyable {
     /// nil if the response is forgotten.
     func portable(in store: ShardStore?) -> (response: [UInt8], references: [UInt8])? {
         if isForgotten { return nil }
-        var references: [UInt8] = []
+        var references = isRefusal ? CallResult.refusalMark : []
         for loan in loans {
             guard let record = loan.value.record(in: store) else { return whole(in: store).map { ($0, []) } }
-            let reference = ReplicationEntry.Reference(key: record.key, version: record.version, place: loan.place)
-            references += repeatElement(0, count: reference.bytes)
-            references.withUnsafeMutableBytes { reference.write(to: $0.baseAddress! + $0.count - reference.bytes) }
+            references +=
+                ReplicationEntry.Reference(key: record.key, version: record.version, place: loan.place).encoded
         }
         return (stripped, references)
     }

@@ -109,6 +109,12 @@ package struct ReplicationEntry {
             (start + MemoryLayout<Header>.size).copyMemory(from: key.baseAddress!, byteCount: key.count)
         }
 
+        var encoded: [UInt8] {
+            var encoded = [UInt8](repeating: 0, count: bytes)
+            encoded.withUnsafeMutableBytes { write(to: $0.baseAddress!) }
+            return encoded
+        }
+
         /// Calls `body` with each reference of `bytes`. Returns false if one is truncated.
         @inline(__always) @discardableResult
         static func forEach(in bytes: UnsafeRawBufferPointer, _ body: (Reference) -> Void = { _ in }) -> Bool {

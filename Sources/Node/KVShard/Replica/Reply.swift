@@ -30,6 +30,10 @@ package struct Reply: ~Copyable {
         withOutput { frames, output in frames.response(requestID, response, to: output) }
     }
 
+    func write(_ step: RefusedStep) {
+        withOutput { frames, output in frames.error(requestID, RPCError(step), to: output) }
+    }
+
     func write(encoded: UnsafeRawBufferPointer) {
         withOutput { frames, output in frames.response(requestID, encoded: encoded, to: output) }
     }

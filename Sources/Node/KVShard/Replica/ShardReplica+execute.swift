@@ -95,6 +95,16 @@ extension ShardReplica {
                 try append(draft, header, response, as: write, context, reply)
                 return .reply(after: dependency(on: last, .write, rule: .holdWrite))
             } catch {
+                if case .stepRefused(let byLimit) = error {
+                    return stop(
+                        draft,
+                        header,
+                        at: RefusedStep(lastOf: response, byLimit: byLimit),
+                        write,
+                        context,
+                        reply
+                    )
+                }
                 if case .run(let run) = mutation { run.executor.takeUnretainedValue().note(error) }
                 return .refuse(error)
             }
@@ -148,11 +158,55 @@ extension ShardReplica {
         replicate()
     }
 
+    /// Ends a transaction at a refused step, without its writes. Unlike an error, the step is the call's result, and
+    /// gets an entry as a failed condition does (S5). Otherwise a delayed attempt could still run the transaction after
+    /// its caller had learned that nothing was written.
+    @inline(never)
+    private mutating func stop(
+        _ draft: borrowing Draft,
+        _ header: ReplicationEntry.Header,
+        at step: RefusedStep,
+        _ write: Write,
+        _ context: ReplicaContext,
+        _ reply: borrowing Reply
+    ) -> Outcome {
+        // The refusal may rest on the expiry of a value, which must therefore never come back.
+        var body: [UInt8] = []
+        for index in 0..<draft.count {
+            let item = draft.item(at: index)
+            if hasExpired(item.key, item.place, now: context.now) {
+                body.append(ReplicationEntry.Record(key: item.key))
+            }
+        }
+        let result = step.encoded()
+        body += CallResult.refusalMark + result
+        let bytes = ReplicationEntry.headerBytes + body.count
+        guard bytes <= settings.maxEntryBytes else { return .refuse(.longEntry(bytes: bytes)) }
+        guard settings.budget.admits(shardBytes: tail.byteCount + bytes + write.heldBytes) else {
+            return .refuse(.overloaded)
+        }
+        if keeps(.entryForEveryWrite) {
+            var header = header
+            header.flags.insert(.severalKeys)
+            header.digest = write.digest
+            header.referenceBytes = UInt32(CallResult.refusalMark.count)
+            header.resultBytes = UInt32(result.count)
+            append(header, body: body, context)
+            guard last == header.version else { return .refuse(.memoryFull) }
+        }
+        reply.write(step)
+        return .reply(after: dependency(on: last, .write, rule: .holdWrite))
+    }
+
     /// Returns the earlier result of a retried write, or a refusal. Returns nil if the write should be executed.
     @inline(__always)
     private func admit(_ write: Write, _ context: ReplicaContext, _ reply: borrowing Reply) -> Outcome? {
         switch keeps(.deduplication) ? calls.find(write.call, digest: write.digest) : .new {
         case .known(let version, let kept):
+            if let step = kept.refusedStep {
+                reply.write(step)
+                return .reply(after: dependency(on: version, .write, rule: .holdRetry))
+            }
             guard let response = kept.whole(in: store) else { return .refuse(tooOld(write)) }
             if version > commit { RareBranch.retryOfUncommittedCall.reach() }
             // Check the budget, because each retry holds its own copy of a response that has to wait.
@@ -295,11 +349,17 @@ extension ShardReplica {
         records: [UInt8] = [],
         _ context: ReplicaContext
     ) {
-        var header = nextHeader(call: CallID(client: 0, number: 0, firstOpen: 0, began: cutoff), flags: flags)
-        header.bytes += UInt32(records.count)
+        let header = nextHeader(call: CallID(client: 0, number: 0, firstOpen: 0, began: cutoff), flags: flags)
+        append(header, body: records, context)
+    }
+
+    /// Appends an entry whose parts after the header are already encoded.
+    private mutating func append(_ header: ReplicationEntry.Header, body: [UInt8], _ context: ReplicaContext) {
+        var header = header
+        header.bytes += UInt32(body.count)
         var bytes: [UInt8] = []
         bytes.append(bytesOf: header)
-        bytes += records
+        bytes += body
         let shift = ClockShift(theirs: context.now.milliseconds, ours: context.now)
         bytes.withUnsafeBytes { apply(ReplicationEntry(start: $0.baseAddress!), shift: shift, context) }
         replicate()

@@ -144,6 +144,7 @@ extension ShardReplica {
             // The view's primary may still lack an entry of an earlier view (S7).
             guard version.view == view || !keeps(.receiptView) else { return declined }
             if isDurable, version > flushed, keeps(.receiptFlush) { return nil }
+            // A receipt has no room for an error, so only the primary reports a refused step.
             guard let response = result.whole(in: store), response.count <= Self.maxReceiptBytes else {
                 return declined
             }

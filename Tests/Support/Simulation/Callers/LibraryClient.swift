@@ -51,15 +51,15 @@ package final class LibraryClient: StoreClient {
     func perform(
         _ request: some MutationRequest,
         timeoutMilliseconds: UInt64,
-        _ done: @escaping (MutationResponse?, _ isInDoubt: Bool) -> Void
+        _ done: @escaping (MutationResponse?, CallFailure?) -> Void
     ) {
         let doubts = DoubtChecker(cluster, timeoutMilliseconds: timeoutMilliseconds)
         let ended = Done<Result<MutationResponse, CallFailure>> { result in
             switch result {
-            case .success(let response): done(response, false)
+            case .success(let response): done(response, nil)
             case .failure(let failure):
                 doubts.check(failure)
-                done(nil, failure.isIndeterminate)
+                done(nil, failure)
             }
         }
         client.write(request, timeoutMilliseconds: timeoutMilliseconds) { ended.call($0) }
@@ -72,8 +72,8 @@ package final class LibraryClient: StoreClient {
         _ done: @escaping (WriteEnd) -> Void
     ) {
         let write: any MutationRequest = isDelete ? DeleteRequest(like: request) : request
-        perform(write, timeoutMilliseconds: timeoutMilliseconds) { response, isInDoubt in
-            guard let response else { return done(isInDoubt ? .unknown : .failed) }
+        perform(write, timeoutMilliseconds: timeoutMilliseconds) { response, failure in
+            guard let response else { return done(failure?.isIndeterminate == true ? .unknown : .failed) }
             done(response.isConditionFailed ? .conditionFailed(response.version) : .done(response.version))
         }
     }

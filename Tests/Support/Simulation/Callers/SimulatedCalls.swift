@@ -1,3 +1,4 @@
+internal import KVClient
 internal import KVCore
 internal import KVHistory
 internal import KVNode
@@ -38,6 +39,8 @@ final class SimulatedCalls {
         case unknown
         /// It certainly did not happen.
         case failed
+        /// A step has stopped the transaction, so none of it happened.
+        case refused(RefusedStep)
     }
 
     /// It outlasts the days that a history may skip.
@@ -182,19 +185,30 @@ final class SimulatedCalls {
 
     private func increment(by amount: Int64, _ done: @escaping () -> Void) {
         let limit = random.chance(0.3) ? counter + Int64(random.number(0...9)) : nil
-        write(IncrementRequest(key: Self.counterKey, amount: amount, limit: limit, zeroAllowed: true)) {
-            [self] end, span in
+        func ended(_ end: End, _ span: Span) {
             defer { done() }
             var outcome = CallHistory.Increment.Outcome.unknown
-            if case .failed = end { return }
-            if case .done(let response) = end {
-                counter = response.counter
+            switch end {
+            case .failed: return
+            case .unknown: break
+            case .refused(let step):
+                counter = (step.counter ?? 0) - amount
+                outcome = .refused(counter: counter)
+            case .done(let response):
+                counter = (response.results.last ?? response).counter
                 outcome =
                     response.isConditionFailed
                     ? .refused(counter: counter) : .added(counter: counter, version: response.version.rawValue)
             }
             history.increments.append(.init(amount: amount, limit: limit, outcome, span))
         }
+        func add(_ amount: Int64, limit: Int64?) -> IncrementRequest {
+            IncrementRequest(key: Self.counterKey, amount: amount, limit: limit, zeroAllowed: true)
+        }
+        guard limit != nil, amount % 2 == 1 else { return write(add(amount, limit: limit), ended) }
+        // This transaction adds first, and looks at the limit afterwards. It is all or nothing, so it means the same.
+        let steps = [add(amount, limit: nil), add(0, limit: limit)]
+        write(TransactRequest(then: steps.map { .init(request: .increment($0)) }), ended)
     }
 
     /// A new counter begins near an end of its 64 bits. It must reach that end, and refuse to pass it.
@@ -219,13 +233,13 @@ final class SimulatedCalls {
         }
     }
 
-    /// Moves an amount between two of the accounts.
+    /// Moves an amount between two of the accounts. Some debits, which come after their credit, allow no overdraft.
     private func transfer(_ done: @escaping () -> Void) {
         let keys = accounts.shuffled(using: &random).prefix(2)
         let amount = Int64(random.number(1...1000))
-        let moves = zip(keys, [amount, -amount]).map {
-            TransactRequest.Operation(request: .increment(IncrementRequest(key: $0, amount: $1)))
-        }
+        let credit = IncrementRequest(key: keys[0], amount: amount)
+        let debit = IncrementRequest(key: keys[1], amount: -amount, limit: amount % 4 == 0 ? 0 : nil)
+        let moves = [credit, debit].map { TransactRequest.Operation(request: .increment($0)) }
         let request = TransactRequest(checks: [.init(key: keys[0], condition: .present)], then: moves, otherwise: moves)
         write(request) { [self] end, _ in
             defer { done() }
@@ -335,7 +349,7 @@ final class SimulatedCalls {
             let condition = expected.map(Operation.Condition.value) ?? .none
             var operation = Operation(client: "swapper", key: key, action: .write(value, condition), span: span)
             switch end {
-            case .failed: return
+            case .failed, .refused: return
             case .unknown:
                 if isTouch { return }
                 (operation.outcome, operation.span.end) = (.unknown, Span.never)
@@ -381,7 +395,10 @@ final class SimulatedCalls {
         let touch = TouchRequest(key: key, ttlMilliseconds: Self.longLife)
         step(SetRequest(key: key, value: [1], ttlMilliseconds: Int64(random.number(5...500)))) { _ in
             let operations = [.init(request: .set(change)), get, .init(request: .touch(touch)), get]
-            step(TransactRequest(then: operations)) { response in
+            // The Set's condition would stop the transaction if the session has expired.
+            let otherwise = [get] + operations.dropFirst()
+            let isAlive = TransactRequest.Check(key: key, condition: .present)
+            step(TransactRequest(checks: [isAlive], then: operations, otherwise: otherwise)) { response in
                 let (kept, renewed) = (response.results[1], response.results[3])
                 expect(!kept.wasFound || 1...1_000_000 ~= kept.ttlMillisecondsRemaining, "a Set lost a time to live")
                 expect(renewed.wasFound == kept.wasFound, "a Touch changed whether a key has a value")
@@ -567,6 +584,7 @@ final class SimulatedCalls {
                 switch result {
                 case .success(let response): end(.done(response))
                 case .failure(let error):
+                    if let step = error.refusedStep { return end(.refused(step)) }
                     if error.code == .deadlineExceeded || error.reason == .indeterminate { isInDoubt = true }
                     if error.code == .unknown || isInDoubt && error.reason == .tooOld { return end(.unknown) }
                     if error.reason == .tooOld {
@@ -579,8 +597,10 @@ final class SimulatedCalls {
         }
         underWay += 1
         if !scenario.replicatingClients.isEmpty, random.chance(0.5) {
-            return replicating.perform(request, timeoutMilliseconds: 3000) { [self] response, mayHaveHappened in
-                cluster.after(0) { end(response.map(End.done) ?? (mayHaveHappened ? .unknown : .failed)) }
+            return replicating.perform(request, timeoutMilliseconds: 3000) { [self] response, failure in
+                let step = failure?.replicas.last?.error.refusedStep
+                let other: End = failure?.isIndeterminate == true ? .unknown : step.map(End.refused) ?? .failed
+                cluster.after(0) { end(response.map(End.done) ?? other) }
             }
         }
         name(began: cluster.wall("caller"))

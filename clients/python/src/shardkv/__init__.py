@@ -21,6 +21,7 @@ from .errors import (
     RetryBudgetExhaustedError,
     ShardKVError,
     ShardMapError,
+    StepRefusedError,
 )
 from .locks import AsyncLock, Lock
 from .operations import Do, Entry, If, Outcome
@@ -59,5 +60,6 @@ __all__ = [
     "ShardMap",
     "ShardMapError",
     "StatusCode",
+    "StepRefusedError",
     "Watch",
 ]

@@ -212,7 +212,8 @@ class Calls:
         """Runs `then` if all checks hold, else `otherwise`, as one atomic step. `If` makes checks, `Do` operations.
 
         All keys must belong to one shard: give them the same `{tag}`. Each list has at most 128 items. An operation
-        sees what those before it wrote. If one is an error, the call raises it, and nothing changes.
+        sees what those before it wrote. If one is an error, the call raises it, and nothing changes. Nor does anything
+        change if an operation's own condition or limit refuses it: the call then raises StepRefusedError.
         """
         key, operation = transaction(checks, then, otherwise)
         return operation.result(await self._write(key, operation.request, timeout))

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Any
 
+from . import kv_pb2
 from .replica_errors import ReplicaFailure
 from .status import Reason, StatusCode
 
@@ -109,6 +110,21 @@ class LimitError(ShardKVError):
         self.counter = counter
         self.ttl = ttl
         """The seconds until the counter expires, or None if it never does."""
+
+
+class StepRefusedError(ShardKVError):
+    """Its own condition or limit has refused an operation of a transaction, so the transaction wrote nothing."""
+
+    def __init__(self, message: str, step: kv_pb2.RefusedStep) -> None:
+        super().__init__(StatusCode.FAILED_PRECONDITION, message, reason=Reason.STEP_REFUSED)
+        self.in_otherwise = step.in_otherwise
+        """Whether the operation is one of `otherwise`, and not of `then`."""
+        self.index = step.index
+        """The operation's position in that list, from 0."""
+        self.counter = step.counter if step.HasField("counter") else None
+        """The counter as a refused increment found it, after the operations before it; None if a condition failed."""
+        self.ttl = step.ttl_ms_remaining / 1000 or None
+        """The seconds until that counter expires, or None if it never does."""
 
 
 class LockTimeoutError(ShardKVError):

@@ -8,7 +8,8 @@ from typing import Any, Generic, NamedTuple, TypeVar
 
 from . import arguments, kv_pb2
 from .arguments import OMITTED, Duration, Key, Omitted, Value
-from .errors import InvalidArgumentError
+from .errors import IndeterminateWriteError, InvalidArgumentError
+from .status import Reason, StatusCode
 
 Result = TypeVar("Result", covariant=True)
 _FIELDS = {
@@ -59,6 +60,9 @@ class Check(NamedTuple):
     key: bytes
     condition: kv_pb2.Condition
 
+    def __bool__(self) -> bool:
+        raise TypeError("only a transaction can test a check: pass it to `transact`, or ask a lock for `is_held`")
+
 
 class If:
     """The checks of a transaction."""
@@ -85,7 +89,10 @@ class If:
 
 
 class Do:
-    """The operations of a transaction. Each has the arguments and the result of the client's call of its name."""
+    """The operations of a transaction. Each has the arguments and the result of the client's call of its name.
+
+    If an operation's condition or limit refuses it, the transaction raises StepRefusedError.
+    """
 
     @staticmethod
     def get(key: Key) -> Operation[bytes | None]:
@@ -140,10 +147,7 @@ class Do:
         return Operation(request, _has_changed_a_value)
 
     @staticmethod
-    def increment(
-        key: Key, by: int = 1, *, ttl: Duration | None = None, limit: int | None = None
-    ) -> Operation[int | None]:
-        """The result is None if the limit refuses. The other operations happen all the same."""
+    def increment(key: Key, by: int = 1, *, ttl: Duration | None = None, limit: int | None = None) -> Operation[int]:
         request = kv_pb2.IncrementRequest(
             key=arguments.key(key),
             amount=arguments.integer("by", by),
@@ -173,6 +177,14 @@ def transaction(
             field.add(**{_FIELDS[type(each.request)]: each.request})
 
     def outcome(response: kv_pb2.WriteResponse) -> Outcome:
+        for index, result in enumerate(response.results):
+            if result.condition_failed:
+                message = (
+                    f"step {'otherwise' if response.condition_failed else 'then'}[{index}] was refused, but the "
+                    "shard's primary is of release 0.2.0, and has run the other steps: check their keys, and upgrade "
+                    "all servers"
+                )
+                raise IndeterminateWriteError(StatusCode.UNKNOWN, message, reason=Reason.INDETERMINATE)
         ran = zip(branches[response.condition_failed], response.results, strict=False)
         return Outcome(not response.condition_failed, [operation.result(result) for operation, result in ran])
 
@@ -197,8 +209,8 @@ def _version_in(response: kv_pb2.WriteResponse) -> int | None:
     return None if response.condition_failed else response.version
 
 
-def _counter_in(response: kv_pb2.WriteResponse) -> int | None:
-    return None if response.condition_failed else response.counter
+def _counter_in(response: kv_pb2.WriteResponse) -> int:
+    return response.counter
 
 
 def _has_changed_a_value(response: kv_pb2.WriteResponse) -> bool:

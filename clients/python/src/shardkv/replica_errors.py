@@ -25,6 +25,7 @@ class ReplicaError(Exception):
     server_time_ms: int = 0
     call_floor_ms: int = 0
     view: kv_pb2.View | None = field(default=None, repr=False)
+    refused_step: kv_pb2.RefusedStep | None = field(default=None, repr=False)
 
     def __str__(self) -> str:
         return f"{self.code.name}: {self.message}"
@@ -44,6 +45,7 @@ class ReplicaError(Exception):
             server_time_ms=details.server_time_ms,
             call_floor_ms=details.call_floor_ms,
             view=details.view if details.HasField("view") else None,
+            refused_step=details.refused_step if details.HasField("refused_step") else None,
         )
 
     @property

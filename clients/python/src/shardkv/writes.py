@@ -8,6 +8,7 @@ from time import monotonic
 from . import kv_pb2
 from .call_ids import CallSeries
 from .connection import Answer
+from .errors import StepRefusedError
 from .frames import Method
 from .links import Link
 from .receipts import Receipts
@@ -168,6 +169,9 @@ class RunningWrite(RunningCall[kv_pb2.WriteResponse]):
             raise
 
     def _failed(self, attempt: Attempt, error: ReplicaError) -> None:
+        if error.refused_step is not None:
+            # This is the call's result, so it also holds for the attempts without an answer.
+            raise StepRefusedError(error.message, error.refused_step)
         self._is_in_doubt |= error.may_have_executed or error.code is StatusCode.UNKNOWN
         may_pass = error.is_transient or error.may_have_executed or error.code is StatusCode.UNAVAILABLE
         if error.reason is Reason.TOO_OLD:

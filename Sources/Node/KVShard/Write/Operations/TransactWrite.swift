@@ -1,8 +1,9 @@
+import CKeyValueProto
 import KVCore
 package import KVSharding
 import KVWire
 
-/// Checks conditions, and then runs one of two lists of operations.
+/// Checks conditions, and then runs one of two lists of operations, wholly or not at all.
 package struct TransactWrite: WriteOperation {
     /// The maximum length of each list of checks or operations, the same as in etcd.
     private static let maxCount = 128
@@ -71,7 +72,11 @@ package struct TransactWrite: WriteOperation {
                 _ = try draft.begin(item, if: nil, withValue: !get.metadataOnly, result)
                 result.version = item.version
                 result.ttlMillisecondsRemaining = draft.ttlMillisecondsRemaining(of: item)
-            case .write(let mutation): try mutation.run(in: &draft, result)
+            case .write(let mutation):
+                try mutation.run(in: &draft, result)
+                guard result.isConditionFailed else { continue }
+                if case .increment = mutation { throw .stepRefused(byLimit: true) }
+                throw .stepRefused(byLimit: false)
             case nil: break
             }
         }
@@ -93,6 +98,20 @@ private enum Step {
         case .touch(let request): self = .write(.touch(TouchWrite(request: request)))
         case nil: return nil
         }
+    }
+}
+
+extension RefusedStep {
+    /// Describes the last step that a transaction has run.
+    init(lastOf response: Draft.Response, byLimit: Bool) {
+        let index = response.pointer.pointee.n_results - 1
+        let result = Draft.Response(pointer: response.pointer.pointee.results[index]!)
+        self.init(
+            isInOtherwise: response.isConditionFailed,
+            index: index,
+            counter: byLimit ? result.counter : nil,
+            ttlMillisecondsRemaining: result.ttlMillisecondsRemaining
+        )
     }
 }
 
