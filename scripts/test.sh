@@ -5,8 +5,8 @@
 #   scripts/test.sh SUITE [ARGUMENT…]    `scripts/test.sh SUITE --help` describes the arguments
 #
 # SUITE         WHAT IT TESTS                                               MINUTES   NEEDS
-# main          lint, generated sources, units, real processes, clients     10
-# slow          all other suites of CI, and the slow Swift tests            25 to 60  release build
+# main          lint, units, the specification, each client and port        3
+# slow          all other suites of CI, and the long tests                  35 to 70  release build
 # python        the Python client                                           3
 # grpc          the gRPC port, with third-party clients                     2         release build
 # redis         the Redis port, beside a real Redis or Valkey               1 to 30   release build

@@ -91,6 +91,28 @@ def test_a_failed_suite_fails_the_run_but_skips_no_other() -> None:
     assert (run.returncode, run.stdout, re.findall("failed: (.*)", run.stderr)) == (1, "ran\n", ["first"])
 
 
+def test_jobs_print_summaries_and_whole_failures_and_log_the_rest(tmp_path: Path) -> None:
+    passed = ["◇ Test a() started.", "some noise", "✔ Test a() passed after 1 seconds."]
+    failure = ["◇ Test b() started.", "✘ Test b() recorded an issue", "↳ a detail", "◇ Test crashes() started."]
+    summary = "✔ Test run with 1 test passed"
+    (tmp_path / "good").write_text("\n".join([*passed, summary, ""]), encoding="utf-8")
+    (tmp_path / "bad").write_text("\n".join(["[1/2] Compiling", *passed, *failure, ""]), encoding="utf-8")
+    run = with_script_functions(
+        f"source scripts/lib/jobs.sh; cd {tmp_path}; max_jobs=1 progress_seconds=3600; "
+        "start_job 'bad job' sh -c 'cat bad; exit 3'; start_job good cat good; await_jobs; finish"
+    )
+    assert (run.returncode, run.stderr) == (1, "== failed: bad job\n")
+    assert re.sub(r"\d+ s\b", "N s", run.stdout).splitlines() == [
+        "== bad job",
+        "== bad job: N s, exit code 3; the whole log is .build/test-logs/bad-job.log",
+        *failure,
+        "== good",
+        "== good: N s",
+        summary,
+    ]
+    assert (tmp_path / ".build/test-logs/good.log").read_bytes() == (tmp_path / "good").read_bytes()
+
+
 @pytest.mark.parametrize("state, package", [("installed", "libluajit2"), ("not-installed", "libluajit")])
 def test_the_scripts_keep_the_installed_luajit_and_remove_no_package(state: str, package: str) -> None:
     host = f'dpkg-query() {{ echo {state}; }}; pkg-config() {{ [ "$2" != luajit ]; }}; apt-get() {{ :; }}'

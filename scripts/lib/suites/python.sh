@@ -3,15 +3,18 @@
 #
 #   scripts/test.sh python [--short | --rest]
 #
-# --short skips the mutation tests, and --rest runs only those.
+# --short skips the long files: mutation tests, scenarios, and most of those that start servers or programs. --rest runs
+# only those.
 #
 # SHARDKV_BINARY=PROGRAM is the server to test with, SHARDKV_FAKE_CLUSTER=PROGRAM plays the scenarios
 # (shardkv-fake-cluster); without them those tests are skipped.
 
+long=(tests/test_{scenarios,examples,real_cluster,other_clients,security,forks,gunicorn,endings}.py)
+long+=(tests/test_{one_address,own_stubs}.py)
 case "$*" in
 "") selection=() ;;
---short) selection=(--ignore tests/test_mutations.py) ;;
---rest) selection=(tests/test_mutations.py) ;;
+--short) selection=("${long[@]/#/--ignore=}" --ignore=tests/test_mutations.py) ;;
+--rest) selection=() ;;
 *) refuse_arguments "$@" ;;
 esac
 provide_python
@@ -23,7 +26,13 @@ environment=$PWD/.build/python
 cd clients/python
 # Most tests wait for other processes, so they run in parallel.
 tests=("$environment/bin/pytest" --quiet --numprocesses 4 --dist worksteal "${selection[@]}")
-[ "$*" != --rest ] || exec "${tests[@]}"
+if [ "$*" = --rest ]; then
+    check "${tests[@]}" "${long[@]}"
+    # They run apart, because each expects one particular failure, which servers that take the CPU could change.
+    check "${tests[@]}" tests/test_mutations.py
+    finish
+    exit
+fi
 
 generator=../../proto/conformance/generator
 check "$environment/bin/ruff" check --config pyproject.toml --quiet . "$generator"

@@ -1,6 +1,7 @@
 # The tests that need a release build or much time: instructions per request, the measuring tool, recovery, the Redis
 # port, the releases' formats, the small drill, the C client under sanitizers, simulation, mutation tests, the C++
-# stubs, fuzzing, chaos, and the Swift tests of Tests/slow-tests.txt. Each step prints its duration.
+# stubs, fuzzing, chaos, the Python client's long tests, and the Swift tests of Tests/slow-tests.txt. Each step prints
+# its duration.
 #
 #   scripts/test.sh slow [--short]
 #
@@ -75,6 +76,40 @@ check python3 Benchmarks/measure test
 step "recovery"
 check scripts/test.sh recovery "$@"
 
+step "rest of the debug build"
+wait "$debug_build" || fail "the debug build failed: $(cat .build/debug-build.log)"
+debug=$PWD/.build/debug
+
+# The seeds follow from the commit's sources, so each change of them tries new ones, and a second run the same.
+sources=$(git rev-parse HEAD:Sources 2>/dev/null || echo 00000001)
+seed=$((16#${sources:0:8}))
+
+random_histories() {
+    SHARDKV_ABLATIONS=0 nice -n 19 "${build_release[@]}" --product Simulate &&
+        nice -n 19 "$release/Simulate" --histories 300 --seed "$seed"
+}
+
+# slow_swift_tests JOBS runs the patterns of its input, so many at a time. Each prints its output in one piece.
+slow_swift_tests() {
+    # shellcheck disable=SC2016
+    SHARDKV_BINARY=$debug/shardkv SHARDKV_FUZZ_ITERATIONS=${SHARDKV_FUZZ_ITERATIONS:-2000} \
+        xargs -d '\n' -n 1 -P "$1" bash -c '
+        output=$("$@" 2>&1) || { printf "%s\n" "$output" "== failed: ${*: -1}"; exit 1; }
+        echo "$output"' bash "${swift_tests[@]}" --filter
+}
+waiting='ProcessTests|IntegrationTests|KVRegistryTests|NetworkTests|FakeClusterTests'
+waiting_tests() { slow_test_patterns | grep -E "$waiting" | slow_swift_tests 3; }
+computing_tests() {
+    swift_tests=(nice -n 19 "${swift_tests[@]}")
+    slow_test_patterns | grep -vE "$waiting" | slow_swift_tests 2
+}
+
+# These only compute, and have no deadlines. They take the CPU that all further steps leave.
+beside .build/histories.log random_histories
+histories=$job
+beside .build/computing-tests.log computing_tests
+computing=$job
+
 # Each of the next steps leaves a core idle.
 beside .build/drill.log scripts/test.sh drill --small
 drill=$job
@@ -94,59 +129,28 @@ step "rest of the small drill"
 check wait "$drill"
 cat .build/drill.log
 
-step "rest of the debug build"
-wait "$debug_build" || fail "the debug build failed: $(cat .build/debug-build.log)"
-
-# The seeds follow from the commit's sources, so each change of them tries new ones, and a second run the same.
-sources=$(git rev-parse HEAD:Sources 2>/dev/null || echo 00000001)
-seed=$((16#${sources:0:8}))
-
-random_histories() {
-    SHARDKV_ABLATIONS=0 nice -n 19 "${build_release[@]}" --product Simulate &&
-        nice -n 19 "$release/Simulate" --histories 300 --seed "$seed"
-}
-
-# They take the CPU that the next steps leave.
-beside .build/histories.log random_histories
-histories=$job
-
-# slow_swift_tests JOBS runs the patterns of its input, so many at a time. Each prints its output in one piece.
-slow_swift_tests() {
-    # shellcheck disable=SC2016
-    SHARDKV_BINARY=$PWD/.build/debug/shardkv xargs -d '\n' -n 1 -P "$1" bash -c '
-        output=$("$@" 2>&1) || { printf "%s\n" "$output" "== failed: ${*: -1}"; exit 1; }
-        echo "$output"' bash "${swift_tests[@]}" --filter
-}
-waiting='ProcessTests|IntegrationTests|KVRegistryTests|NetworkTests'
-waiting_tests() { slow_test_patterns | grep -E "$waiting" | slow_swift_tests 3; }
-computing_tests() {
-    swift_tests=(nice -n 19 "${swift_tests[@]}")
-    slow_test_patterns | grep -vE "$waiting" | slow_swift_tests 1
-}
-
-step "slow Swift tests that wait; beside them those that compute, and the rest of the gRPC tests"
-beside .build/computing-tests.log computing_tests
-computing=$job
+step "slow Swift tests that wait; beside them the rest of the gRPC tests"
 beside .build/grpc.log scripts/test.sh grpc --rest
 check waiting_tests
 wait "$job" || failed_steps+=("the gRPC tests: $(cat .build/grpc.log)")
 tail -n 3 .build/grpc.log
 
-step "mutation tests of the Python client"
-SHARDKV_FAKE_CLUSTER=$PWD/.build/debug/shardkv-fake-cluster check scripts/test.sh python --rest
+step "rest of the Python client's tests"
+# Some run the Swift examples, which they find beside the debug build's server.
+SHARDKV_BINARY=$debug/shardkv SHARDKV_FAKE_CLUSTER=$debug/shardkv-fake-cluster check scripts/test.sh python --rest
 
 step "reference cluster"
 check "${swift_tests[@]}" --filter 'ReferenceClusterTests|aClusterAndTheStoreForTestsAgree'
-
-step "rest of the slow Swift tests that compute"
-check wait "$computing"
-cat .build/computing-tests.log
 
 step "fuzzing with the seed $seed"
 check .build/debug/Fuzz --binary "$SHARDKV_BINARY" --seconds "$fuzz_seconds" --seed "$seed"
 
 step "chaos"
 SHARDKV_CHAOS=1 SHARDKV_BINARY=$chaos_server check "${swift_tests[@]}" --filter "$chaos_tests"
+
+step "rest of the slow Swift tests that compute"
+check wait "$computing"
+cat .build/computing-tests.log
 
 step "rest of the random histories"
 check wait "$histories"
