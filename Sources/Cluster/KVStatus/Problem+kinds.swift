@@ -37,6 +37,7 @@ extension Problem {
         case diskFails = "disk_fails"
         case diskBehind = "disk_behind"
         case diskDamaged = "disk_damaged"
+        case databaseLarge = "database_large"
         case memoryFull = "memory_full"
         case overloaded
         case oneCopyLeft = "one_copy_left"
@@ -593,6 +594,20 @@ extension Problem {
 // MARK: Memory and files
 
 extension Problem {
+    /// It is only a notice at first, because a warning keeps the cluster from being ready.
+    /// - Parameter percent: the database's share of the memory that the node's records may use.
+    package static func databaseLarge(_ database: Int, at node: String, percent: Int) -> Problem {
+        Problem(
+            .databaseLarge,
+            percent >= 80 ? .warning : .notice,
+            about: .nodes,
+            nodes: [node],
+            "Redis database \(database) (db\(database)) takes over \(percent / 10 * 10) % of the memory for records, and "
+                + "cannot outgrow one node",
+            remedy: "raise --max-memory, or follow \"Shard a full database\" in docs/redis.md, which stops its writers"
+        )
+    }
+
     /// - Parameter cause: a shard that is much larger than the others, and its share of the node's records.
     package static func memoryFull(
         at node: String,

@@ -175,6 +175,7 @@ final class StatusReporter: Sendable {
         {
             problems.append(.overloaded(at: node.name, largestPart: largest.name))
         }
+        problems += largeDatabases
         if !inputs.mapError.isEmpty { problems.append(.mapRefused(at: node.name, inputs.mapError)) }
         problems += MembershipProblems(node: node).find(in: membership, plannerOutcome: inputs.plannerOutcome)
         return problems.merged
@@ -199,6 +200,21 @@ final class StatusReporter: Sendable {
             cause: oversizedShard,
             isPlanned: isPlanned
         )
+    }
+
+    /// The ordinary Redis databases whose shards take half of the memory that records may use.
+    private var largeDatabases: [Problem] {
+        guard node.shardCount > 1, node.memoryPercent >= 50 else { return [] }
+        return replicas.withStores {
+            let stores = (1...node.shardCount).compactMap { replicas.table.store($0)?.takeUnretainedValue() }
+            return (0..<RedisPartition.databaseCount).compactMap { database in
+                let holders = stores.filter { $0.keyCount(inGroup: database).keys > 0 }
+                guard holders.count == 1, case let statistics = holders[0].statistics else { return nil }
+                let bytes = Planner.Memory.bytes(keys: statistics.liveCount, bytes: statistics.liveBytes)
+                let percent = 100 * bytes / node.pool.limitBytes
+                return percent >= 50 ? .databaseLarge(database, at: node.name, percent: percent) : nil
+            }
+        }
     }
 
     /// The shard that has over a quarter of this node's data, and over four times as much as the median shard.
