@@ -72,6 +72,8 @@ public struct ShardKVError: Error, Hashable, Sendable, CustomStringConvertible {
         package var isWrongPeer = false
         /// The node reported a temporary failure, or that the shard is elsewhere.
         package var isTransient = false
+        /// The write was refused at a memory limit.
+        package var isMemoryFull = false
 
         /// Creates a replica's failure, for use in tests or in a custom ``KeyValueStore``.
         public init(node: String, code: Code, message: String) {
@@ -136,6 +138,7 @@ public struct ShardKVError: Error, Hashable, Sendable, CustomStringConvertible {
                 var failure = ReplicaFailure(node: replica.node, code: code, message: replica.error.message)
                 failure.isWrongPeer = replica.error.reason == .wrongPeer
                 failure.isTransient = replica.error.isTransient
+                failure.isMemoryFull = replica.error.reason == .memoryFull
                 return failure
             }
         )

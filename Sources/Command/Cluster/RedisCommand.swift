@@ -1,8 +1,7 @@
 import ArgumentParser
+import KVBackup
 import KVOperations
-import KVRedis
 import KVWire
-import ShardKV
 
 struct RedisCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
@@ -20,7 +19,8 @@ struct RedisCommand: ParsableCommand {
             abstract: "Spread an empty Redis database over all shards, so that it can outgrow a node.",
             discussion: """
                 Keys are then placed by their hash slots, as in Redis Cluster, and a transaction or a script must stay \
-                within one slot. Run this before clients connect to the database. It cannot be undone.
+                within one slot, or it gets CROSSSLOT. Run this before clients connect to the database. It cannot be \
+                undone. To shard a database that has keys, follow "Shard a full database" in docs/redis.md.
 
                 EXAMPLES
                   shardkv redis shard 1
@@ -46,43 +46,11 @@ struct RedisCommand: ParsableCommand {
         }
 
         func run() async throws {
-            try await options.withAccess { try await shard(using: $0) }
+            try await options.withSession { session throws(CommandFailure) in
+                try await RedisDatabase(database, in: session).shard()
+            }
             if json.isOn { return try json.print(Document(database: database)) }
             try StandardStream.output.write(Array("database \(database) is sharded\n".utf8))
-        }
-
-        /// Marks the database as sharded in its layout record. The record is first set to `changing`, which blocks the
-        /// database, so that no write can follow the check that it is empty. That value has a TTL, in case this command
-        /// dies.
-        private func shard(using access: KeyValueAccess) async throws {
-            let client = access.client
-            let partition = RedisPartition(whole: database)
-            let key = RecordSpace.layout.prefix(in: partition)
-            let sharded = Array(DatabaseLayout.sharded.rawValue.utf8)
-            if try await access.get(key) == sharded { return }
-            // Check before blocking too, so that a database that is in use is not interrupted.
-            try await requireEmpty(partition, access)
-            guard let block = try await client.setIfAbsent(key, DatabaseLayout.changing.rawValue, ttl: .seconds(30))
-            else {
-                throw CommandFailure("another command is sharding database \(database): retry in 30 seconds")
-            }
-            do {
-                try await requireEmpty(partition, access)
-            } catch {
-                _ = try? await client.delete(key, ifVersion: block)
-                throw error
-            }
-            guard try await client.set(key, sharded, ifVersion: block) != nil else {
-                throw CommandFailure("checking database \(database) took too long, so nothing has changed: retry")
-            }
-        }
-
-        private func requireEmpty(_ partition: RedisPartition, _ access: KeyValueAccess) async throws {
-            for try await _ in try access.keys(withPrefix: RecordSpace.key.prefix(in: partition)) {
-                throw CommandFailure(
-                    "database \(database) has keys, so nothing has changed: shard an empty database, and import them there"
-                )
-            }
         }
     }
 }

@@ -8,14 +8,14 @@ import ShardKV
 
 /// The time on which a cluster's nodes agree. Expiry times in a backup go by it, because this host's clock may be
 /// wrong.
-struct ClusterTime: Sendable {
+package struct ClusterTime: Sendable {
     private let clock: any TaskClock
     private let start: (wall: WallTime, instant: ContinuousClock.Instant)
     /// How far the cluster's time is ahead of `ownMilliseconds`, in milliseconds.
-    private var offset: Int64 = 0
+    package private(set) var offset: Int64 = 0
 
     /// Reads the time from a page of a shard. If no node tells it, this host's clock counts.
-    init(_ session: any TransferSession) async {
+    package init(_ session: any TransferSession) async {
         clock = session.clock
         start = (clock.wall, clock.now)
         guard let map = try? await session.shardMap() else { return }

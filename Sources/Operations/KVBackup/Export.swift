@@ -43,6 +43,7 @@ package struct Export {
             }
             try write(Array(output.bytes))
             output.clear()
+            if let fault = batch.faults.first { throw CommandFailure(fault) }
         }
         return counts
     }

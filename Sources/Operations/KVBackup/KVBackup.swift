@@ -1,5 +1,6 @@
 // KVBackup copies records between a running cluster and directories in the format of a node's write-ahead log.
 //
 // `Backup` writes such a directory. `RecordArchive` reads backups and data directories, and finds the newest value of
-// each key. `Restore` writes those values into a cluster, and `Export` encodes them for other programs. A `Transfer`
-// retries through pauses and failovers, and tracks the progress.
+// each key. `Restore` writes those values into a cluster, with Redis keys in the layout that `RestoreLayout` finds
+// there, and `Export` encodes them for other programs. A `Transfer` retries through pauses and failovers, and tracks
+// the progress.

@@ -1,8 +1,8 @@
 package import KVAdmin
-import KVOperations
+package import KVOperations
 import Synchronization
 
-/// A running backup or restore. It tracks the progress, and retries calls after transient failures.
+/// A running backup, restore or import. It tracks the progress, and retries calls after transient failures.
 package final class Transfer: Sendable {
     package struct Progress: Sendable {
         package var recordCount = 0
@@ -36,7 +36,7 @@ package final class Transfer: Sendable {
     package var progress: Progress { state.withLock { $0 } }
 
     /// Adds transferred records to the totals, and restarts the timeout for a stalled transfer.
-    func advance(records: Int = 0, bytes: Int = 0) {
+    package func advance(records: Int = 0, bytes: Int = 0) {
         state.withLock { state in
             state.recordCount += records
             state.bytes += bytes
@@ -51,7 +51,7 @@ package final class Transfer: Sendable {
     /// Retries `attempt` until it succeeds, fails permanently, or the whole transfer has stalled for too long.
     /// - Parameter attempt: receives a multiplier for its timeout. The multiplier grows with retries, so that a large
     ///   value can cross a slow link.
-    func persist<Value>(
+    package func persist<Value>(
         _ attempt: (_ timeoutFactor: Int) async throws(CommandFailure) -> Value
     ) async throws(CommandFailure) -> Value {
         let began = clock.now

@@ -15,6 +15,8 @@ package struct CommandFailure: Error, CustomStringConvertible {
     package var isUnavailable = false
     /// The cause is a write that was refused for its size or for lack of memory, so a smaller one may succeed.
     package var isTooLarge = false
+    /// The cause lies in the keys or values of a request, so requests for other keys may succeed.
+    package var isAboutKey = false
 
     package init(_ message: String, exitCode: Int32 = 2) {
         self.message = message
@@ -43,6 +45,9 @@ extension CommandFailure {
         isTransient = error.isRetryable
         isUnavailable = error.code == .unavailable
         isTooLarge = error.code == .resourceExhausted && !error.isRetryable && !error.isIndeterminate
+        isAboutKey =
+            [.invalidArgument, .permissionDenied].contains(error.code)
+            || isTooLarge && !error.replicaFailures.contains(where: \.isMemoryFull)
     }
 
     package init(wrapping error: any Error) {

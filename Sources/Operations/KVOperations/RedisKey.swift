@@ -17,6 +17,18 @@ package struct RedisKey: Sendable {
         name = Array(key.dropFirst(RecordSpace.key.prefix(in: partition).count))
     }
 
+    /// The key of this name in an ordinary or a sharded database.
+    package init(_ name: [UInt8], database: Int, isSharded: Bool) {
+        self.name = name
+        partition =
+            isSharded
+            ? RedisPartition(sharded: database, slot: name.withUnsafeBytes(HashSlot.of(key:)))
+            : RedisPartition(whole: database)
+    }
+
+    /// The key of the record that holds the value.
+    package var record: [UInt8] { RecordSpace.key.prefix(in: partition) + name }
+
     package static func command(_ name: String, _ key: [UInt8], _ words: String...) -> Command {
         [Array(name.utf8), key] + words.map { Array($0.utf8) }
     }
@@ -99,7 +111,9 @@ package struct RedisKey: Sendable {
                 }
             }
         }
-        if let failure { throw CommandFailure("key \(Quoting.excerpt(name)): \(failure)") }
-        return words
+        guard let failure else { return words }
+        var error = CommandFailure("key \(Quoting.excerpt(name)): \(failure)")
+        error.isAboutKey = true
+        throw error
     }
 }

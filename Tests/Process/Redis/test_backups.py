@@ -2,19 +2,19 @@
 
 from __future__ import annotations
 
+import hashlib
 import json
 import time
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
 import pytest
 import redis
 from harness import Cluster, HarnessError, call, export_into_redis, real_redis
+from imports import HOUR, contents
 from servers import connect
 
 ORDINARY, SHARDED = 6, 9
-HOUR = 3600
 BOTH = ("--database", ORDINARY, "--database", SHARDED)
 
 
@@ -32,19 +32,6 @@ def fill(client: redis.Redis) -> None:
     client.zadd("large", {str(number): number / 3 for number in range(1000)})
     for key in ("cart:hash", "list", "zset"):
         client.expire(key, 2 * HOUR)
-
-
-def contents(client: redis.Redis) -> dict[bytes, object]:
-    """The type, the value and the TTL in hours of each key."""
-    readers: dict[bytes, Any] = {
-        b"string": client.get,
-        b"hash": client.hgetall,
-        b"list": lambda key: client.lrange(key, 0, -1),
-        b"set": client.smembers,
-        b"zset": lambda key: client.zrange(key, 0, -1, withscores=True),
-    }
-    kinds = {key: client.type(key) for key in client.scan_iter()}
-    return {key: (kind, readers[kind](key), round(client.ttl(key) / HOUR)) for key, kind in kinds.items()}
 
 
 @pytest.fixture(scope="module")
@@ -126,3 +113,11 @@ def test_a_restore_selects_databases_and_their_prefixes(cluster: Cluster, backup
         assert target.run("keys", "cart:") == ""
         target.run("restore", backup, "--database", SHARDED, "--yes")
         assert (contents(ordinary), contents(sharded)) == (carts, everything)
+
+        # Each layout goes into the other one. The database of --into stays ordinary, although it is empty.
+        sharded.flushdb()
+        target.run("restore", backup, "--database", ORDINARY, "--into", SHARDED, "--yes")
+        target.run("restore", backup, "--database", SHARDED, "--into", 1, "--yes")
+        back = connect(target, db=1)
+        assert contents(sharded) == contents(back) == everything
+        assert back.evalsha(hashlib.sha1(b"return 7").hexdigest(), 2, "list", "set") == 7

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 import redis
@@ -67,16 +66,6 @@ def test_waiters_notice_that_their_database_becomes_sharded(small: Cluster) -> N
         client.rpush("jobs", "one")
         assert waiter.read() == "[jobs one]"
         assert "may have missed messages" in subscriber.read()
-
-
-def test_a_restore_hides_no_keys(small: Cluster, tmp_path: Path) -> None:
-    with connect(small, db=4) as client:
-        client.set("k", "v")
-        small.run("backup", tmp_path / "backup")
-        client.flushdb()
-    small.run("redis", "shard", 4)
-    with pytest.raises(HarnessError, match="database 4 is sharded in the cluster"):
-        small.run("restore", tmp_path / "backup", "--yes")
 
 
 def test_a_long_word_is_not_normalized(small: Cluster) -> None:

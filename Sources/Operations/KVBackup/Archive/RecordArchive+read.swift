@@ -9,6 +9,8 @@ extension RecordArchive {
         var records: [Record] = []
         /// How much of the archive has been read, 0 to 1.
         var fraction = 0.0
+        /// A message for each large collection that was left out because it lacks pages.
+        var faults: [String] = []
     }
 
     /// Yields the newest value of each selected key, including expired values. Large Redis collections come last,
@@ -70,13 +72,15 @@ extension RecordArchive {
                         add(record)
                     }
                 }
-                let damaged = trees.join(add)
-                if !batch.records.isEmpty { handOver() }
-                for key in damaged {
+                for key in trees.join(add) {
                     let fault = "the collection \(Quoting.excerpt(key)) lacks pages, and was left out"
-                    guard let onDamage else { throw CommandFailure("\(fault); add --allow-damage to accept that") }
-                    onDamage(fault)
+                    if let onDamage {
+                        onDamage(fault)
+                    } else {
+                        batch.faults.append("\(fault); add --allow-damage to accept that")
+                    }
                 }
+                if !batch.records.isEmpty || !batch.faults.isEmpty { handOver() }
             } catch { continuation.yield(.failure(error)) }
             continuation.finish()
         }

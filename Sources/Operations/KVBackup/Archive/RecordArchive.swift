@@ -2,6 +2,7 @@ import KVCore
 import KVDiskLog
 import KVNode
 import KVOperations
+import KVRedis
 import KVShard
 import KVSharding
 
@@ -38,6 +39,11 @@ struct RecordArchive: Sendable {
         var selectedDatabases: Set<Int?> = []
         /// The large Redis collections that belong or belonged to a selected key.
         var selectedTrees: Set<TreeName> = []
+        var layouts = ArchivedLayouts()
+        /// The sizes of the longest selected key and value, and of all records together. Overwritten versions count.
+        var maxKeyBytes = 0
+        var maxValueBytes = 0
+        var totalBytes = 0
 
         /// The number of records, including tombstones, TTL renewals and overwritten versions.
         var recordCount: Int { directories.reduce(0) { $0 + $1.recordCount } }
@@ -62,8 +68,8 @@ struct RecordArchive: Sendable {
     static let distinctKeysNote = "distinct keys"
 
     let selection: KeySelection
-    /// Is told of each large collection that is left out because it lacks pages. If it is nil, such a collection is an
-    /// error, after all other keys.
+    /// Is told of each large collection that is left out because it lacks pages. If it is nil, the last batch lists
+    /// such collections.
     var onDamage: (@Sendable (String) -> Void)?
     private let disks: [(path: String, disk: any Disk)]
     /// Whether a thread of its own reads the records, one batch ahead. Otherwise all are read at once.
@@ -109,8 +115,12 @@ struct RecordArchive: Sendable {
                 switch entry {
                 case .record(let record):
                     directory.recordCount += 1
+                    survey.totalBytes += ClusterCapacity.leastBytes(key: record.key.count, value: record.value.count)
+                    if record.kind == .live { survey.layouts.note(key: record.key, value: record.value) }
                     if selection.includes(record: record.key), case .key(let key) = RecordRole(ofRecord: record.key) {
                         survey.selectedDatabases.insert(key.database)
+                        survey.maxKeyBytes = max(survey.maxKeyBytes, record.key.count)
+                        survey.maxValueBytes = max(survey.maxValueBytes, record.value.count)
                         if key.database != nil, let tree = TreeName(ofHead: record.value, at: record.key) {
                             survey.selectedTrees.insert(tree)
                         }

@@ -48,8 +48,16 @@ package struct SurveyedArchive: Sendable {
     /// Whether the directories have, or once had, a key that is selected.
     package var hasSelectedKeys: Bool { !survey.selectedDatabases.isEmpty }
 
+    var selection: KeySelection { archive.selection }
+    var allowsDamage: Bool { archive.onDamage != nil }
+
     /// Starts reading the selected records in the background.
-    func batches() -> RecordArchive.Batches { archive.batches(survey) }
+    /// - Parameter warns: whether to warn of damage. A pass that another one follows need not.
+    func batches(warns: Bool = true) -> RecordArchive.Batches {
+        var archive = archive
+        if !warns { archive.onDamage = nil }
+        return archive.batches(survey)
+    }
 }
 
 extension String {

@@ -25,6 +25,8 @@ enum RecordRole {
     case message
     /// The root or a page of a large collection, which its key's record refers to.
     case tree
+    /// The state of an import into a Redis database. It is true only of the cluster that has it.
+    case importState
 
     init(ofRecord key: some Collection<UInt8>) {
         if let partition = RedisPartition(ofRecord: key) {
@@ -44,6 +46,10 @@ enum RecordRole {
             ]
             if let other = others.first(where: { starts($0.space) }) {
                 self = other.role
+                return
+            }
+            if key.elementsEqual(RedisDatabase.importStateKey(of: database)) {
+                self = .importState
                 return
             }
         }
@@ -98,7 +104,7 @@ package struct KeySelection: Sendable {
             }
         case .script(let database):
             return prefixes.contains(UserKey(database: database, name: []).qualifiedName)
-        case .message, .tree:
+        case .message, .tree, .importState:
             return false
         }
     }

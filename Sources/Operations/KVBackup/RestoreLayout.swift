@@ -1,0 +1,58 @@
+import KVOperations
+import KVRedis
+import KVWire
+
+/// Decides under which key each record of an archive is restored. A Redis key gets the layout that its database has in
+/// the cluster, so `{db1}:cart` may become `{db1.5421}:cart`, or the reverse.
+struct RestoreLayout: Sendable {
+    enum Place {
+        case key([UInt8])
+        /// The record describes the archive's cluster, and is no data.
+        case nowhere
+        case refused(reason: String)
+    }
+
+    /// The empty databases that take their layout from the archive. They must be sharded before the first record.
+    private(set) var databasesToShard: [RedisDatabase] = []
+
+    private let archived: ArchivedLayouts
+    /// Where the keys of each of the archive's databases go.
+    private var targets: [Int: (number: Int, isSharded: Bool)] = [:]
+
+    /// - Parameter chosen: the database that gets all Redis keys, and keeps its layout even if it is empty.
+    init(of archive: SurveyedArchive, in session: any TransferSession, into chosen: Int?) async throws(CommandFailure) {
+        archived = archive.survey.layouts
+        let sharded = archived.declared.filter {
+            archive.selection.includes(record: RecordSpace.layout.prefix(in: RedisPartition(whole: $0)))
+        }
+        for number in sharded.union(archive.survey.selectedDatabases.compactMap(\.self)).sorted() {
+            let database = RedisDatabase(chosen ?? number, in: session)
+            guard var isSharded = try await database.isSharded() else { continue }
+            if !isSharded, chosen == nil, sharded.contains(number), try await !database.hasOrdinaryKeys() {
+                databasesToShard.append(database)
+                isSharded = true
+            }
+            targets[number] = (database.number, isSharded)
+        }
+    }
+
+    func place(_ record: RecordArchive.Record) -> Place {
+        switch RecordRole(ofRecord: record.key) {
+        case .key(let key):
+            guard let number = key.database, let target = targets[number] else { return .key(record.key) }
+            let wasSharded = archived.isSharded(number)
+            let isUnchanged = target == (number, wasSharded)
+            if isUnchanged { return .key(record.key) }
+            // Redis clients never saw a record that a native client wrote in the other layout, or in a wrong slot.
+            guard RedisKey(key.name, database: number, isSharded: wasSharded).record == record.key else {
+                return .refused(reason: "a native client wrote it, and it could replace a key of the Redis database")
+            }
+            return .key(RedisKey(key.name, database: target.number, isSharded: target.isSharded).record)
+        case .script(let number):
+            guard let target = targets[number], target.number != number else { return .key(record.key) }
+            return .key(RedisPartition(whole: target.number).tag + record.key.drop { $0 != UInt8(ascii: "!") })
+        case .message, .tree: return .key(record.key)
+        case .layout, .importState: return .nowhere
+        }
+    }
+}

@@ -1,0 +1,73 @@
+"""What `status` and `restore` do about a database that outgrows its node, and about keys that do not fit."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from harness import Cluster, HarnessError, eventually
+from servers import connect
+
+
+def one_node(memory: str) -> Cluster:
+    policy = {"shards": 4, "replicas": 1, "max_value_bytes": "1MiB"}
+    return Cluster(1, redis=True, etcd_members=0, policy=policy, options={"max_memory": memory})
+
+
+@pytest.fixture(scope="module")
+def small() -> Iterator[Cluster]:
+    with one_node("16MiB") as started:
+        yield started
+
+
+def test_a_stray_key_spoils_no_backup(small: Cluster, tmp_path: Path) -> None:
+    """A native client writes `{db1}:cart`, which is no key of the sharded database 1."""
+    small.run("redis", "shard", 1)
+    values = {f"{{s}}{number}": b"session" for number in range(50)} | {"cart": b"real"}
+    sharded = connect(small, db=1)
+    for key, value in values.items():
+        sharded.set(key, value)
+    small.run("set", "{db1}:cart", "stray")
+    small.run("backup", tmp_path / "backup")
+    sharded.flushdb()
+    small.run("delete", "{db1}:cart")
+
+    small.run("restore", tmp_path / "backup", "--yes")
+    assert sharded.mget(list(values)) == list(values.values())
+    assert small.run("get", "{db1}:cart").strip() == "stray"
+    # In an ordinary database the two keys would be one.
+    into = small.launch("restore", tmp_path / "backup", "--database", 1, "--into", 2, "--yes")
+    assert into.finish() == 2 and 'cannot restore: key "{db1}:cart"' in into.errors
+    assert connect(small, db=2).mget(list(values)) == list(values.values())
+
+
+def test_a_restore_checks_the_size_limits_before_its_first_write(small: Cluster, tmp_path: Path) -> None:
+    client = connect(small, db=3)
+    client.mset({f"key{number}": number for number in range(20)} | {"long": "x" * 300_000})
+    small.run("backup", tmp_path / "backup")
+    client.flushdb()
+    small.run("settings", "--max-value-bytes", "256KiB")
+    restore = ("restore", tmp_path / "backup", "--database", 3, "--yes")
+    with pytest.raises(HarnessError, match=r"(?s)long.*value too large.*nothing was changed"):
+        small.run(*restore)
+    assert client.dbsize() == 0
+    with pytest.raises(HarnessError, match=r"(?s)long.*value too large.*1 keys"):
+        small.run(*restore, "--allow-damage")
+    assert client.dbsize() == 20
+
+
+def test_a_database_that_outgrows_a_node_is_named_and_not_restored(small: Cluster, tmp_path: Path) -> None:
+    with one_node("40MiB") as larger:
+        limit = larger.status()["nodes"][0]["memory_limit_bytes"]
+        client, value = connect(larger, db=5), "x" * 100_000
+        for number in range(limit * 7 // 10 // len(value)):
+            client.set(str(number), value)
+            if number == 10:
+                assert not larger.problems("database_large")
+        (problem,) = eventually("status warns", lambda: larger.problems("database_large"))
+        assert "Redis database 5" in str(problem) and "Shard a full database" in str(problem)
+        larger.run("backup", tmp_path / "backup")
+    with pytest.raises(HarnessError, match=r"nothing was changed: the keys need over \d+ MiB at n1"):
+        small.run("restore", tmp_path / "backup", "--yes")
+    assert connect(small, db=5).dbsize() == 0
