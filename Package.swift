@@ -99,11 +99,12 @@ let package = Package(
         ),
         .module("Operations/KVOperations", ["CLinux", "KVAdmin", "KVRedis", "ShardKV"]),
         .module("Operations/KVBackup", ["KVNode", "KVOperations"]),
+        .module("Operations/KVImport", ["COpenSSL", "KVBackup"]),
         .module("Operations/KVSetup", ["KVOperations", "KVRegistries"]),
         .module("Operations/KVStress", ["KVOperations", .histogram]),
         .program(
             "ShardKVCommand",
-            ["CEdit", "CSubreaper", "KVBackup", "KVRevision", "KVSetup", "KVStress", "ShardKVServer", .argumentParser],
+            ["CEdit", "CSubreaper", "KVImport", "KVRevision", "KVSetup", "KVStress", "ShardKVServer", .argumentParser],
             path: "Sources/Command"
         ),
 

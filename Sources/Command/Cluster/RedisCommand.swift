@@ -9,9 +9,10 @@ struct RedisCommand: ParsableCommand {
         abstract: "Manage the databases of the Redis port.",
         discussion: """
             EXAMPLES
+              shardkv redis import redis://old-host:6379
               shardkv redis shard 1
             """,
-        subcommands: [Shard.self]
+        subcommands: [RedisImportCommand.self, Shard.self]
     )
 
     struct Shard: AsyncParsableCommand {

@@ -5,6 +5,7 @@
 # --short leaves out the tests that need a cluster of their own, much time or much data. --trial runs only a few
 # tests of pipelines, transactions and tokens, on so few shards that a debug build suffices.
 # SHARDKV_TEST_SHARDS=N gives the shared cluster fewer shards.
+# SHARDKV_TEST_KEYS=N with "-k test_moves -s" imports and shards N keys, and prints the figures.
 
 [ "${1:-}" = --trial ] || provide_redis_server
 provide_etcd

@@ -1,0 +1,168 @@
+import ArgumentParser
+import Dispatch
+import Glibc
+import KVBackup
+import KVImport
+import KVOperations
+import KVStatus
+import KVWire
+
+struct RedisImportCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "import",
+        abstract: "Import a running Redis or Valkey, or a dump file, into empty Redis databases.",
+        discussion: """
+            The command checks that the cluster can store all keys, copies them, and follows the source's changes. \
+            When it is ready, stop the writers, and type switch, or send it the signal USR1. It then copies the last \
+            changes, compares all values and TTLs, and exits with 0. Start the writers at the cluster only after that. \
+            A dump file needs no switch. After an interruption, run the command again.
+
+            It runs valkey-server or redis-server as a temporary replica, so this host needs that program, and memory \
+            for the source's data. It never changes the source's data.
+
+            EXAMPLES
+              shardkv redis import redis://old-host:6379
+              REDISCLI_AUTH=secret shardkv redis import rediss://old-host:6380 --source-ca ca.pem --database 0:3
+              shardkv redis import dump.rdb
+            """
+    )
+
+    private struct Document: Encodable {
+        let event: String
+        let message: String
+    }
+
+    @Argument(
+        help: """
+            redis://[USER:PASSWORD@]HOST[:PORT], rediss://… for TLS, or the path of a dump file. The password may also \
+            be in REDISCLI_AUTH.
+            """,
+        completion: .file()
+    )
+    var source: String
+
+    @Option(
+        name: .customLong("database"),
+        help: ArgumentHelp(
+            "Only this database of the source; with 0:3, into database 3. May be repeated.",
+            valueName: "number[:number]"
+        )
+    )
+    var databases: [String] = []
+
+    @Flag(help: "Compare while the writers still run, so that their pause does not grow with the number of keys.")
+    var compareFirst = false
+
+    @Option(help: ArgumentHelp("The authority of the source's certificate. (default: the system's)", valueName: "file"))
+    var sourceCa: String?
+
+    @Option(help: ArgumentHelp("The client certificate, if the source demands one.", valueName: "file"))
+    var sourceCert: String?
+
+    @Option(help: ArgumentHelp("The key of --source-cert.", valueName: "file"))
+    var sourceKey: String?
+
+    @Option(
+        help: ArgumentHelp(
+            "The program that reads the source. (default: valkey-server, or else redis-server)",
+            valueName: "path"
+        )
+    )
+    var serverProgram: String?
+
+    @OptionGroup var json: JSONOption
+
+    @OptionGroup var options: ClientOptions
+
+    @OptionGroup var transferOptions: TransferOptions
+
+    func validate() throws { _ = try makeImport() }
+
+    func run() async throws {
+        let redisImport = try makeImport()
+        let isTerminal = StandardStream.error.isTerminal
+        let clearLine = isTerminal ? "\r\u{1b}[K" : ""
+        let request = (StandardStream.input.isTerminal ? "type switch, or run" : "run") + " kill -USR1 \(getpid())"
+        let monitor = ImportMonitor { [json = json.isOn] event, message in
+            let message = message.onOneLine + (event == .ready ? "; stop the writers, then \(request)" : "")
+            try? StandardStream.error.write(clearLine)
+            let document = Document(event: event.rawValue, message: message)
+            try? StandardStream.output.write(json ? document.jsonLine : Array("\(message)\n".utf8))
+        }
+        let signals = Self.listenForSwitch(monitor)
+        let transfer = Transfer(giveUpAfter: transferOptions.giveUpAfter)
+        let display = Task {
+            while (try? await Task.sleep(for: isTerminal ? .seconds(1) : .seconds(5))) != nil {
+                let line = (monitor.progress + (transfer.progress.failure.map { ", waiting: \($0)" } ?? "")).onOneLine
+                try? StandardStream.error.write(isTerminal ? clearLine + line.prefix(70) + " " : line + "\n")
+            }
+        }
+        defer {
+            display.cancel()
+            signals.cancel()
+            try? StandardStream.error.write(clearLine)
+        }
+        try await options.withSession { session throws(CommandFailure) in
+            try await redisImport.run(into: session, transfer, monitor)
+        }
+    }
+
+    private static func listenForSwitch(_ monitor: ImportMonitor) -> any DispatchSourceSignal {
+        signal(SIGUSR1, SIG_IGN)
+        let signals = DispatchSource.makeSignalSource(signal: SIGUSR1, queue: .global())
+        signals.setEventHandler { monitor.requestSwitch() }
+        signals.resume()
+        guard StandardStream.input.isTerminal else { return signals }
+        // In the background, reading the terminal then fails, instead of stopping the import.
+        signal(SIGTTIN, SIG_IGN)
+        DispatchQueue.global().async {
+            var line = [UInt8](repeating: 0, count: 256)
+            while case let count = read(STDIN_FILENO, &line, line.count), count != 0 {
+                if count < 0 {
+                    sleep(1)
+                } else if line[..<count].elementsEqual("switch\n".utf8) {
+                    monitor.requestSwitch()
+                }
+            }
+        }
+        return signals
+    }
+
+    private func makeImport() throws -> RedisImport {
+        var mapping: [Int: Int] = [:]
+        for choice in databases {
+            let numbers = choice.split(separator: ":", omittingEmptySubsequences: false).map { Int($0) ?? -1 }
+            guard numbers.count <= 2, numbers[0] >= 0, let target = numbers.last,
+                (0..<RedisPartition.databaseCount).contains(target)
+            else { throw ValidationError("--database must be N or N:M, and the cluster's database from 0 to 15") }
+            guard !mapping.values.contains(target), mapping.updateValue(target, forKey: numbers[0]) == nil else {
+                throw ValidationError("--database \(choice) names a database for the second time")
+            }
+        }
+        return RedisImport(
+            try parseSource(),
+            databases: mapping,
+            serverProgram: serverProgram,
+            comparesFirst: compareFirst
+        )
+    }
+
+    private func parseSource() throws -> RedisImport.Source {
+        var address = SourceAddress(url: source)
+        if address == nil, source.contains("://") {
+            throw ValidationError(
+                "The source must be redis://[USER:PASSWORD@]HOST[:PORT], or rediss://…; choose databases with --database"
+            )
+        }
+        if address?.tls == nil, sourceCa ?? sourceCert ?? sourceKey != nil {
+            throw ValidationError("--source-ca, --source-cert and --source-key need a source with rediss://")
+        }
+        address?.tls?.authority = sourceCa
+        address?.tls?.certificate = sourceCert
+        address?.tls?.key = sourceKey
+        if address?.password == nil, let password = getenv("REDISCLI_AUTH"), password.pointee != 0 {
+            address?.password = Array(UnsafeRawBufferPointer(start: password, count: strlen(password)))
+        }
+        return address.map { .server($0) } ?? .file(path: source)
+    }
+}

@@ -1,0 +1,147 @@
+import Glibc
+import KVOperations
+
+/// A process of `valkey-server` or `redis-server` that replicates the source, or has loaded a dump file. It listens
+/// only on a Unix socket in a private directory, and never writes a dump of its own.
+///
+/// A shell runs it, and waits for the end of a pipe from this process. Then it removes the directory and kills the
+/// server, so nothing is left even after `kill -9`.
+final class TemporaryServer {
+    private static let supervisor = """
+        { "$1" "$2/config"; : >"$2/ended"; } >"$2/log" 2>&1 </dev/null &
+        read -r _; rm -rf "$2"; kill -9 0
+        """
+    /// The messages of a replica that would try again for ever, and make its source fork each time.
+    private static let hopeless = [
+        "aborted replication with an error", "Unable to AUTH", "Can't handle RDB format", "Wrong signature",
+        "Failed trying to load", "Write error or short write",
+    ]
+
+    private let program: String
+    private let directory: String
+    private var pipeEnd: Int32 = -1
+    private var shell: pid_t = 0
+
+    /// - Parameter program: nil for the first of `valkey-server` and `redis-server` on the PATH.
+    init(_ source: RedisImport.Source, program: String?) throws {
+        let candidates = program.map { [$0] } ?? ["valkey-server", "redis-server"]
+        guard
+            let found = candidates.first(where: {
+                Shell.exitCode(of: "command -v \($0.quotedForShell) >/dev/null") == 0
+            })
+        else {
+            throw CommandFailure(
+                "cannot find \(candidates.joined(separator: " or ")), which reads the source: install it on this host, "
+                    + "or name it with --server-program"
+            )
+        }
+        self.program = found
+        let parent = getenv("TMPDIR").map { String(cString: $0) } ?? "/tmp"
+        var template = Array("\(parent)/shardkv-import-XXXXXX".utf8CString)
+        guard template.count < 100,
+            let made = template.withUnsafeMutableBufferPointer({ mkdtemp($0.baseAddress!).map { String(cString: $0) } })
+        else { throw CommandFailure("cannot use \(parent): set TMPDIR to a writable directory with a short path") }
+        directory = made
+        do { try configure(for: source) } catch {
+            _ = Shell.exitCode(of: "rm -rf \(made.quotedForShell)")
+            throw error
+        }
+        try start()
+    }
+
+    deinit {
+        guard shell > 0 else { return }
+        close(pipeEnd)
+        while waitpid(shell, nil, 0) < 0, errno == EINTR {}
+    }
+
+    func connect() throws -> RedisConnection { RedisConnection(try Socket(path: "\(directory)/socket")) }
+
+    /// Throws if the server has exited, or cannot replicate its source.
+    func checkHealth() throws {
+        let log = Self.lines(ofFile: "\(directory)/log")
+        let advice = "it must be at least as new as the source: see --server-program"
+        if access("\(directory)/ended", F_OK) == 0 {
+            throw CommandFailure(
+                "\(program) has exited: \(log.suffix(4).map(Self.message).joined(separator: "; ")) (\(advice))"
+            )
+        }
+        guard let line = log.first(where: { line in Self.hopeless.contains { line.contains($0) } }) else { return }
+        throw CommandFailure(
+            "\(program) cannot replicate the source: \(Self.message(of: line)) (\(advice); if the source allows no "
+                + "replica, import a dump file)"
+        )
+    }
+
+    /// The last message of the server's log.
+    var activity: String { Self.lines(ofFile: "\(directory)/log").last.map(Self.message) ?? "starting \(program)" }
+
+    static func lines(ofFile path: String) -> [String] {
+        guard let file = fopen(path, "re") else { return [] }
+        defer { fclose(file) }
+        var bytes: [UInt8] = []
+        var block = [UInt8](repeating: 0, count: 1 << 16)
+        while case let count = fread(&block, 1, block.count, file), count > 0 { bytes += block[..<count] }
+        return bytes.split(separator: UInt8(ascii: "\n")).map { String(decoding: $0, as: UTF8.self) }
+    }
+
+    /// A line of the log without its process, date and level.
+    private static func message(of line: String) -> String {
+        let words = line.split(separator: " ", maxSplits: 6)
+        return words.count == 7 && words[5].count == 1 ? String(words[6]) : line
+    }
+
+    private func configure(for source: RedisImport.Source) throws {
+        var lines = [
+            "port 0", "unixsocket \(Self.quoted("\(directory)/socket".utf8))", "dir \(Self.quoted(directory.utf8))",
+            "save \"\"", "databases 256", "notify-keyspace-events EA", "client-output-buffer-limit pubsub 0 0 0",
+            // Sentinel must neither promote this replica, nor send readers to it.
+            "replica-priority 0", "replica-announced no",
+        ]
+        switch source {
+        case .file(let path):
+            guard access(path, R_OK) == 0, let absolute = realpath(path, nil) else {
+                throw CommandFailure("cannot read \(path): \(Socket.systemFailure().message)")
+            }
+            defer { free(absolute) }
+            guard symlink(absolute, "\(directory)/dump.rdb") == 0 else { throw Socket.systemFailure() }
+        case .server(let address):
+            let isDirect = address.tls == nil
+            let port = isDirect ? address.port : try TLSTunnel.open(to: address)
+            lines.append("replicaof \(Self.quoted((isDirect ? address.host : "127.0.0.1").utf8)) \(port)")
+            if let user = address.user { lines.append("masteruser \(Self.quoted(user))") }
+            if let password = address.password { lines.append("masterauth \(Self.quoted(password))") }
+        }
+        guard let file = fopen("\(directory)/config", "we") else { throw Socket.systemFailure() }
+        let text = lines.joined(separator: "\n") + "\n"
+        fwrite(text, 1, text.utf8.count, file)
+        guard fclose(file) == 0 else { throw Socket.systemFailure() }
+    }
+
+    private static func quoted(_ bytes: some Sequence<UInt8>) -> String {
+        "\"" + bytes.map { ($0 < 16 ? "\\x0" : "\\x") + String($0, radix: 16) }.joined() + "\""
+    }
+
+    private func start() throws {
+        var ends: [Int32] = [0, 0]
+        guard pipe(&ends) == 0 else { throw Socket.systemFailure() }
+        for end in ends { _ = fcntl(end, F_SETFD, FD_CLOEXEC) }
+        defer { close(ends[0]) }
+        pipeEnd = ends[1]
+        var actions = posix_spawn_file_actions_t()
+        posix_spawn_file_actions_init(&actions)
+        defer { posix_spawn_file_actions_destroy(&actions) }
+        posix_spawn_file_actions_adddup2(&actions, ends[0], 0)
+        // The shell gets a process group of its own, which Ctrl-C does not reach, and which it kills in the end.
+        var attributes = posix_spawnattr_t()
+        var unblocked = sigset_t()
+        posix_spawnattr_init(&attributes)
+        defer { posix_spawnattr_destroy(&attributes) }
+        posix_spawnattr_setsigmask(&attributes, &unblocked)
+        posix_spawnattr_setflags(&attributes, Int16(POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETPGROUP))
+        let words = ["sh", "-c", Self.supervisor, "sh", program, directory].map { (word: String) in strdup(word) }
+        defer { for word in words { free(word) } }
+        let code = posix_spawn(&shell, "/bin/sh", &actions, &attributes, words + [nil], environ)
+        guard code == 0 else { throw CommandFailure("cannot run /bin/sh: \(String(cString: strerror(code)))") }
+    }
+}

@@ -1,0 +1,279 @@
+import KVBackup
+import KVCore
+import KVOperations
+import KVRedis
+import KVWire
+import ShardKV
+
+/// Writes and reads whole values in one Redis database of the cluster. Keys of one partition share a Run, and many Runs
+/// are in flight, so all shards work at once.
+struct TargetDatabase: Sendable {
+    /// The commands for one key, which must stay in one Run.
+    private struct Step: Sendable {
+        let name: [UInt8]
+        let commands: [Command]
+        /// The size of the value that the commands write or return.
+        var bytes = 0
+    }
+
+    private typealias Outcome = Result<[Reply], CommandFailure>
+
+    private static let maxRunsInFlight = 512
+    private static let maxKeysPerRun = 128
+    private static let maxItemsPerRun = 500
+    private static let usualRunBytes = 128 << 10
+
+    let number: Int
+    let isSharded: Bool
+    let session: ClusterSession
+    let transfer: Transfer
+    /// How far the cluster's clock is ahead of this host's, in milliseconds.
+    let clockOffset: Int
+
+    func key(_ name: [UInt8]) -> RedisKey { RedisKey(name, database: number, isSharded: isSharded) }
+
+    /// Converts a time of this host to the expiry time that the cluster stores.
+    func clusterTime(_ deadline: Int) -> Int {
+        max(1, min(deadline, Int(TimeToLive.latest) - clockOffset) + clockOffset)
+    }
+
+    /// Calls `body` with the names of the keys, some at a time, until it returns false. A name may come twice.
+    func scan(_ body: ([[UInt8]]) async throws -> Bool) async throws {
+        let prefix = RedisDatabase(number, in: session).keyPrefix(isSharded: isSharded)
+        try await transfer.retry {
+            var names: [[UInt8]] = []
+            for try await item in try KeyValueAccess(session).keys(withPrefix: prefix) {
+                guard item.key.withUnsafeBytes(RecordSpace.database(ofKey:)) != nil else { continue }
+                names.append(Array(item.key.drop { $0 != UInt8(ascii: "}") }.dropFirst(2)))
+                guard names.count == 4096 else { continue }
+                transfer.advance()
+                guard try await body(exchange(&names, with: [])) else { return }
+            }
+            if !names.isEmpty { _ = try await body(names) }
+        }
+    }
+
+    // MARK: Writing
+
+    /// Replaces or deletes keys whose values are not large.
+    /// - Returns: the keys that the cluster has refused, with the reasons.
+    func write(_ values: [(name: [UInt8], value: Value?)]) async throws -> [[UInt8]: String] {
+        let steps = values.map { name, value in
+            guard let value else { return Step(name: name, commands: [RedisKey.command("DEL", name)]) }
+            let time = value.deadline.map { "\(clusterTime($0))" }
+            let commands =
+                value.type == .string
+                ? [RedisKey.command("SET", name) + value.words + (time.map { command("PXAT", $0) } ?? [])]
+                : value.edits(from: nil).map { RedisKey.command($0.name, name) + $0.words }
+                    + (time.map { [RedisKey.command("PEXPIREAT", name, $0)] } ?? [])
+            return Step(name: name, commands: commands, bytes: value.bytes)
+        }
+        var refusals: [[UInt8]: String] = [:]
+        for (name, outcome) in try await perform(steps, readOnly: false) {
+            switch outcome {
+            case .success(let replies): if let error = replies.compactMap(\.error).first { refusals[name] = error }
+            case .failure(let failure): refusals[name] = failure.message
+            }
+        }
+        // The cluster also refuses to delete a key that it could never have stored.
+        for (name, value) in values where value == nil && !refusals.isEmpty { refusals[name] = nil }
+        return refusals
+    }
+
+    /// Makes a key equal to a large collection, by writing only what differs. The key is left without an expiry time,
+    /// so that it cannot vanish between two steps.
+    /// - Parameter known: the key's present value, if the caller knows it.
+    /// - Returns: the reason, if the cluster has refused an item.
+    func write(large value: Value, at name: [UInt8], replacing known: Value?) async throws -> String? {
+        var known = known
+        do {
+            try await transfer.retry {
+                // A failed attempt leaves the key in an unknown state.
+                var old = known.take()
+                if old == nil {
+                    _ = try await run([RedisKey.command("PERSIST", name)], in: key(name).partition, readOnly: false)
+                    old = try await readInPages(value.type, at: name)
+                }
+                for edit in value.edits(from: old) { try await apply(edit, at: name) }
+            }
+            return nil
+        } catch let failure as CommandFailure where failure.isAboutKey { return failure.message }
+    }
+
+    func expire(_ deadlines: [(name: [UInt8], deadline: Int)]) async throws {
+        let steps = deadlines.map {
+            Step(name: $0, commands: [RedisKey.command("PEXPIREAT", $0, "\(clusterTime($1))")])
+        }
+        for (_, outcome) in try await perform(steps, readOnly: false) { _ = try outcome.get() }
+    }
+
+    /// How many items fit into a Run depends on the collection and the cluster's limits. So the commands become smaller
+    /// whenever one is refused.
+    private func apply(_ edit: Value.Edit, at name: [UInt8]) async throws {
+        var rest = edit.words[...]
+        var maxItems = Self.maxItemsPerRun
+        repeat {
+            var count = 0
+            var bytes = 0
+            while count < min(rest.count, maxItems * edit.wordsPerItem), bytes < Self.usualRunBytes {
+                bytes += rest.dropFirst(count).prefix(edit.wordsPerItem).reduce(0) { $0 + $1.count }
+                count += edit.wordsPerItem
+            }
+            do {
+                let command = RedisKey.command(edit.name, name) + rest.prefix(count)
+                if let error = try await run([command], in: key(name).partition, readOnly: false)[0].error {
+                    var failure = CommandFailure(error)
+                    failure.isAboutKey = true
+                    throw failure
+                }
+                rest = rest.dropFirst(count)
+            } catch let failure as CommandFailure where failure.isAboutKey && count > edit.wordsPerItem {
+                maxItems = count / edit.wordsPerItem / 2
+            }
+        } while !rest.isEmpty
+    }
+
+    // MARK: Reading
+
+    /// Reads keys that should have these values. A key that has no value of the expected type is left out.
+    func read(like values: [(name: [UInt8], value: Value)]) async throws -> [[UInt8]: Value] {
+        var found: [[UInt8]: Value] = [:]
+        let small = values.filter { !$0.value.isLarge }
+        let types = Dictionary(small.map { ($0.name, $0.value.type) }) { first, _ in first }
+        let steps = small.map { Step(name: $0, commands: Value.reads(of: $1.type, at: $0), bytes: $1.bytes) }
+        for case (let name, .success(let replies)) in try await perform(steps, readOnly: true) {
+            found[name] = types[name].flatMap { Value($0, content: replies[0], expiry: replies[1]) }
+        }
+        let large = try await values.filter(\.value.isLarge).concurrentMap(limit: 32) { name, value in
+            (name, try await transfer.retry { try await readInPages(value.type, at: name) })
+        }
+        for (name, value) in large { found[name] = value }
+        return found
+    }
+
+    /// The replies to PEXPIRETIME.
+    func expiries(of names: [[UInt8]]) async throws -> [(name: [UInt8], expiry: Int?)] {
+        let steps = names.map { Step(name: $0, commands: [RedisKey.command("PEXPIRETIME", $0)]) }
+        return try await perform(steps, readOnly: true).map { ($0, try $1.get()[0].integer) }
+    }
+
+    private func readInPages(_ type: ValueType, at name: [UInt8]) async throws -> Value? {
+        let isScanned = type == .hash || type == .set
+        var words: [Reply] = []
+        var cursor = "0"
+        var count = 4096
+        while true {
+            let first = type == .zset ? words.count / 2 : words.count
+            let read =
+                switch type {
+                case .list: RedisKey.command("LRANGE", name, "\(first)", "\(first + count - 1)")
+                case .zset: RedisKey.command("ZRANGE", name, "\(first)", "\(first + count - 1)", "WITHSCORES")
+                default: RedisKey.command(type == .hash ? "HSCAN" : "SSCAN", name, cursor, "COUNT", "\(count)")
+                }
+            do {
+                let replies = try await run(
+                    [read, RedisKey.command("PEXPIRETIME", name)],
+                    in: key(name).partition,
+                    readOnly: true
+                )
+                let page = replies[0].elements
+                words += isScanned ? page.last?.elements ?? [] : page
+                cursor = page.first?.text ?? "0"
+                if isScanned ? cursor == "0" : page.isEmpty {
+                    return Value(type, content: .array(words), expiry: replies[1])
+                }
+            } catch let failure as CommandFailure where failure.isAboutKey {
+                guard count > 1 else { return nil }
+                count /= 4
+            }
+        }
+    }
+
+    // MARK: Runs
+
+    /// Performs the steps in no order.
+    private func perform(_ steps: [Step], readOnly: Bool) async throws -> [(name: [UInt8], outcome: Outcome)] {
+        var batches: [[Step]] = []
+        for steps in Dictionary(grouping: steps, by: { key($0.name).partition }).values {
+            var bytes = 0
+            batches.append([])
+            for step in steps {
+                if bytes >= Self.usualRunBytes || batches[batches.count - 1].count == Self.maxKeysPerRun {
+                    batches.append([])
+                    bytes = 0
+                }
+                batches[batches.count - 1].append(step)
+                bytes += step.name.count + step.bytes
+            }
+        }
+        return try await batches.concurrentMap(limit: Self.maxRunsInFlight) { batch in
+            Array(zip(batch.map(\.name), try await perform(batch: batch[...], readOnly: readOnly)))
+        }.flatMap(\.self)
+    }
+
+    /// Performs steps in one Run. If that is refused, it halves them, until it has found the keys that are the cause.
+    private func perform(batch: ArraySlice<Step>, readOnly: Bool) async throws -> [Outcome] {
+        let partition = key(batch[batch.startIndex].name).partition
+        do {
+            var replies = try await transfer.retry {
+                try await run(batch.flatMap(\.commands), in: partition, readOnly: readOnly)
+            }[...]
+            return batch.map { step in .success(step.commands.map { _ in replies.removeFirst() }) }
+        } catch let failure as CommandFailure where failure.isAboutKey {
+            guard batch.count > 1 else { return [.failure(failure)] }
+            let first = try await perform(batch: batch.prefix(batch.count / 2), readOnly: readOnly)
+            return try await first + perform(batch: batch.dropFirst(batch.count / 2), readOnly: readOnly)
+        }
+    }
+
+    private func run(_ commands: [Command], in partition: RedisPartition, readOnly: Bool) async throws -> [Reply] {
+        let output = OutputBuffer(capacity: 1024)
+        for command in commands { RedisKey.encode(command, to: output) }
+        var request = RunRequest(database: number, commands: Array(output.bytes), readOnly: readOnly)
+        request.partition = partition.number
+        request.atomic = true
+        let response: MutationResponse
+        // The timeout outlasts a failover, during which the client retries the Run without executing it twice.
+        do throws(ShardKVError) { response = try await session.client.write(request, session.timeouts.read) } catch {
+            throw CommandFailure(error)
+        }
+        transfer.advance()
+        return try response.value.withUnsafeBytes { bytes in
+            var reader = ReplyReader(bytes)
+            return try commands.map { _ in
+                try Reply {
+                    guard let element = reader.next() else { throw CommandFailure("the cluster's reply is malformed") }
+                    return element
+                }
+            }
+        }
+    }
+}
+
+extension Transfer {
+    /// Like `persist`, for an attempt that throws any error.
+    func retry<Result>(_ attempt: () async throws -> Result) async throws -> Result {
+        try await persist { _ throws(CommandFailure) in
+            do { return try await attempt() } catch {
+                throw (error as? ShardKVError).map { CommandFailure($0) } ?? CommandFailure(wrapping: error)
+            }
+        }
+    }
+}
+
+extension Array where Element: Sendable {
+    /// Transforms up to `limit` elements at once, and returns the results in no order.
+    func concurrentMap<Result: Sendable>(limit: Int, _ body: @escaping @Sendable (Element) async throws -> Result)
+        async throws -> [Result]
+    {
+        try await withThrowingTaskGroup(of: Result.self) { group in
+            var results: [Result] = []
+            for (index, element) in enumerated() {
+                if index >= limit, let result = try await group.next() { results.append(result) }
+                group.addTask { try await body(element) }
+            }
+            while let result = try await group.next() { results.append(result) }
+            return results
+        }
+    }
+}

@@ -1,0 +1,132 @@
+import KVBackup
+import KVOperations
+import KVWire
+import ShardKV
+
+/// The cluster's databases that an import writes, and its claims on them.
+///
+/// Before its first write to a database, an import stores `unfinished SOURCE` in that database's state record, and at
+/// the switch `switched SOURCE`. So a later run knows whose keys it finds. Each run changes the record's version, by
+/// which an earlier run that is still alive notices that it must stop.
+final class Targets {
+    private let session: ClusterSession
+    private let transfer: Transfer
+    private let source: String
+    private let mapping: [Int: Int]
+    private let clockOffset: Int
+    /// By the source's database.
+    private var claims: [Int: (database: TargetDatabase, version: Entry.Version)] = [:]
+
+    /// - Parameter mapping: the cluster's database for each chosen one of the source. If it is empty, all are imported.
+    init(_ session: ClusterSession, _ transfer: Transfer, source: String, mapping: [Int: Int]) async {
+        self.session = session
+        self.transfer = transfer
+        self.source = source
+        self.mapping = mapping
+        clockOffset = Int(await ClusterTime(session).offset)
+    }
+
+    /// The source's databases whose targets this run has claimed.
+    var claimed: [Int] { claims.keys.sorted() }
+
+    func isChosen(_ database: Int) -> Bool { mapping.isEmpty || mapping[database] != nil }
+
+    /// Returns the source's databases that an earlier run has left unfinished. Throws if one has switched.
+    func unfinished() async throws -> [Int] {
+        var found: [Int] = []
+        for database in mapping.isEmpty ? Array(0..<RedisPartition.databaseCount) : mapping.keys.sorted()
+        where try await state(of: database)?.value == text("unfinished", database) {
+            found.append(database)
+        }
+        return found
+    }
+
+    /// Returns the target of a database, without writing to it. Throws if it has keys that are not this import's.
+    /// - Returns: nil if the cluster has no such database.
+    func inspect(_ database: Int) async throws -> (database: TargetDatabase, state: Entry?)? {
+        let number = number(of: database)
+        guard number < RedisPartition.databaseCount else { return nil }
+        guard let isSharded = try await transfer.retry({ try await RedisDatabase(number, in: session).isSharded() })
+        else {
+            throw CommandFailure("Redis databases need a cluster with hashTags, or with one shard")
+        }
+        let target = TargetDatabase(
+            number: number,
+            isSharded: isSharded,
+            session: session,
+            transfer: transfer,
+            clockOffset: clockOffset
+        )
+        let state = try await state(of: database)
+        if state?.value == text("unfinished", database) { return (target, state) }
+        var hasKeys = false
+        try await target.scan { _ in
+            hasKeys = true
+            return false
+        }
+        guard hasKeys else { return (target, state) }
+        throw CommandFailure(
+            "database \(number) of the cluster has keys that are not from an unfinished import of \(source): "
+                + "empty it, or choose databases with --database \(database):OTHER"
+        )
+    }
+
+    /// Returns the target of a database for writing, or nil if the cluster has no such database.
+    func claim(_ database: Int) async throws -> TargetDatabase? {
+        if let claim = claims[database] { return claim.database }
+        // A write whose outcome is unknown may have changed the record, so each attempt looks at it again.
+        try await transfer.retry {
+            guard let (target, state) = try await inspect(database) else { return }
+            let condition: WriteOptions.Condition = state.map { .version($0.version) } ?? .absent
+            claims[database] = (target, try await set("unfinished", database, if: condition))
+        }
+        return claims[database]?.database
+    }
+
+    /// Throws if another run has claimed the database since.
+    func checkClaim(on database: Int) async throws {
+        if try await state(of: database)?.version != claims[database]?.version { throw takenOver(database) }
+    }
+
+    func markSwitched() async throws {
+        for (database, claim) in claims {
+            try await transfer.retry {
+                let state = try await KeyValueAccess(session).get(stateKey(database))
+                if state == text("switched", database) { return }
+                _ = try await set("switched", database, if: .version(claim.version))
+            }
+        }
+    }
+
+    private func number(of database: Int) -> Int { mapping[database] ?? database }
+    private func stateKey(_ database: Int) -> [UInt8] { RedisDatabase.importStateKey(of: number(of: database)) }
+    private func text(_ stage: String, _ database: Int) -> [UInt8] { Array("\(stage) \(source) db\(database)".utf8) }
+
+    /// Reads a state record. Throws if the writers have switched from this source.
+    private func state(of database: Int) async throws -> Entry? {
+        let state = try await transfer.retry { try await KeyValueAccess(session).getEntry(stateKey(database)) }
+        guard state?.value == text("switched", database) else { return state }
+        throw CommandFailure(
+            "the writers of \(source) have switched to database \(number(of: database)), so another import would undo "
+                + "their writes; if that was a rehearsal, empty the database, and run shardkv delete "
+                + String(decoding: stateKey(database), as: UTF8.self).quotedForShell
+        )
+    }
+
+    private func set(_ stage: String, _ database: Int, if condition: WriteOptions.Condition) async throws
+        -> Entry.Version
+    {
+        let version = try await KeyValueAccess(session).set(
+            stateKey(database),
+            text(stage, database),
+            ttl: nil,
+            if: condition
+        )
+        guard let version else { throw takenOver(database) }
+        return version
+    }
+
+    private func takenOver(_ database: Int) -> CommandFailure {
+        CommandFailure("another import has taken over database \(number(of: database))")
+    }
+}
