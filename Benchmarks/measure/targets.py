@@ -37,6 +37,10 @@ MEASURED = {
         Target("Redis port, CPU / Valkey's: SET", "^SET", RATIO, 1.5),
         Target("Redis port, CPU / Valkey's: a Lua token bucket", "^a Lua", RATIO, 1.6),
     ],
+    "redis-scripts": [
+        Target("CPU of a script that unpacks 30,000 entries / Valkey's", "^unpacks", RATIO, 2),
+        Target("CPU of a script that makes 30,000 calls / Valkey's", "^calls", RATIO, 3),
+    ],
     "redis-collections": [
         Target("CPU of a sliding window of 100,000 / of 100", "", "large / 100", 2),
         Target("Its logged bytes, KiB", "", "logged, KiB", 24),

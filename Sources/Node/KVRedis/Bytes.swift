@@ -55,7 +55,7 @@ extension Bytes {
     }
 
     /// Negative, zero or positive, if these bytes sort before, with or after the others.
-    func compare(_ other: Bytes) -> Int {
+    package func compare(_ other: Bytes) -> Int {
         guard let mine = baseAddress, let theirs = other.baseAddress else { return count - other.count }
         let order = memcmp(mine, theirs, Swift.min(count, other.count))
         return order == 0 ? count - other.count : Int(order)

@@ -113,7 +113,7 @@ package final class Interpreter {
     func pages(in keyspace: any Keyspace) -> PageCache {
         let cache =
             pages
-            ?? PageCache(shape: shape, maxValueBytes: keyspace.maxValueBytes, budget: budget) {
+            ?? PageCache(shape: shape, maxValueBytes: keyspace.maxValueBytes, budget: budget, source: keyspace) {
                 keyspace.find($0, in: .tree)?.value
             }
         pages = cache

@@ -30,10 +30,14 @@ package protocol Keyspace: AnyObject {
     /// Changes the expiry of an existing record. The change is replicated without resending the value.
     func expire(_ name: Bytes, in space: RecordSpace, at expiresAt: Int64)
     func delete(_ name: Bytes, in space: RecordSpace)
+
+    /// Says that the records with these names in `RecordSpace.tree`, all of one collection, will be needed soon.
+    func prefetch(pages names: @autoclosure () -> [[UInt8]])
 }
 
 extension Keyspace {
     package var storesScripts: Bool { true }
+    package func prefetch(pages names: @autoclosure () -> [[UInt8]]) {}
 }
 
 /// A value in a `Keyspace`.

@@ -208,7 +208,7 @@ package struct StoredCollection {
     func store(in keyspace: any Keyspace, by interpreter: Interpreter) throws {
         if isEmpty { return keyspace.delete(key, in: .key) }
         func set(_ value: Bytes) { keyspace.set(key, in: .key, to: value, expiresAt: record?.expiresAt ?? 0) }
-        if let large { return large.pages.id.withHead(of: type, set) }
+        if large != nil, let record { return set(record.value) }
         var contentBytes = 4 + Self.overhead(of: type) * items.count
         for item in items { contentBytes += item.name.count + item.value.count }
         // A record that shrinks keeps its form, because a tree needs more memory, and the node may be full.

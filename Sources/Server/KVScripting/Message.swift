@@ -18,7 +18,7 @@ enum MessageKind: Int {
     /// The server's refusal of `needRecord`. Field: the reason, a `KeyObstacle`.
     case obstacle
     /// The server's answer to `needTreeRecord`. Fields: whether it exists, and if so its value, expiry and version.
-    /// A root is followed by the names and records of the pages that the worker will probably need.
+    /// It is followed by the names and records of other pages that the worker will probably need.
     case treeRecord
 
     /// The worker's first message. Fields: its private memory in bytes, and why it could not enter its sandbox, which
@@ -27,7 +27,8 @@ enum MessageKind: Int {
     case needSource
     /// Asks the server for a record. Fields: the key, and whether the script wants to write it.
     case needRecord
-    /// Asks the server for the root or a page of a large collection. Field: the record's name.
+    /// Asks the server for the root or a page of a large collection. Fields: the record's name, and those of any
+    /// other pages of that collection which the worker expects to need.
     case needTreeRecord
     /// The worker's result. Fields: the reply in RESP, and then any number of `Change`s.
     case result

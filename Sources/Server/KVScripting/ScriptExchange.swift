@@ -11,6 +11,8 @@ struct ScriptExchange {
     private static var prefetchBytes: Int { 256 << 10 }
     /// The most bytes of a root and of the pages that are sent along with it.
     private static var edgeBytes: Int { 24 << 10 }
+    /// The most pages that one message lends, as far as they fit into `prefetchBytes`.
+    private static var maxPages: Int { 128 }
     /// The most writes that one script may make, which bounds the time to apply them.
     private static var maxChanges: Int { 1 << 16 }
 
@@ -40,9 +42,10 @@ struct ScriptExchange {
             defer { extendLifetime(key) }
             try answer(key.bytes, writing: writing)
         case .needTreeRecord:
-            let name = try CopiedBytes(message.bytes())
-            defer { extendLifetime(name) }
-            try answer(treeRecord: name.bytes)
+            var names = [try CopiedBytes(message.bytes())]
+            while !message.isAtEnd, names.count < Self.maxPages { names.append(try CopiedBytes(message.bytes())) }
+            defer { extendLifetime(names) }
+            try answer(treeRecord: names[0].bytes, others: names.dropFirst().map(\.bytes))
         case .result:
             let result = try message.bytes()
             try check(reply: result)
@@ -99,7 +102,7 @@ struct ScriptExchange {
     }
 
     /// The records of a large collection look absent unless the script may read the key that their root names.
-    private func answer(treeRecord name: Bytes) throws(ExchangeFailure) {
+    private func answer(treeRecord name: Bytes, others: [Bytes]) throws(ExchangeFailure) {
         guard let id = TreeID(recordName: name) else { throw .violation }
         guard let root = root(of: id).flatMap(TreeRoot.init(decoding:)), isAllowed(root, writing: false) else {
             return channel.begin(.treeRecord).add(KeyspaceRecord?.none)
@@ -108,6 +111,14 @@ struct ScriptExchange {
         try requireRoom(for: record?.value.count ?? 0)
         let answer = channel.begin(.treeRecord)
         answer.add(record)
+        for other in others {
+            guard TreeID(recordName: other) == id else { throw .violation }
+            guard let page = keyspace.find(other, in: .tree),
+                answer.output.count + page.value.count <= Self.prefetchBytes
+            else { break }
+            answer.add(other)
+            answer.add(page)
+        }
         guard name.elementsEqual(id.rootName) else { return }
         // Each of these pages would otherwise cost a round trip.
         root.visitEdges(of: id) { name in

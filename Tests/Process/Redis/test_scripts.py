@@ -263,6 +263,23 @@ def test_equal_tables_give_equal_json_in_every_worker(client: redis.Redis, libra
     assert client.eval(f"return {library}.encode({table})", 0) == expected
 
 
+def test_sorted_json_keeps_the_text_of_strings(client: redis.Redis) -> None:
+    table = r"""{['b"},'] = '\\', a = {'],[', {d = '"', c = 1}}}"""
+    assert client.eval(f"return cjson.encode({table})", 0) == rb'{"a":["],[",{"c":1,"d":"\""}],"b\"},":"\\"}'
+
+
+def test_a_script_reads_ahead_in_a_large_collection(alone: Cluster) -> None:
+    members = [b"%0200d" % number for number in range(1000)]
+    with connect(alone) as client:
+        client.delete("key")
+        client.rpush("key", *members)
+        assert outcome(client, "return redis.call('lrange', KEYS[1], 3, -4)") == members[3:-3]
+        client.delete("key")
+        client.zadd("key", dict.fromkeys(members[:300], 0))
+        assert outcome(client, "return redis.call('zrevrange', KEYS[1], 0, -1)") == members[299::-1]
+        client.delete("key")
+
+
 def test_each_script_has_a_time_of_its_own(client: redis.Redis) -> None:
     """Sliding-window rate limiters use TIME as the member that stands for a request."""
     batch = client.pipeline(transaction=False)

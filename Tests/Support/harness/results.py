@@ -11,7 +11,7 @@ RESULTS = ROOT / "docs/results"
 PAGES = {
     "comparison": (
         "ShardKV compared with Valkey and etcd",
-        ["failovers", "workloads", "redis-cpu", "redis-collections"],
+        ["failovers", "workloads", "redis-cpu", "redis-scripts", "redis-collections"],
     ),
     "faults": ("Faults under load", ["faults"]),
     "capacity": ("Memory, restarts and growth", ["data", "nodes"]),

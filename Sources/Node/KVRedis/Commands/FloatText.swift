@@ -44,4 +44,11 @@ extension Double {
         if magnitude < 1e15, let whole = Int(exactly: self) { return String(whole) }
         return String(unsafeUninitializedCapacity: 32) { float_text_print(self, $0.baseAddress, $0.count) }
     }
+
+    /// Passes `redisText` to `body`. For a whole number, that takes no string.
+    package func withRedisText(_ body: (Bytes) -> Void) {
+        if magnitude < 1e15, let whole = Int(exactly: self) { return whole.withDecimal(body) }
+        var text = redisText
+        text.withUTF8 { body(Bytes($0)) }
+    }
 }

@@ -21,7 +21,7 @@ package struct ReplyWriter {
     package func null() { raw(resp3 ? "_\r\n" : "$-1\r\n") }
     package func nullArray() { raw(resp3 ? "_\r\n" : "*-1\r\n") }
     package func boolean(_ value: Bool) { resp3 ? raw(value ? "#t\r\n" : "#f\r\n") : integer(value ? 1 : 0) }
-    package func double(_ value: Double) { resp3 ? line(",", value.redisText.utf8) : bulk(value.redisText) }
+    package func double(_ value: Double) { value.withRedisText { resp3 ? line(",", $0) : bulk($0) } }
 
     /// Writes a bulk string, or a null for nil.
     package func bulk(_ value: Bytes?) {

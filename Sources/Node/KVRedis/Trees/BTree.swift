@@ -69,7 +69,15 @@ struct BTree {
         }
         let first = page.locate(range.lowerBound)
         let last = page.locate(range.upperBound - 1)
-        for step in 0...last.index - first.index {
+        let count = last.index - first.index + 1
+        var prefetched = 1
+        for step in 0..<count {
+            // The caller may stop at any time, so read ahead only in proportion to what it has used.
+            if step == prefetched, page.height == 1 {
+                prefetched = min(count, 8 * step)
+                let indices = (step..<prefetched).lazy.map { reversed ? last.index - $0 : first.index + $0 }
+                pages.prefetch(indices.map { page.entries[$0].child })
+            }
             let index = reversed ? last.index - step : first.index + step
             let child = try child(index, of: page)
             let part = (index == first.index ? first.rank : 0)..<(index == last.index ? last.rank + 1 : child.count)

@@ -15,6 +15,8 @@ final class PageCache {
 
     let shape: TreeShape
     let read: Reader
+    /// The keyspace from which `read` gets its records, if any. In a script's worker each one costs a round trip.
+    let source: (any Keyspace)?
     private let budget: WorkBudget?
     private let maxValueBytes: Int
 
@@ -31,12 +33,19 @@ final class PageCache {
     private var copiedBytes = 0
 
     /// - Parameter budget: nil if the work is not limited.
-    init(shape: TreeShape, maxValueBytes: Int, budget: WorkBudget?, read: @escaping Reader) {
+    init(
+        shape: TreeShape,
+        maxValueBytes: Int,
+        budget: WorkBudget?,
+        source: (any Keyspace)? = nil,
+        read: @escaping Reader
+    ) {
         var shape = shape
         shape.pageBytes = min(shape.pageBytes, maxValueBytes / 4)
         self.shape = shape
         self.maxValueBytes = maxValueBytes
         self.budget = budget
+        self.source = source
         self.read = read
     }
 
@@ -130,11 +139,11 @@ final class PageCache {
 final class TreePages {
     let id: TreeID
     unowned let cache: PageCache
-    var root: TreeRoot
+    @exclusivity(unchecked) var root: TreeRoot
 
     /// The root as it is stored, or nil for a new collection.
     private let storedRoot: TreeRoot?
-    private var pages: [Int: Page] = [:]
+    @exclusivity(unchecked) private var pages: [Int: Page] = [:]
     private var changed: [Page] = []
     /// The newest leaf for which the cache had no room.
     private var lastRead: Page?
@@ -161,6 +170,11 @@ final class TreePages {
         try cache.spend(page.entries.count)
         if cache.admits(page) { pages[number] = page } else { lastRead = page }
         return page
+    }
+
+    /// Says that these pages will be needed soon.
+    func prefetch(_ numbers: some Sequence<Int>) {
+        cache.source?.prefetch(pages: numbers.filter { pages[$0] == nil }.map(id.name(ofPage:)))
     }
 
     /// Call this before changing a page.

@@ -40,10 +40,10 @@ final class BorrowedKeyspace: Keyspace {
     var isFull: Bool { false }
 
     private let channel: Channel
-    private var entries: [Name: Entry] = [:]
+    @exclusivity(unchecked) private var entries: [Name: Entry] = [:]
     /// The most recently used entry. It saves the dictionary lookup for the many scripts that use only one key.
-    private var lastUsed: Entry?
-    private var overwritten: [CopiedBytes?] = []
+    @exclusivity(unchecked) private var lastUsed: Entry?
+    @exclusivity(unchecked) private var overwritten: [CopiedBytes?] = []
     private var treeRecords: [[UInt8]: (value: CopiedBytes, version: UInt64)] = [:]
     /// The changes that have no entry: messages, and the records of large collections.
     private let queued = MessageWriter(output: OutputBuffer(capacity: 4 << 10))
@@ -118,16 +118,23 @@ final class BorrowedKeyspace: Keyspace {
     }
 
     private func find(treeRecord name: [UInt8]) -> KeyspaceRecord? {
-        if treeRecords[name] == nil { fetch(treeRecord: name) }
+        if treeRecords[name] == nil { fetch(treeRecord: name, others: []) }
         return treeRecords[name].map { KeyspaceRecord(value: $0.value.bytes, expiresAt: 0, version: $0.version) }
     }
 
-    private func fetch(treeRecord name: [UInt8]) {
+    func prefetch(pages names: @autoclosure () -> [[UInt8]]) {
+        let missing = names().filter { treeRecords[$0] == nil }
+        if missing.count > 1 { fetch(treeRecord: missing[0], others: missing.dropFirst()) }
+    }
+
+    private func fetch(treeRecord name: [UInt8], others: ArraySlice<[UInt8]>) {
         // Decoded pages point into the copies, so none is ever replaced.
         func keep(_ record: KeyspaceRecord?, as name: [UInt8]) {
             if let record, treeRecords[name] == nil { treeRecords[name] = (CopiedBytes(record.value), record.version) }
         }
-        name.withUnsafeBytes { channel.begin(.needTreeRecord).add($0) }
+        let question = channel.begin(.needTreeRecord)
+        name.withUnsafeBytes { question.add($0) }
+        for other in others { other.withUnsafeBytes { question.add($0) } }
         do {
             var answer = try channel.exchange()
             guard try answer.kind() == .treeRecord else { return }

@@ -6,7 +6,7 @@ import KVWire
 /// A LuaJIT state with the environment of Redis scripts. Its JIT compiler is never turned on.
 ///
 /// No Lua error may unwind a Swift frame. So the Swift functions that Lua calls return errors as values, and the Lua
-/// setup code (`luaPrelude`) raises them. A failed allocation exits the process.
+/// setup code (`luaPrelude`) or `call_host_function` raises them. A failed allocation exits the process.
 final class LuaMachine {
     typealias Execute = (_ command: Arguments, _ reply: ReplyWriter) -> Void
     private typealias Allocator = (function: lua_Alloc, context: UnsafeMutableRawPointer?)
@@ -18,13 +18,13 @@ final class LuaMachine {
     }
 
     /// Whether the current command comes from a script with the flag `no-writes`.
-    private(set) var forbidsWrites = false
+    @exclusivity(unchecked) private(set) var forbidsWrites = false
 
     private let state = luaL_newstate()
     private let allocator = UnsafeMutablePointer<Allocator>.allocate(capacity: 1)
     private let execute: Execute
     private let commandReply = OutputBuffer(capacity: 16 << 10)
-    private var command: [Bytes] = []
+    @exclusivity(unchecked) private var command: [Bytes] = []
     private var stack: LuaStack { LuaStack(state: state) }
 
     /// - Parameter execute: runs a command of `redis.call`, which has at least a name, and writes one reply.
@@ -41,8 +41,9 @@ final class LuaMachine {
         luaL_loadbuffer(state, luaPrelude, luaPrelude.utf8.count, "=redis")
         lua_pushcclosure(state, luaopen_cjson, 0)
         pushHostFunctions()
-        pushPackingLibraries()
-        call(arguments: 6, results: Slot.isPristine.rawValue)
+        StructLibrary.push(onto: stack)
+        MessagePackLibrary.push(onto: stack)
+        call(arguments: 7, results: Slot.isPristine.rawValue)
     }
 
     deinit {
@@ -140,17 +141,7 @@ final class LuaMachine {
         lua_pushcclosure(state, execute, 1)
         lua_pushcclosure(state, sha1, 0)
         lua_pushcclosure(state, randomSeed, 0)
-    }
-
-    /// Pushes the tables `struct` and `cmsgpack`.
-    private func pushPackingLibraries() {
-        for library in [luaStruct, luaMessagePack] {
-            let source = luaPackingSupport + library
-            luaL_loadbuffer(state, source, source.utf8.count, "=redis")
-            lua_pushcclosure(state, { LuaStack(state: $0).encodeNumber() }, 0)
-            lua_pushcclosure(state, { LuaStack(state: $0).decodeNumber() }, 0)
-            call(arguments: 2, results: 1)
-        }
+        lua_pushcclosure(state, { SortedJSON.sort(LuaStack(state: $0)) }, 0)
     }
 
     /// Implements `redis.call`. Its Lua arguments are the flags for RESP3 and `no-writes`, then the command's words. It
@@ -177,7 +168,7 @@ final class LuaMachine {
             case LUA_TSTRING: break
             case LUA_TNUMBER:
                 // Format the number here, because Lua's own conversion keeps only 14 digits.
-                lua_pushstring(state, lua_tonumber(state, index).redisText)
+                lua_tonumber(state, index).withRedisText(stack.push)
                 lua_replace(state, index)
             default: return "ERR Lua redis lib command arguments must be strings or integers"
             }

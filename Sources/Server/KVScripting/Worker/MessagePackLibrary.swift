@@ -1,152 +1,217 @@
-/// Redis' library `cmsgpack`: MessagePack without its binary and extension types. It follows `luaPackingSupport`.
-let luaMessagePack = #"""
-    -- Tables that are nested more deeply are packed as nil, which also ends a cycle.
-    local max_depth = 16
+import CLuaJIT
+import KVRedis
+import KVWire
 
-    local function tagged(tag, number, form, size) return string.char(tag) .. encode_number(number, form, size, true) end
-
-    -- The tags of a type with a length of 16 and of 32 bits are neighbours.
-    local function header(length, short_tag, short_limit, tag16)
-      if length < short_limit then return string.char(short_tag + length) end
-      return length < 2 ^ 16 and tagged(tag16, length, "u", 2) or tagged(tag16 + 1, length, "u", 4)
-    end
-
-    local function pack_number(number)
-      if number ~= math.floor(number) or number < -2 ^ 63 or number >= 2 ^ 63 then
-        local fits_float = decode_number(encode_number(number, "f", 4), "f") == number
-        return fits_float and tagged(0xca, number, "f", 4) or tagged(0xcb, number, "f", 8)
-      end
-      if number >= -32 and number < 128 then return encode_number(number, "i", 1) end
-      for power = 0, 3 do
-        local size = 2 ^ power
-        if number >= 0 and number < 256 ^ size then return tagged(0xcc + power, number, "u", size) end
-        if number < 0 and number >= -256 ^ size / 2 then return tagged(0xd0 + power, number, "i", size) end
-      end
-    end
-
-    -- The length of a table whose keys are 1 to N, and otherwise nil.
-    local function array_length(items)
-      local count, greatest = 0, 0
-      for key in next, items do
-        if type(key) ~= "number" or key < 1 or key ~= math.floor(key) then return nil end
-        count, greatest = count + 1, math.max(greatest, key)
-      end
-      return count == greatest and count or nil
-    end
-
-    local function pack(value, depth)
-      local kind = type(value)
-      if kind == "number" then return pack_number(value) end
-      if kind == "boolean" then return value and "\195" or "\194" end
-      if kind == "string" then
-        return (#value >= 32 and #value < 256 and string.char(0xd9, #value) or header(#value, 0xa0, 32, 0xda)) .. value
-      end
-      if kind ~= "table" or depth == max_depth then return "\192" end
-      local parts, length = {}, array_length(value)
-      if length then
-        for index = 1, length do parts[index] = pack(value[index], depth + 1) end
-        return header(length, 0x90, 16, 0xdc) .. table.concat(parts)
-      end
-      for key, item in next, value do parts[#parts + 1] = pack(key, depth + 1) .. pack(item, depth + 1) end
-      -- LuaJIT's order of a table's keys differs between processes, and scripts compare packed values.
-      table.sort(parts)
-      return header(#parts, 0x80, 16, 0xde) .. table.concat(parts)
-    end
-
-    -- The readers take the data and an offset, and return a value and the offset after it.
-    local function read_bytes(data, offset, size)
-      if offset + size > #data then fail("Missing bytes in input.") end
-      return data:sub(offset + 1, offset + size), offset + size
-    end
-
-    local function read_number(data, offset, form, size)
-      local bytes, rest = read_bytes(data, offset, size)
-      return decode_number(bytes, form, true), rest
-    end
-
-    local read_value
-
-    local function read_array(data, offset, length)
-      local items = {}
-      for index = 1, length do items[index], offset = read_value(data, offset) end
-      return items, offset
-    end
-
-    local function read_map(data, offset, length)
-      local items, key, item = {}, nil, nil
-      for _ = 1, length do
-        key, offset = read_value(data, offset)
-        item, offset = read_value(data, offset)
-        if key == nil or key ~= key then fail("table index is %s", key == nil and "nil" or "NaN") end
-        items[key] = item
-      end
-      return items, offset
-    end
-
-    -- For each tag that is followed by a number: its form and size, and the reader of what it is the length of.
-    local layouts = {
-      [0xca] = {"f", 4}, [0xcb] = {"f", 8},
-      [0xcc] = {"u", 1}, [0xcd] = {"u", 2}, [0xce] = {"u", 4}, [0xcf] = {"i", 8},
-      [0xd0] = {"i", 1}, [0xd1] = {"i", 2}, [0xd2] = {"i", 4}, [0xd3] = {"i", 8},
-      [0xd9] = {"u", 1, read_bytes}, [0xda] = {"u", 2, read_bytes}, [0xdb] = {"u", 4, read_bytes},
-      [0xdc] = {"u", 2, read_array}, [0xdd] = {"u", 4, read_array},
-      [0xde] = {"u", 2, read_map}, [0xdf] = {"u", 4, read_map},
+/// Redis' library `cmsgpack`: MessagePack without its binary and extension types.
+enum MessagePackLibrary {
+    static func push(onto stack: LuaStack) {
+        stack.pushLibrary([
+            "pack": { LuaStack(state: $0).run("pack", MessagePackLibrary.pack) },
+            "unpack": { LuaStack(state: $0).run("unpack", MessagePackLibrary.unpackAll) },
+            "unpack_one": { LuaStack(state: $0).run("unpack_one", MessagePackLibrary.unpackOne) },
+            "unpack_limit": { LuaStack(state: $0).run("unpack_limit", MessagePackLibrary.unpackSome) },
+        ])
     }
 
-    function read_value(data, start)
-      local tag, offset = data:byte(start + 1) or fail("Missing bytes in input."), start + 1
-      if tag < 0x80 then return tag, offset end
-      if tag < 0x90 then return read_map(data, offset, tag - 0x80) end
-      if tag < 0xa0 then return read_array(data, offset, tag - 0x90) end
-      if tag < 0xc0 then return read_bytes(data, offset, tag - 0xa0) end
-      if tag >= 0xe0 then return tag - 256, offset end
-      if tag == 0xc0 then return nil, offset end
-      if tag == 0xc2 or tag == 0xc3 then return tag == 0xc3, offset end
-      local layout = layouts[tag] or fail("Bad data format in input.")
-      local number, rest = read_number(data, offset, layout[1], layout[2])
-      if layout[3] then return layout[3](data, rest, number) end
-      return number, rest
-    end
+    private static func pack(_ stack: LuaStack) throws(LibraryError) -> Int32 {
+        let count = lua_gettop(stack.state)
+        if count == 0 { throw LibraryError("MessagePack pack needs input.", argument: 0) }
+        try stack.requireRoom(for: 3 * Packer.maxDepth + 2, orElse: "too many arguments")
+        try stack.pushString { output in
+            for argument in 1...count { Packer(stack: stack, output: output).pack(at: argument, depth: 0) }
+        }
+        return 1
+    }
 
-    -- Returns up to `limit` values, after the offset of the rest or -1. With 0 and 0, it returns only all the values.
-    local function read_values(data, limit, offset)
-      if offset < 0 or limit < 0 then
-        fail("Invalid request to unpack with offset of %d and limit of %d.", offset, #data)
-      end
-      if offset > #data then fail("Start offset %d greater than input length %d.", offset, #data) end
-      local reads_all, values, count = limit == 0 and offset == 0, {}, 0
-      while offset < #data and (reads_all or count < limit) do
-        count = count + 1
-        values[count], offset = read_value(data, offset)
-      end
-      if reads_all then return unpack(values, 1, count) end
-      return offset == #data and -1 or offset, unpack(values, 1, count)
-    end
+    private static func unpackAll(_ stack: LuaStack) throws(LibraryError) -> Int32 {
+        try unpack(stack, limit: 0, offset: 0)
+    }
 
-    local function integer(value, position, count) return whole(checked("number", value, position, count)) end
+    private static func unpackOne(_ stack: LuaStack) throws(LibraryError) -> Int32 {
+        try unpack(stack, limit: 1, offset: stack.integer(argument: 2, or: 0))
+    }
 
-    local cmsgpack = {}
+    private static func unpackSome(_ stack: LuaStack) throws(LibraryError) -> Int32 {
+        try unpack(stack, limit: stack.integer(argument: 2), offset: stack.integer(argument: 3, or: 0))
+    }
 
-    function cmsgpack.pack(...)
-      local values, count = {...}, select("#", ...)
-      if count == 0 then bad_argument(0, "MessagePack pack needs input.") end
-      for index = 1, count do values[index] = pack(values[index], 0) end
-      return table.concat(values)
-    end
+    /// Returns up to `limit` values, after the offset of the rest or -1. With 0 and 0, it returns only all the values.
+    private static func unpack(_ stack: LuaStack, limit: Int, offset: Int) throws(LibraryError) -> Int32 {
+        let data = try stack.string(argument: 1)
+        if offset < 0 || limit < 0 {
+            throw LibraryError("Invalid request to unpack with offset of \(offset) and limit of \(data.count).")
+        }
+        if offset > data.count { throw LibraryError("Start offset \(offset) greater than input length \(data.count).") }
+        let readsAll = limit == 0 && offset == 0
+        var unpacker = Unpacker(stack: stack, data: data, offset: offset)
+        var count: Int32 = 0
+        while unpacker.offset < data.count, readsAll || count < limit {
+            try unpacker.pushValue(depth: 0)
+            count += 1
+        }
+        if readsAll { return count }
+        lua_pushnumber(stack.state, unpacker.offset == data.count ? -1 : Double(unpacker.offset))
+        lua_insert(stack.state, -count - 1)
+        return count + 1
+    }
+}
 
-    function cmsgpack.unpack(...) return read_values(checked("string", (...), 1, select("#", ...)), 0, 0) end
+private struct Packer {
+    /// Tables that are nested more deeply are packed as nil, which also ends a cycle.
+    static var maxDepth: Int32 { 16 }
 
-    function cmsgpack.unpack_one(...)
-      local count, data, offset = select("#", ...), ...
-      offset = integer(offset or 0, 2, count)
-      return read_values(checked("string", data, 1, count), 1, offset)
-    end
+    let stack: LuaStack
+    let output: OutputBuffer
+    private var state: OpaquePointer? { stack.state }
 
-    function cmsgpack.unpack_limit(...)
-      local count, data, limit, offset = select("#", ...), ...
-      limit, offset = integer(limit, 2, count), integer(offset or 0, 3, count)
-      return read_values(checked("string", data, 1, count), limit, offset)
-    end
+    /// - Parameter index: counts from the bottom of the stack.
+    func pack(at index: Int32, depth: Int32) {
+        switch lua_type(state, index) {
+        case LUA_TNUMBER: pack(lua_tonumber(state, index))
+        case LUA_TBOOLEAN: output.append(byte: lua_toboolean(state, index) != 0 ? 0xC3 : 0xC2)
+        case LUA_TSTRING:
+            let text = stack.bytes(at: index)
+            if (32..<256).contains(text.count) {
+                write(0xD9, Double(text.count), .unsigned, size: 1)
+            } else {
+                writeHeader(text.count, shortTag: 0xA0, shortLimit: 32, tag16: 0xDA)
+            }
+            output.append(text)
+        case LUA_TTABLE where depth < Self.maxDepth: pack(table: index, depth: depth)
+        default: output.append(byte: 0xC0)
+        }
+    }
 
-    return exported(cmsgpack)
-    """#
+    private func pack(_ number: Double) {
+        guard let whole = Int64(exactly: number) else {
+            let fitsFloat = Double(Float(number)) == number
+            return write(fitsFloat ? 0xCA : 0xCB, number, .float, size: fitsFloat ? 4 : 8)
+        }
+        if (-32..<128).contains(whole) { return output.append(byte: UInt8(truncatingIfNeeded: whole)) }
+        let bits = whole >= 0 ? 64 - whole.leadingZeroBitCount : 65 - (~whole).leadingZeroBitCount
+        let power: UInt8 = bits <= 8 ? 0 : bits <= 16 ? 1 : bits <= 32 ? 2 : 3
+        write((whole >= 0 ? 0xCC : 0xD0) + power, number, .signed, size: 1 << Int(power))
+    }
+
+    private func pack(table: Int32, depth: Int32) {
+        let top = lua_gettop(state)
+        let (count, isArray) = shape(of: table)
+        guard !isArray else {
+            writeHeader(count, shortTag: 0x90, shortLimit: 16, tag16: 0xDC)
+            for index in 0..<Int32(count) {
+                lua_rawgeti(state, table, index + 1)
+                pack(at: top + 1, depth: depth + 1)
+                stack.pop()
+            }
+            return
+        }
+        writeHeader(count, shortTag: 0x80, shortLimit: 16, tag16: 0xDE)
+        var pairs: [Range<Int>] = []
+        pairs.reserveCapacity(count)
+        lua_pushnil(state)
+        while lua_next(state, table) != 0 {
+            let start = output.count
+            pack(at: top + 1, depth: depth + 1)
+            pack(at: top + 2, depth: depth + 1)
+            pairs.append(start..<output.count)
+            stack.pop()
+        }
+        output.sort(parts: pairs, gap: 0)
+    }
+
+    /// The number of a table's keys, and whether those are 1 to N.
+    private func shape(of table: Int32) -> (count: Int, isArray: Bool) {
+        var count = 0
+        var greatest = 0
+        lua_pushnil(state)
+        while lua_next(state, table) != 0 {
+            stack.pop()
+            let index = lua_type(state, -1) == LUA_TNUMBER ? Int(exactly: lua_tonumber(state, -1)) ?? 0 : 0
+            greatest = index < 1 ? .max : max(greatest, index)
+            count += 1
+        }
+        return (count, count == greatest)
+    }
+
+    /// The tags of a type with a length of 16 and of 32 bits are neighbours.
+    private func writeHeader(_ length: Int, shortTag: UInt8, shortLimit: Int, tag16: UInt8) {
+        if length < shortLimit { return output.append(byte: shortTag + UInt8(length)) }
+        write(length <= 0xFFFF ? tag16 : tag16 + 1, Double(length), .unsigned, size: length <= 0xFFFF ? 2 : 4)
+    }
+
+    private func write(_ tag: UInt8, _ number: Double, _ kind: NumberFormat.Kind, size: Int) {
+        output.append(byte: tag)
+        NumberFormat(kind: kind, size: size).write(number, to: output)
+    }
+}
+
+private struct Unpacker {
+    /// It bounds the recursion, and is the same as that of `cjson`.
+    private static var maxDepth: Int { 1000 }
+
+    let stack: LuaStack
+    let data: Bytes
+    var offset: Int
+    private var state: OpaquePointer? { stack.state }
+
+    mutating func pushValue(depth: Int) throws(LibraryError) {
+        if depth > Self.maxDepth { throw LibraryError("stack overflow (too many nested tables)") }
+        try stack.requireRoom(for: 2, orElse: "too many return values at once; use unpack_one or unpack_limit instead.")
+        let tag = Int(data[try take(1).lowerBound])
+        switch tag {
+        case ..<0x80: lua_pushnumber(state, Double(tag))
+        case ..<0x90: try pushMap(count: tag - 0x80, depth: depth)
+        case ..<0xA0: try pushArray(count: tag - 0x90, depth: depth)
+        case ..<0xC0: stack.push(data.part(try take(tag - 0xA0)))
+        case 0xC0: lua_pushnil(state)
+        case 0xC2, 0xC3: lua_pushboolean(state, Int32(tag - 0xC2))
+        case 0xCA, 0xCB: lua_pushnumber(state, try number(.float, size: 4 << (tag - 0xCA)))
+        case 0xCC...0xCE: lua_pushnumber(state, try number(.unsigned, size: 1 << (tag - 0xCC)))
+        // Redis reads an unsigned number of 64 bits as a signed one.
+        case 0xCF: lua_pushnumber(state, try number(.signed, size: 8))
+        case 0xD0...0xD3: lua_pushnumber(state, try number(.signed, size: 1 << (tag - 0xD0)))
+        case 0xD9...0xDB:
+            let count = try length(size: 1 << (tag - 0xD9))
+            stack.push(data.part(try take(count)))
+        case 0xDC, 0xDD: try pushArray(count: length(size: 2 << (tag - 0xDC)), depth: depth)
+        case 0xDE, 0xDF: try pushMap(count: length(size: 2 << (tag - 0xDE)), depth: depth)
+        case 0xE0...: lua_pushnumber(state, Double(tag - 256))
+        default: throw LibraryError("Bad data format in input.")
+        }
+    }
+
+    private mutating func pushArray(count: Int, depth: Int) throws(LibraryError) {
+        lua_createtable(state, Int32(min(count, 64)), 0)
+        for index in 0..<count {
+            try pushValue(depth: depth + 1)
+            lua_rawseti(state, -2, Int32(index + 1))
+        }
+    }
+
+    private mutating func pushMap(count: Int, depth: Int) throws(LibraryError) {
+        lua_createtable(state, 0, Int32(min(count, 64)))
+        for _ in 0..<count {
+            try pushValue(depth: depth + 1)
+            try pushValue(depth: depth + 1)
+            // In Redis these errors come from Lua itself, and have no line.
+            let type = lua_type(state, -2)
+            if type == LUA_TNIL { throw LibraryError("table index is nil", hasLine: false) }
+            if type == LUA_TNUMBER, lua_tonumber(state, -2).isNaN {
+                throw LibraryError("table index is NaN", hasLine: false)
+            }
+            lua_rawset(state, -3)
+        }
+    }
+
+    private mutating func take(_ count: Int) throws(LibraryError) -> Range<Int> {
+        guard count <= data.count - offset else { throw LibraryError("Missing bytes in input.") }
+        offset += count
+        return offset - count..<offset
+    }
+
+    private mutating func number(_ kind: NumberFormat.Kind, size: Int) throws(LibraryError) -> Double {
+        NumberFormat(kind: kind, size: size).read(from: data, at: try take(size).lowerBound)
+    }
+
+    private mutating func length(size: Int) throws(LibraryError) -> Int { Int(try number(.unsigned, size: size)) }
+}

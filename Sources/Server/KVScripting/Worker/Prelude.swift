@@ -1,6 +1,6 @@
 /// Builds the environment of scripts. The prelude has Lua's real globals; a script sees only the names listed here.
 let luaPrelude = #"""
-    local open_cjson, execute, sha1, random_seed, struct, cmsgpack = ...
+    local open_cjson, execute, sha1, random_seed, sort_json, struct, cmsgpack = ...
     local cjson, modules = open_cjson(), debug.getregistry()._LOADED
     cjson.encode_keep_buffer(false)
     local scripts, proxies = {}, {}
@@ -90,30 +90,13 @@ let luaPrelude = #"""
     end
 
     -- LuaJIT's order of a table's keys differs between processes, and scripts compare JSON. So keys are sorted.
-    local function in_order(encode, value, text)
-      if type(value) ~= "table" or not text:find("{", 1, true) then return text end
-      local parts = {}
-      if text:sub(1, 1) == "[" then
-        for index = 1, table.maxn(value) do
-          local item = rawget(value, index)
-          parts[index] = in_order(encode, item, encode(item))
-        end
-        return "[" .. table.concat(parts, ",") .. "]"
-      end
-      for key, item in next, value do
-        parts[#parts + 1] = encode(tostring(key)) .. ":" .. in_order(encode, item, encode(item))
-      end
-      table.sort(parts)
-      return "{" .. table.concat(parts, ",") .. "}"
-    end
-
     local function with_sorted_keys(instance)
       local encode, new = instance.encode, instance.new
       function instance.new() return with_sorted_keys(new()) end
       function instance.encode(...)
         local succeeded, text = pcall(encode, ...)
         if not succeeded then error(text, 2) end
-        return in_order(encode, (...), text)
+        return sort_json(text)
       end
       return instance
     end

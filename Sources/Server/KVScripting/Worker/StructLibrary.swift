@@ -1,124 +1,190 @@
-/// Redis' library `struct`, with the sizes and the byte order of x86-64. It follows `luaPackingSupport`.
-let luaStruct = #"""
-    local sizes = {b = 1, B = 1, h = 2, H = 2, i = 4, I = 4, l = 8, L = 8, T = 8, f = 4, d = 8, x = 1, c = 1, s = 0}
-    local forms = {b = "i", B = "u", h = "i", H = "u", i = "i", I = "u", l = "i", L = "u", T = "u", f = "f", d = "f"}
+import CLuaJIT
+import Glibc
+import KVRedis
+import KVWire
 
-    -- Returns an iterator over the fields of a format. It takes the offset at which the previous field has ended, and
-    -- returns a field's option, its size, the padding before it, and whether it is big-endian.
-    local function fields(format, skips_unknown_letters)
-      local position, alignment, is_big_endian = 1, 1, false
-      format = format:match("^[^%z]*")
+/// Redis' library `struct`, with the sizes and the byte order of x86-64.
+enum StructLibrary {
+    /// Reads the options of a format one by one.
+    private struct Format {
+        enum Option {
+            case number(NumberFormat.Kind)
+            /// `c`: a string of a fixed size. With the size 0 it is packed whole, and unpacked by the preceding number.
+            case characters
+            /// `s`: a string that ends with a zero byte.
+            case terminated
+            /// `x`
+            case zero
+            /// Any other character, which `apply` must get.
+            case control(UInt8)
+        }
 
-      local function number_or(default)
-        local digits = format:match("^%d+", position)
-        if not digits then return default end
-        position = position + #digits
-        if tonumber(digits) >= 2 ^ 31 then fail("integral size overflow") end
-        return tonumber(digits)
-      end
+        private let text: Bytes
+        private var position = 0
+        private var alignment = 1
+        private(set) var isBigEndian = false
 
-      return function(offset)
-        while position <= #format do
-          local option = format:sub(position, position)
-          local size = sizes[option]
-          position = position + 1
-          if option == "c" then return option, number_or(size), 0 end
-          if option == "i" or option == "I" then
-            size = number_or(size)
-            if size > 32 then fail("integral size %d is larger than limit of 32", size) end
-          end
-          if size then
-            local unit = math.min(size, alignment)
-            local padding = unit > 0 and bit.band(unit - bit.band(offset, unit - 1), unit - 1) or 0
-            return option, size, padding, is_big_endian
-          elseif option == "<" or option == ">" then
-            is_big_endian = option == ">"
-          elseif option == "!" then
-            alignment = number_or(8)
-            if alignment == 0 or bit.band(alignment, alignment - 1) ~= 0 then
-              fail("alignment %d is not a power of 2", alignment)
-            end
-          elseif option ~= " " and not (skips_unknown_letters and option:find("%w")) then
-            bad_argument(1, "invalid format option '" .. option .. "'")
-          end
-        end
-      end
-    end
+        init(_ text: Bytes) { self.text = text }
 
-    local struct = {}
+        /// Returns the next option and its size, or nil at the end.
+        @inline(__always)
+        mutating func next() throws(LibraryError) -> (option: Option, size: Int)? {
+            guard position < text.count, case let character = text[position], character != 0 else { return nil }
+            position += 1
+            switch character {
+            case UInt8(ascii: "b"): return (.number(.signed), 1)
+            case UInt8(ascii: "B"): return (.number(.unsigned), 1)
+            case UInt8(ascii: "h"): return (.number(.signed), 2)
+            case UInt8(ascii: "H"): return (.number(.unsigned), 2)
+            case UInt8(ascii: "i"): return (.number(.signed), try integerSize())
+            case UInt8(ascii: "I"): return (.number(.unsigned), try integerSize())
+            case UInt8(ascii: "l"): return (.number(.signed), 8)
+            case UInt8(ascii: "L"), UInt8(ascii: "T"): return (.number(.unsigned), 8)
+            case UInt8(ascii: "f"): return (.number(.float), 4)
+            case UInt8(ascii: "d"): return (.number(.float), 8)
+            case UInt8(ascii: "c"): return (.characters, try number(or: 1))
+            case UInt8(ascii: "s"): return (.terminated, 0)
+            case UInt8(ascii: "x"): return (.zero, 1)
+            default: return (.control(character), 0)
+            }
+        }
 
-    function struct.pack(...)
-      local arguments, count = {...}, select("#", ...)
-      local next_field = fields(checked("string", arguments[1], 1, count))
-      local parts, offset, position = {}, 0, 1
-      while true do
-        local option, size, padding, is_big_endian = next_field(offset)
-        if not option then return table.concat(parts) end
-        local part = "\0"
-        if option ~= "x" then
-          position = position + 1
-          -- Redis reports the first missing value as nil.
-          part = checked(forms[option] and "number" or "string", arguments[position], position, count + 1)
-        end
-        if forms[option] then
-          part = encode_number(part, forms[option], size, is_big_endian)
-        elseif option == "s" then
-          part = part .. "\0"
-        elseif option == "c" and size > 0 then
-          if #part < size then bad_argument(position + 1, "string too short") end
-          part = part:sub(1, size)
-        end
-        parts[#parts + 1] = padding > 0 and ("\0"):rep(padding) .. part or part
-        offset = offset + padding + #part
-      end
-    end
+        /// The number of zeros before an option that follows `offset` bytes.
+        @inline(__always)
+        func padding(before option: Option, size: Int, at offset: Int) -> Int {
+            guard alignment > 1, size > 0, case .number = option else { return 0 }
+            let mask = min(size, alignment) - 1
+            return (mask + 1 - (offset & mask)) & mask
+        }
 
-    function struct.unpack(...)
-      local given, format, data, start = select("#", ...), ...
-      local next_field = fields(checked("string", format, 1, given))
-      data = checked("string", data, 2, given)
-      local values, count, offset = {}, 0, start == nil and 0 or whole(checked("number", start, 3, given)) - 1
-      if offset == -1 then bad_argument(3, "offset must be 1 or greater") end
-      -- Redis checks the offset even before an option that reads nothing.
-      if offset > #data and tostring(format):find("^[^%ziIc]") then bad_argument(2, "data string too short") end
-      while true do
-        local option, size, padding, is_big_endian = next_field(offset)
-        if not option then break end
-        offset = offset + padding
-        local function require_data()
-          if not (offset >= 0 and size >= 0 and offset + size <= #data) then
-            bad_argument(2, "data string too short")
-          end
-        end
-        require_data()
-        if option == "c" and size == 0 then
-          size = count > 0 and tonumber(values[count]) or fail("format 'c0' needs a previous size")
-          size, count = whole(size), count - 1
-          require_data()
-        elseif option == "s" then
-          size = (data:find("\0", offset + 1, true) or fail("unfinished string in data")) - offset
-        end
-        if option ~= "x" then
-          local bytes = data:sub(offset + 1, offset + size - (option == "s" and 1 or 0))
-          count = count + 1
-          values[count] = forms[option] and decode_number(bytes, forms[option], is_big_endian) or bytes
-        end
-        offset = offset + size
-      end
-      values[count + 1] = offset + 1
-      return unpack(values, 1, count + 1)
-    end
+        mutating func apply(control: UInt8) throws(LibraryError) {
+            switch control {
+            case UInt8(ascii: " "): break
+            case UInt8(ascii: "<"): isBigEndian = false
+            case UInt8(ascii: ">"): isBigEndian = true
+            case UInt8(ascii: "!"):
+                alignment = try number(or: 8)
+                if alignment.nonzeroBitCount != 1 { throw LibraryError("alignment \(alignment) is not a power of 2") }
+            default: throw LibraryError("invalid format option '\(Unicode.Scalar(control))'", argument: 1)
+            }
+        }
 
-    function struct.size(...)
-      local next_field, offset = fields(checked("string", (...), 1, select("#", ...)), true), 0
-      while true do
-        local option, size, padding = next_field(offset)
-        if not option then return offset end
-        if option == "s" then bad_argument(1, "option 's' has no fixed size") end
-        if option == "c" and size == 0 then bad_argument(1, "option 'c0' has no fixed size") end
-        offset = offset + padding + size
-      end
-    end
+        @inline(__always)
+        private mutating func integerSize() throws(LibraryError) -> Int {
+            let size = try number(or: 4)
+            if size > 32 { throw LibraryError("integral size \(size) is larger than limit of 32") }
+            return size
+        }
 
-    return exported(struct)
-    """#
+        @inline(__always)
+        private mutating func number(or fallback: Int) throws(LibraryError) -> Int {
+            let start = position
+            var number = 0
+            while position < text.count, case let digit = text[position] &- UInt8(ascii: "0"), digit < 10 {
+                number = 10 * number + Int(digit)
+                if number > Int32.max { throw LibraryError("integral size overflow") }
+                position += 1
+            }
+            return position == start ? fallback : number
+        }
+    }
+
+    private static var shortData: LibraryError { LibraryError("data string too short", argument: 2) }
+
+    static func push(onto stack: LuaStack) {
+        stack.pushLibrary([
+            "pack": { LuaStack(state: $0).run("pack", StructLibrary.pack) },
+            "unpack": { LuaStack(state: $0).run("unpack", StructLibrary.unpack) },
+            "size": { LuaStack(state: $0).run("size", StructLibrary.size) },
+        ])
+    }
+
+    private static func pack(_ stack: LuaStack) throws(LibraryError) -> Int32 {
+        var format = Format(try stack.string(argument: 1))
+        var argument: Int32 = 1
+        // Redis reports the first missing value as nil.
+        lua_pushnil(stack.state)
+        try stack.pushString { output throws(LibraryError) in
+            while let (option, size) = try format.next() {
+                for _ in 0..<format.padding(before: option, size: size, at: output.count) { output.append(byte: 0) }
+                switch option {
+                case .number(let kind):
+                    argument += 1
+                    NumberFormat(kind: kind, size: size, isBigEndian: format.isBigEndian)
+                        .write(try stack.number(argument: argument), to: output)
+                case .characters, .terminated:
+                    argument += 1
+                    let text = try stack.string(argument: argument)
+                    // Redis names the next argument.
+                    if text.count < size { throw LibraryError("string too short", argument: argument + 1) }
+                    output.append(size == 0 ? text : text.part(0..<size))
+                    if case .terminated = option { output.append(byte: 0) }
+                case .zero: output.append(byte: 0)
+                case .control(let character): try format.apply(control: character)
+                }
+            }
+        }
+        return 1
+    }
+
+    private static func unpack(_ stack: LuaStack) throws(LibraryError) -> Int32 {
+        let state = stack.state
+        var format = Format(try stack.string(argument: 1))
+        let data = try stack.string(argument: 2)
+        var offset = try stack.integer(argument: 3, or: 1) - 1
+        if offset == -1 { throw LibraryError("offset must be 1 or greater", argument: 3) }
+        var count: Int32 = 0
+        while let field = try format.next() {
+            var size = field.size
+            offset += format.padding(before: field.option, size: size, at: offset)
+            guard offset >= 0, offset + size <= data.count else { throw shortData }
+            // Lua guarantees a few free slots to each function.
+            if count > LUA_MINSTACK - 3 { try stack.requireRoom(for: 2, orElse: "too many results") }
+            switch field.option {
+            case .number(let kind):
+                let number = NumberFormat(kind: kind, size: size, isBigEndian: format.isBigEndian)
+                lua_pushnumber(state, number.read(from: data, at: offset))
+                count += 1
+            case .characters:
+                if size == 0 {
+                    guard count > 0, lua_isnumber(state, -1) != 0 else {
+                        throw LibraryError("format 'c0' needs a previous size")
+                    }
+                    size = lua_tonumber(state, -1).asSize
+                    guard size >= 0, offset + size <= data.count else { throw shortData }
+                    stack.pop()
+                    count -= 1
+                }
+                stack.push(data.part(offset..<offset + size))
+                count += 1
+            case .terminated:
+                guard let end = data[offset...].firstIndex(of: 0) else {
+                    throw LibraryError("unfinished string in data")
+                }
+                stack.push(data.part(offset..<end))
+                size = end + 1 - offset
+                count += 1
+            case .zero: break
+            case .control(let character): try format.apply(control: character)
+            }
+            offset += size
+        }
+        lua_pushnumber(state, Double(offset + 1))
+        return count + 1
+    }
+
+    private static func size(_ stack: LuaStack) throws(LibraryError) -> Int32 {
+        var format = Format(try stack.string(argument: 1))
+        var offset = 0
+        while let (option, size) = try format.next() {
+            switch option {
+            case .terminated: throw LibraryError("option 's' has no fixed size", argument: 1)
+            case .characters where size == 0: throw LibraryError("option 'c0' has no fixed size", argument: 1)
+            case .control(let character) where isalnum(Int32(character)) == 0: try format.apply(control: character)
+            default: offset += format.padding(before: option, size: size, at: offset) + size
+            }
+        }
+        lua_pushnumber(stack.state, Double(offset))
+        return 1
+    }
+}
