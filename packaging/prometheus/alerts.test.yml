@@ -10,7 +10,13 @@ tests:
         values: "95x20"
       - series: 'shardkv_memory_limit_bytes{instance="b"}'
         values: "100x20"
+      - series: 'shardkv_database_memory_bytes{instance="b", database="1"}'
+        values: "95x20"
+      - series: 'shardkv_database_memory_limit_bytes{instance="b", database="1"}'
+        values: "100x20"
       # Without a limit nothing can be full.
+      - series: 'shardkv_database_memory_bytes{instance="b", database="2"}'
+        values: "95x20"
       - series: 'shardkv_memory_limited_bytes{instance="c"}'
         values: "95x20"
       - series: 'shardkv_memory_limit_bytes{instance="c"}'
@@ -35,6 +41,11 @@ tests:
           - exp_labels: { severity: critical, instance: b }
             exp_annotations:
               summary: "b has used 95% of --max-memory; at the limit it refuses writes"
+      - eval_time: 10m
+        alertname: ShardKVDatabaseNearlyFull
+        exp_alerts:
+          - exp_labels: { severity: warning, database: "1" }
+            exp_annotations: { summary: Redis database 1 has used 95% of its memory limit }
       - eval_time: 15m
         alertname: ShardKVSlow
         exp_alerts:

@@ -63,6 +63,12 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} has used {{ $value | humanizePercentage }} of --max-memory; at the limit it refuses writes"
+      - alert: ShardKVDatabaseNearlyFull
+        expr: max by (job, database) (shardkv_database_memory_bytes / shardkv_database_memory_limit_bytes) > 0.9
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Redis database {{ $labels.database }} has used {{ $value | humanizePercentage }} of its memory limit"
       - alert: ShardKVDiskBehind
         expr: shardkv_log_healthy == 0 or shardkv_log_backlog_seconds > 5
         for: 1m

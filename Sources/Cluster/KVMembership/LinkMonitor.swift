@@ -15,6 +15,8 @@ struct LinkMonitor: Sendable {
     /// The state that a node reports in its heartbeat responses, and that affects its shards.
     struct Condition: Sendable, Equatable {
         var hasRoom = true
+        /// Bit N is set if Redis database N has reached its memory limit at the node.
+        var fullDatabases: UInt16 = 0
         /// Whether the node is shutting down.
         var isLeaving = false
         /// Whether the node's disk has failed.
@@ -338,6 +340,7 @@ struct LinkMonitor: Sendable {
 
         let condition = Condition(
             hasRoom: answer.hasRoom,
+            fullDatabases: UInt16(truncatingIfNeeded: answer.fullDatabases),
             isLeaving: answer.isLeaving,
             diskFails: answer.diskFails
         )

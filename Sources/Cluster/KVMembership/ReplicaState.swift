@@ -11,8 +11,11 @@ package struct ReplicaRole: Hashable, Sendable {
     package var isPrimary: Bool
     /// Whether another member of the shard has no memory left.
     package var isFull: Bool
+    /// Bit N is set if Redis database N has reached its memory limit at another member of the shard.
+    package var fullDatabases: UInt16
 
-    package init(isMember: Bool = false, isPrimary: Bool = false, isFull: Bool = false) {
+    package init(isMember: Bool = false, isPrimary: Bool = false, isFull: Bool = false, fullDatabases: UInt16 = 0) {
+        self.fullDatabases = fullDatabases
         self.isMember = isMember
         self.isPrimary = isPrimary
         self.isFull = isFull
@@ -72,7 +75,10 @@ package struct ReplicaState: Sendable, Hashable {
         role = ReplicaRole(
             isMember: replica.member != nil,
             isPrimary: replica.primary != nil && !isBeingDropped && replica.pauseEnd(known) == nil,
-            isFull: shardView.members.contains { $0.node != known.node && !known.links.condition(of: $0.node).hasRoom }
+            isFull: shardView.members.contains { $0.node != known.node && !known.links.condition(of: $0.node).hasRoom },
+            fullDatabases: shardView.members.reduce(0) { mask, member in
+                member.node == known.node ? mask : mask | known.links.condition(of: member.node).fullDatabases
+            }
         )
         view = shardView.number
         viewEntry = replica.viewEntry

@@ -19,6 +19,12 @@ extension DurabilityLevel {
     }
 }
 
+extension DatabaseLimit {
+    fileprivate static func list(_ limits: [Int: Int]) -> [DatabaseLimit] {
+        limits.sorted { $0.key < $1.key }.map { DatabaseLimit(database: $0.key, bytes: $0.value) }
+    }
+}
+
 extension SettingsReport {
     package init(_ settings: ClusterSettings, revision: UInt64) {
         self.init(
@@ -27,9 +33,12 @@ extension SettingsReport {
             maxValueBytes: settings.limits.maxValueBytes,
             revision: revision,
             lastBackupMilliseconds: settings.lastBackupMilliseconds ?? 0,
-            format: settings.format
+            format: settings.format,
+            databaseLimits: DatabaseLimit.list(settings.databaseLimits)
         )
     }
+
+    package func limit(ofDatabase database: Int) -> Int? { databaseLimits.first { $0.database == database }?.bytes }
 
     package var levelName: String { durability.setting?.rawValue ?? "unknown" }
 }
@@ -40,7 +49,8 @@ extension ChangeSettingsRequest {
             durability: DurabilityLevel(setting: change.durability),
             maxKeyBytes: change.maxKeyBytes ?? 0,
             maxValueBytes: change.maxValueBytes ?? 0,
-            format: change.format ?? 0
+            format: change.format ?? 0,
+            databaseLimits: DatabaseLimit.list(change.databaseLimits)
         )
     }
 
@@ -52,6 +62,7 @@ extension ChangeSettingsRequest {
             format: format == 0 ? nil : format
         )
         change.lastBackupMilliseconds = lastBackupMilliseconds == 0 ? nil : lastBackupMilliseconds
+        for limit in databaseLimits { change.databaseLimits[limit.database] = limit.bytes }
         return change
     }
 }

@@ -39,6 +39,7 @@ extension Problem {
         case diskDamaged = "disk_damaged"
         case databaseLarge = "database_large"
         case memoryFull = "memory_full"
+        case databaseFull = "database_full"
         case overloaded
         case oneCopyLeft = "one_copy_left"
         case mapRefused = "map_refused"
@@ -47,6 +48,7 @@ extension Problem {
         case clockDiffers = "clock_differs"
         case noAgreedTime = "no_agreed_time"
         case redisLimit = "redis_limit"
+        case scriptFails = "script_fails"
 
         // Risks from a further failure, and the placement of replicas.
         case etcdMemberDown = "etcd_member_down"
@@ -663,6 +665,33 @@ extension Problem {
             nodes: [node],
             "Redis commands have recently failed at a limit that Redis lacks (\(limits.joined(separator: ", ")))",
             remedy: "see the application's errors, and docs/redis.md"
+        )
+    }
+
+    package static func scriptFails(at node: String, sha: String, database: Int, limit: String) -> Problem {
+        Problem(
+            .scriptFails,
+            .notice,
+            about: .nodes,
+            nodes: [node],
+            "script \(sha) of database \(database) has recently exceeded the limit \(limit)",
+            remedy: "the node's log names its key; if the script always fails, trim that key by a command of its own, "
+                + "such as ZREMRANGEBYSCORE or LTRIM, or remove it with UNLINK"
+        )
+    }
+
+    /// It is only a notice, because a full database harms no other, and must not keep the cluster from being ready.
+    package static func databaseFull(_ database: Int, at node: String, percent: Int, limitBytes: Int) -> Problem {
+        let limit = SettingsChange.text(bytes: limitBytes)
+        return Problem(
+            .databaseFull,
+            .notice,
+            about: .nodes,
+            nodes: [node],
+            percent >= 99
+                ? "database \(database) has reached its memory limit of \(limit), so it refuses new data"
+                : "database \(database) has used over 90 % of its memory limit of \(limit)",
+            remedy: "delete keys, or run shardkv redis limit \(database) SIZE"
         )
     }
 

@@ -10,9 +10,10 @@ struct RedisCommand: ParsableCommand {
         discussion: """
             EXAMPLES
               shardkv redis import redis://old-host:6379
+              shardkv redis limit 1 2GiB
               shardkv redis shard 1
             """,
-        subcommands: [RedisImportCommand.self, Shard.self]
+        subcommands: [RedisImportCommand.self, RedisLimitCommand.self, Shard.self]
     )
 
     struct Shard: AsyncParsableCommand {

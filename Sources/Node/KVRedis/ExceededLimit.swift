@@ -33,6 +33,8 @@ package struct ExceededLimit: Error, Equatable {
         return "\(cause), so nothing was written: \(remedy)"
     }
 
+    private static var wayOut: String { "or trim or delete the key that has grown; the server's log names it" }
+
     private var causeAndRemedy: (String, String) {
         switch kind {
         case .collection: ("a collection is limited to \(bound) items", "split it")
@@ -47,9 +49,13 @@ package struct ExceededLimit: Error, Equatable {
         case .blockingKeys: ("ShardKV's BLPOP takes only one key", "use a connection for each key")
         case .scanInScript:
             ("This Redis command is not allowed from script", "ShardKV's scans are not atomic; send it on its own")
-        case .scriptTime: ("Script killed: it exceeded the time limit of \(bound) ms", "do less in one call")
+        case .scriptTime:
+            ("Script killed: it exceeded the time limit of \(bound) ms", "do less in one call, \(Self.wayOut)")
         case .scriptMemory:
-            ("Script killed: it exceeded the memory limit of \(bound) MiB or crashed", "use less data in one call")
+            (
+                "Script killed: it exceeded the memory limit of \(bound) MiB or crashed",
+                "use less data in one call, \(Self.wayOut)"
+            )
         case .scriptWorker: ("the server cannot start a script worker", "see its log")
         }
     }

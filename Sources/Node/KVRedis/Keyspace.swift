@@ -33,11 +33,17 @@ package protocol Keyspace: AnyObject {
 
     /// Says that the records with these names in `RecordSpace.tree`, all of one collection, will be needed soon.
     func prefetch(pages names: @autoclosure () -> [[UInt8]])
+    /// Tells the node that a script of EVAL is still in use, so that it forgets others first.
+    func noteUse(ofScript sha: Bytes)
+    /// Tells the node that a script has exceeded a limit, so that an operator can learn of it.
+    func noteFailure(of script: ScriptCall, at limit: ExceededLimit.Kind)
 }
 
 extension Keyspace {
     package var storesScripts: Bool { true }
     package func prefetch(pages names: @autoclosure () -> [[UInt8]]) {}
+    package func noteUse(ofScript sha: Bytes) {}
+    package func noteFailure(of script: ScriptCall, at limit: ExceededLimit.Kind) {}
 }
 
 /// A value in a `Keyspace`.

@@ -46,25 +46,50 @@ package enum RecordSpace: UInt8, Sendable {
         }
         return rest.starts(with: "}:".utf8) ? database + rest.dropFirst(2) : nil
     }
+}
 
-    /// Returns N for a record `{dbN}:KEY` or `{dbN.SLOT}:KEY`. Returns nil for native keys, and for a database's other
-    /// records, such as scripts and messages. It allocates nothing, because it sees each record that is stored.
-    package static func database(ofKey key: UnsafeRawBufferPointer) -> Int? {
+/// The part of a Redis database's memory that a record belongs to.
+package struct RecordGroup: Equatable {
+    package enum Kind: Int {
+        case key
+        /// The pages of large collections, and the layout.
+        case structure
+        case message
+        case script
+    }
+
+    package let database: Int
+    package let kind: Kind
+
+    package init(database: Int, kind: Kind) {
+        self.database = database
+        self.kind = kind
+    }
+
+    /// Returns nil unless the key begins with `{dbN}` or `{dbN.SLOT}`. It allocates nothing, because it sees each
+    /// record that is stored.
+    package init?(ofRecord key: Bytes) {
         func digit(at index: Int) -> UInt8 { key[index] &- UInt8(ascii: "0") }
         guard key.count >= 6, key[0] == UInt8(ascii: "{") else { return nil }
         guard key[1] == UInt8(ascii: "d"), key[2] == UInt8(ascii: "b"), digit(at: 3) < 10 else { return nil }
-        var database = Int(digit(at: 3))
-        var index = 4
-        if database == 1, digit(at: 4) < RedisPartition.databaseCount - 10 {
-            database = 10 + Int(digit(at: 4))
-            index = 5
-        }
+        let hasTwoDigits = digit(at: 3) == 1 && digit(at: 4) < RedisPartition.databaseCount - 10
+        database = hasTwoDigits ? 10 + Int(digit(at: 4)) : Int(digit(at: 3))
+        var index = hasTwoDigits ? 5 : 4
         if key[index] == UInt8(ascii: ".") {
             repeat { index += 1 } while index < key.count && digit(at: index) < 10
         }
-        let isKey = index + 1 < key.count && key[index] == UInt8(ascii: "}") && key[index + 1] == UInt8(ascii: ":")
-        return isKey ? database : nil
+        guard index + 1 < key.count, key[index] == UInt8(ascii: "}") else { return nil }
+        if key[index + 1] == UInt8(ascii: ":") {
+            kind = .key
+            return
+        }
+        guard index + 2 < key.count, key[index + 1] == UInt8(ascii: "!") else { return nil }
+        kind =
+            key[index + 2] == UInt8(ascii: "m") ? .message : key[index + 2] == UInt8(ascii: "s") ? .script : .structure
     }
+
+    /// A number below 64. For the keys of a database, it is that of the database.
+    package var number: Int { kind.rawValue * RedisPartition.databaseCount + database }
 }
 
 extension RedisPartition {

@@ -45,3 +45,18 @@ package protocol ScriptRunner: AnyObject {
     /// The text of the error reply, with its code, if the source does not compile.
     func compileError(of source: Bytes) throws(RunFailure) -> String?
 }
+
+/// How long the record of a script lives.
+///
+/// SCRIPT LOAD stores a script without a deadline, and it stays until SCRIPT FLUSH. EVAL gives it a deadline that never
+/// comes, which only marks it as one that may be forgotten. Release 0.2.0 understands that mark: its SCRIPT LOAD
+/// removes the deadline, and its EVAL leaves it alone. Its own scripts have a deadline within a day.
+package enum ScriptRetention {
+    /// How many scripts of EVAL a database keeps, as in Valkey.
+    package static var maxCount: Int { 500 }
+    /// The time to live that EVAL gives: a century.
+    package static var markMilliseconds: Int64 { 100 * 365 * 86_400_000 }
+
+    /// Whether a deadline is the mark, and not one of 0.2.0. Any clock will do that began in 1970 or later.
+    package static func isMark(deadline: UInt64) -> Bool { deadline > markMilliseconds / 10 * 9 }
+}

@@ -81,6 +81,12 @@ package final class MemoryBudget: Sendable {
 
     // MARK: What may grow
 
+    /// Whether the records are below their limit, with a margin for the writes in flight (rule R13 of
+    /// docs/replication.md).
+    package var hasRoomForRecords: Bool {
+        pool.limitBytes == 0 || pool.allocatedBytes < pool.limitBytes - pool.limitBytes / 64
+    }
+
     /// Whether a shard's unreplicated entries, or one of its queues, may reach this size.
     @inline(__always)
     package func admits(shardBytes: Int) -> Bool { shardBytes <= Self.leastShardBytes || shardBytes <= freeBytes / 2 }

@@ -15,6 +15,10 @@ package final class NodeSettings: Sendable {
         var fault: String?
     }
 
+    private final class Limit: Sendable {
+        let bytes = Atomic(0)
+    }
+
     /// The size limit of a client's request. It leaves room for a stored key that exceeds a lowered limit.
     package let requestLimit = RequestLimit(bytes: 0)
 
@@ -25,6 +29,8 @@ package final class NodeSettings: Sendable {
     private let maxValueBytes = Atomic(0)
     private let storedKeyBytes = Atomic(0)
     private let storedValueBytes = Atomic(0)
+    private let hasDatabaseLimits = Atomic(false)
+    private let databaseLimits = (0..<RedisPartition.databaseCount).map { _ in Limit() }
 
     package init(_ value: ClusterSettings) {
         known = Mutex(Known(value: value))
@@ -59,6 +65,12 @@ package final class NodeSettings: Sendable {
     /// The size limit of a response or of a message between nodes. Any stored record fits within it.
     package var maxResponseBytes: Int { min(storedLimits.maxPayloadBytes, Limits.largestPayloadBytes) }
 
+    /// Whether any Redis database has a memory limit.
+    @inline(__always) var limitsDatabases: Bool { hasDatabaseLimits.load(ordering: .relaxed) }
+
+    /// The most bytes that a Redis database may take at this node, or 0 if it has no limit.
+    package func limit(ofDatabase database: Int) -> Int { databaseLimits[database].bytes.load(ordering: .relaxed) }
+
     /// Whether a disk keeps its copy of a shard during a catch-up, and notes its commits (R9, R16).
     package var hasDiskCopies: Bool { value.format >= ClusterSettings.diskCopyFormat }
 
@@ -90,6 +102,10 @@ package final class NodeSettings: Sendable {
         maxKeyBytes.store(limits.maxKeyBytes, ordering: .relaxed)
         maxValueBytes.store(limits.maxValueBytes, ordering: .relaxed)
         level.store(value.durability == .memory ? 0 : value.durability == .logged ? 1 : 2, ordering: .relaxed)
+        for (database, limit) in databaseLimits.enumerated() {
+            limit.bytes.store(value.databaseLimits[database] ?? 0, ordering: .relaxed)
+        }
+        hasDatabaseLimits.store(!value.databaseLimits.isEmpty, ordering: .relaxed)
         let request = Limits(maxKeyBytes: stored.maxKeyBytes, maxValueBytes: limits.maxValueBytes)
         requestLimit.bytes = min(request.maxPayloadBytes, Limits.largestPayloadBytes)
     }

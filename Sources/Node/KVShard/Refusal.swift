@@ -56,6 +56,10 @@ package enum Refusal: Error {
     case memoryFull
     /// Another replica of the shard has no memory left.
     case replicaFull(shard: Int)
+    /// A Redis database has reached its own memory limit, here or at another replica of the shard.
+    case databaseFull(Int)
+    /// A Redis database publishes faster than the memory of its older messages can be freed.
+    case tooManyMessages(database: Int)
     /// The write must be logged to disk, but some replica has no disk.
     case noDisk(shard: Int)
     /// The write must be durable, but too many of the members' disks have failed.
@@ -71,6 +75,7 @@ package enum Refusal: Error {
         switch self {
         case .tooOld, .forgotten, .clockAhead, .idReused: false
         case .notHosted, .notReady, .wrongView, .memoryFull, .replicaFull, .noDisk, .diskFails, .overloaded: false
+        case .databaseFull, .tooManyMessages: false
         // The first reaches no caller, and the second rests on a committed record.
         case .lockIsHeld, .shardedDatabase: false
         default: true

@@ -1,18 +1,38 @@
+import KVCore
 import Synchronization
 
-/// Sorts keys into numbered groups, whose live records a store counts. The store's owner decides what a group means.
+/// Sorts keys into numbered groups. A pool sums up the memory of each group, and a store counts the live records of the
+/// first groups. The store's owner decides what a group means.
 package struct KeyGroups: Sendable {
     /// No key is in a group.
-    package static let none = KeyGroups(count: 0) { _ in nil }
+    package static let none = KeyGroups(counted: 0) { _ in nil }
+    static var maxCount: Int { 64 }
 
     fileprivate let count: Int
     fileprivate let group: @Sendable (UnsafeRawBufferPointer) -> Int?
 
-    /// - Parameter group: returns a key's group in `0..<count`, or nil if it is in none. It must always give the same
-    ///   answer for a key, and be quick: it runs under a stripe's lock whenever a record is added or removed.
-    package init(count: Int, group: @escaping @Sendable (_ key: UnsafeRawBufferPointer) -> Int?) {
-        self.count = count
+    /// - Parameters:
+    ///   - counted: the number of groups whose records the store counts.
+    ///   - group: returns a key's group, which is below 64, or nil if it is in none. It must always give the same
+    ///     answer for a key, and be quick: it runs under a stripe's lock when a record is added, resized or removed.
+    package init(counted: Int, group: @escaping @Sendable (_ key: UnsafeRawBufferPointer) -> Int?) {
+        count = counted
         self.group = group
+    }
+}
+
+/// The memory that each of the `KeyGroups` takes in all stores of a pool. The struct is an unmanaged reference.
+struct GroupBytes {
+    /// Two words for each group: the bytes of its live records, and of its tombstones.
+    private let words = UnsafeMutablePointer<Atomic<Int>>.allocate(capacity: 2 * KeyGroups.maxCount)
+
+    init() { for index in 0..<2 * KeyGroups.maxCount { (words + index).initialize(to: Atomic(0)) } }
+
+    func deallocate() { words.deallocate() }
+
+    func counter(of group: Int, _ kind: RecordKind) -> UnsafeMutablePointer<Atomic<Int>> {
+        precondition(group >= 0 && group < KeyGroups.maxCount, "the pool has no such group of keys")
+        return words + 2 * group + (kind == .live ? 0 : 1)
     }
 }
 
@@ -23,16 +43,17 @@ package struct KeyGroups: Sendable {
 struct GroupCounts {
     private struct State {
         let groups: KeyGroups
+        let bytes: GroupBytes
         /// Two words for each group: its keys without a deadline, and those with one.
         let words: UnsafeMutablePointer<Atomic<Int>>
     }
 
     private let state = UnsafeMutablePointer<State>.allocate(capacity: 1)
 
-    init(_ groups: KeyGroups) {
+    init(_ groups: KeyGroups, bytes: GroupBytes) {
         let words = UnsafeMutablePointer<Atomic<Int>>.allocate(capacity: 2 * groups.count)
         for index in 0..<2 * groups.count { (words + index).initialize(to: Atomic(0)) }
-        state.initialize(to: State(groups: groups, words: words))
+        state.initialize(to: State(groups: groups, bytes: bytes, words: words))
     }
 
     func deallocate() {
@@ -46,18 +67,29 @@ struct GroupCounts {
         return (counter(of: group, expires: false).pointee.load(ordering: .relaxed) + expiring, expiring)
     }
 
-    /// Counts a live record if `amount` is 1, or subtracts it if `amount` is -1.
+    /// Counts a record if `amount` is 1, or subtracts it if `amount` is -1.
     @inline(__always)
-    func add(_ amount: Int, key: UnsafeRawBufferPointer, expires: Bool) {
+    func add(_ amount: Int, key: UnsafeRawBufferPointer, _ header: StoredRecordHeader) {
         guard let group = state.pointee.groups.group(key) else { return }
-        counter(of: group, expires: expires).pointee.wrappingAdd(amount, ordering: .relaxed)
+        let bytes = MemoryPool.bytesOfRecord(key: key.count, value: Int(header.valueCount))
+        state.pointee.bytes.counter(of: group, header.kind).pointee.wrappingAdd(amount * bytes, ordering: .relaxed)
+        guard header.isLive, group < state.pointee.groups.count else { return }
+        counter(of: group, expires: header.deadline != 0).pointee.wrappingAdd(amount, ordering: .relaxed)
+    }
+
+    /// Counts the growth of a live record's value.
+    @inline(never)
+    func resize(key: UnsafeRawBufferPointer, by bytes: Int) {
+        guard let group = state.pointee.groups.group(key) else { return }
+        state.pointee.bytes.counter(of: group, .live).pointee.wrappingAdd(bytes, ordering: .relaxed)
     }
 
     /// Moves a live record that has gained or lost its deadline to the other counter.
     @inline(never)
     func move(key: UnsafeRawBufferPointer, expires: Bool) {
-        add(-1, key: key, expires: !expires)
-        add(1, key: key, expires: expires)
+        guard let group = state.pointee.groups.group(key), group < state.pointee.groups.count else { return }
+        counter(of: group, expires: !expires).pointee.wrappingSubtract(1, ordering: .relaxed)
+        counter(of: group, expires: expires).pointee.wrappingAdd(1, ordering: .relaxed)
     }
 
     private func counter(of group: Int, expires: Bool) -> UnsafeMutablePointer<Atomic<Int>> {

@@ -1,8 +1,10 @@
+package import KVCore
 import Synchronization
 
 /// The memory of one node: every shard's tables and records come out of it, and its limit bounds them all.
 public final class MemoryPool: Sendable {
     nonisolated(unsafe) let allocator: Allocator
+    nonisolated(unsafe) let groupBytes = GroupBytes()
     @usableFromInline let keyHash: KeyHash
 
     /// A pool that takes at most about `limitBytes` from the system (0 means no limit). `hashSeed` should be random, so
@@ -18,6 +20,17 @@ public final class MemoryPool: Sendable {
 
     deinit {
         allocator.destroy()
+        groupBytes.deallocate()
+    }
+
+    /// An estimate of the memory that a record takes, with its share of the hash table.
+    package static func bytesOfRecord(key: Int, value: Int) -> Int {
+        StoredRecordHeader.bytes + key + value + 2 * MemoryLayout<Slot>.size
+    }
+
+    /// The sum of `bytesOfRecord` over the live records, or the tombstones, of one of the stores' `KeyGroups`.
+    package func bytes(inGroup group: Int, _ kind: RecordKind = .live) -> Int {
+        groupBytes.counter(of: group, kind).pointee.load(ordering: .relaxed)
     }
 
     package var shape: StorageShape { allocator.state.pointee.shape }

@@ -13,6 +13,8 @@ public final class ShardStore: Sendable {
     /// Whether the store's owner has given it up, and is about to release its records.
     package let isRetired = Atomic(false)
     package let bookmarks = Mutex(Bookmarks())
+    /// Numbered lists of keys, which the store's owner keeps up to date.
+    package let recentKeys = Mutex<[Int: RecentKeys]>([:])
     let sweepPosition = Mutex(SweepPosition())
     let releasePosition = Mutex(ScanCursor.start)
 
@@ -24,7 +26,7 @@ public final class ShardStore: Sendable {
         self.pool = pool
         self.stripeCount = stripeCount
         digests = BucketDigests(BucketLayout(bucketCount: bucketCount))
-        groups = GroupCounts(keyGroups)
+        groups = GroupCounts(keyGroups, bytes: pool.groupBytes)
         stripes = .allocate(byteCount: stripeCount * StripeState.bytes, alignment: StripeState.bytes)
         for index in 0..<stripeCount {
             let address = stripes + index * StripeState.bytes

@@ -139,7 +139,9 @@ extension Stripe {
             allocator.free(old.address, bytes: old.bytes)
         }
         if oldHeader.isLive && header.isLive {
-            state.pointee.liveBytes += Int(header.valueCount) - Int(oldHeader.valueCount)
+            let growth = Int(header.valueCount) - Int(oldHeader.valueCount)
+            state.pointee.liveBytes += growth
+            if growth != 0 { state.pointee.groups.resize(key: slot.pointee.entry.key, by: growth) }
             countDeadline(of: slot.pointee.entry, after: oldHeader)
         } else {
             count(oldHeader, key: slot.pointee.entry.key, by: -1)
@@ -158,13 +160,13 @@ extension Stripe {
 
     /// Adds a record to the counters if `amount` is 1, or subtracts it if `amount` is -1.
     func count(_ header: StoredRecordHeader, key: UnsafeRawBufferPointer, by amount: Int) {
+        state.pointee.groups.add(amount, key: key, header)
         if header.isLive {
-            state.pointee.groups.add(amount, key: key, expires: header.deadline != 0)
             state.pointee.liveCount += Int32(truncatingIfNeeded: amount)
             state.pointee.liveBytes += amount * (header.keyCount + Int(header.valueCount))
         } else {
             state.pointee.tombstoneCount += Int32(truncatingIfNeeded: amount)
-            let bytes = StoredRecordHeader.bytes + header.keyCount + 2 * MemoryLayout<Slot>.size
+            let bytes = MemoryPool.bytesOfRecord(key: header.keyCount, value: 0)
             allocator.state.pointee.tombstoneBytes.add(amount * bytes, ordering: .relaxed)
         }
     }

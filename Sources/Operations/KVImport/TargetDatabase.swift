@@ -43,7 +43,7 @@ struct TargetDatabase: Sendable {
         try await transfer.retry {
             var names: [[UInt8]] = []
             for try await item in try KeyValueAccess(session).keys(withPrefix: prefix) {
-                guard item.key.withUnsafeBytes(RecordSpace.database(ofKey:)) != nil else { continue }
+                guard item.key.withUnsafeBytes(RecordGroup.init(ofRecord:))?.kind == .key else { continue }
                 names.append(Array(item.key.drop { $0 != UInt8(ascii: "}") }.dropFirst(2)))
                 guard names.count == 4096 else { continue }
                 transfer.advance()

@@ -204,6 +204,7 @@ final class Database {
             if let source = cache.source(of: key, now: client.port.host.now) {
                 resolved[index] = command.evaluating(source)
             } else {
+                cache.beginUpdate(of: key)
                 misses.append((index, key))
             }
         }
@@ -220,7 +221,7 @@ final class Database {
                     var reader = ReplyReader(reply)
                     return if case .bulk(let text) = reader.next() { isLookup ? Array(text) : words[2] } else { nil }
                 }
-                if let found { cache.insert(found, for: miss.key, now: self.client.port.host.now) }
+                cache.update(miss.key, to: found, now: self.client.port.host.now)
                 self.client.collectedBytes += found?.count ?? 0
                 resolved[miss.index] = command.evaluating(found)
                 done()

@@ -20,12 +20,11 @@ def small() -> Iterator[Cluster]:
         yield started
 
 
-def test_a_sharded_database_keeps_each_script_once_and_for_a_day(small: Cluster) -> None:
+def test_a_sharded_database_keeps_each_script_once(small: Cluster) -> None:
     with connect(small, db=1) as client:
         client.script_flush()
         assert [client.eval("return 7", 1, key) for key in "abcdef"] == [7] * 6
-    (record,) = (key for key in small.run("keys", "{db1").split() if "!s" in key)
-    assert "none" not in small.run("ttl", record.strip("'\""))
+    assert sum("!s" in key for key in small.run("keys", "{db1").split()) == 1
 
 
 def test_small_requests_cannot_take_much_memory(small: Cluster) -> None:

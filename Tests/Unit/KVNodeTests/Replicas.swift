@@ -2,6 +2,7 @@ import KVCluster
 import KVCore
 import KVDiskLog
 import KVMembership
+import KVRedis
 import KVSharding
 import KVStorage
 import KVWire
@@ -37,7 +38,8 @@ final class Replicas {
         hasDisks: Bool = false,
         members: Int = 3,
         ablations: Ablations = [],
-        rules: AccessRules? = nil
+        rules: AccessRules? = nil,
+        scripts: RedisSupport.ScriptRunnerFactory? = nil
     ) {
         let disks = hasDisks ? (1...3).map { SimulatedDisk(seed: $0) } : []
         let servers = (0..<3).map { index in
@@ -48,7 +50,8 @@ final class Replicas {
                 memoryLimitBytes: memoryLimitBytes,
                 durableLog: hasDisks ? try! disks[index].startLog() : nil,
                 ablations: ablations,
-                rules: rules
+                rules: rules,
+                scripts: scripts
             )
         }
         (n1, n2, n3, self.disks) = (servers[0], servers[1], servers[2], disks)

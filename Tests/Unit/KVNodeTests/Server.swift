@@ -2,6 +2,7 @@ import KVCluster
 import KVCore
 import KVDiskLog
 import KVMembership
+import KVRedis
 import KVRegistry
 import KVServing
 import KVSharding
@@ -44,7 +45,8 @@ final class Server {
         durableLog: RecordLog? = nil,
         ablations: Ablations = [],
         rules: AccessRules? = nil,
-        secret: String = "secret"
+        secret: String = "secret",
+        scripts: RedisSupport.ScriptRunnerFactory? = nil
     ) {
         self.limits = limits
         node = Node(
@@ -58,6 +60,7 @@ final class Server {
             log: durableLog,
             environment: world
         )
+        node.redis.configure(shape: .standard, makeScriptRunner: scripts)
         handler = node.makeHandler(answers: world, rules: rules)
         connection = ServerConnection(limit: node.settings.requestLimit, number: 1)
         let hello = exchange(Preface.bytes)

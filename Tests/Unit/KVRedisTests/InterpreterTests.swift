@@ -150,17 +150,14 @@ struct InterpreterTests {
         #expect(try database.run(["EVAL slow 0", "EVAL x 0"], atomic: true).replies == ["+slow", "+x"])
     }
 
-    @Test func evalKeepsAScriptForADayAndLoadKeepsItForever() throws {
+    @Test func evalStoresAScriptOnceIfItCompiles() throws {
         let database = Database(scripts: Scripts())
         let call = "EVALSHA A9993E364706816ABA3E25717850C26C9CD0D89D 0"
-        #expect(try database.run(["EVAL bad 0", "EVAL abc 0", "EVAL abc 0", call]).replies.last == "+abc")
+        #expect(try database.run([call, "EVAL bad 0"]).replies[0].hasPrefix("-NOSCRIPT"))
+        #expect(try database.run(["EVAL abc 0", "EVAL abc 0", call]).replies.last == "+abc")
+        database.now += 400 * 86_400_000
+        #expect(try database.run([call, "EVAL abc 0"]).replies == ["+abc", "+abc"])
         #expect(database.writes == 1)
-        database.now += 86_400_000
-        #expect(
-            try database.run([call, "EVAL abc 0", "SCRIPT LOAD abc", "EVAL abc 0"]).replies[0].hasPrefix("-NOSCRIPT")
-        )
-        database.now += 86_400_000
-        #expect(try database.ask(call) == "+abc")
     }
 
     @Test func messagesOfOneVersionDoNotOverwriteEachOther() throws {

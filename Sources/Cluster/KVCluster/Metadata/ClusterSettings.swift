@@ -1,4 +1,5 @@
 package import KVCore
+import KVWire
 
 /// The cluster-wide durability level, size limits and format, stored in the registry under `key`.
 ///
@@ -38,6 +39,8 @@ package struct ClusterSettings: Sendable, Hashable {
     /// When the last good backup began, in milliseconds since 1970. It is kept here because every node follows this
     /// value.
     package private(set) var lastBackupMilliseconds: UInt64?
+    /// The most bytes that a Redis database may take at each node, for the databases that have a limit.
+    package private(set) var databaseLimits: [Int: Int] = [:]
     package var unknownFields = UnknownFields()
 
     package init(durability: Durability, limits: Limits = Limits(), format: Int = firstFormat) {
@@ -56,6 +59,7 @@ package struct ClusterSettings: Sendable, Hashable {
         next.storedLimits.maxKeyBytes = max(storedLimits.maxKeyBytes, next.limits.maxKeyBytes)
         next.storedLimits.maxValueBytes = max(storedLimits.maxValueBytes, next.limits.maxValueBytes)
         next.lastBackupMilliseconds = change.lastBackupMilliseconds ?? lastBackupMilliseconds
+        for (database, bytes) in change.databaseLimits { next.databaseLimits[database] = bytes == 0 ? nil : bytes }
         return next
     }
 
@@ -70,6 +74,9 @@ package struct ClusterSettings: Sendable, Hashable {
         let key = limits.maxKeyBytes
         let value = limits.maxValueBytes
         let largest = Limits.largestPayloadBytes
+        if databaseLimits.contains(where: { RedisPartition(database: $0.key, number: 0) == nil || $0.value < 0 }) {
+            return "a memory limit needs a database from 0 to 15, and a size above 0"
+        }
         if key < 1 { return "--max-key-bytes must be above 0" }
         if value < 1 { return "--max-value-bytes must be above 0" }
         guard key > largest || value > largest || limits.maxPayloadBytes > largest else { return nil }
@@ -133,6 +140,8 @@ package struct SettingsChange: Sendable, Hashable {
     package var lastBackupMilliseconds: UInt64?
     /// Only `shardkv settings` sets it. A new cluster has the newest format of its first server.
     package var format: Int?
+    /// Set only by `shardkv redis limit`. A size of 0 removes a database's limit.
+    package var databaseLimits: [Int: Int] = [:]
     package var unknownFields = UnknownFields()
 
     package init(
@@ -153,7 +162,17 @@ package struct SettingsChange: Sendable, Hashable {
         self.init(durability: settings.durability, maxKeyBytes: limits.maxKeyBytes, maxValueBytes: limits.maxValueBytes)
     }
 
-    package var isEmpty: Bool { durability == nil && maxKeyBytes == nil && maxValueBytes == nil && format == nil }
+    package var isEmpty: Bool {
+        durability == nil && maxKeyBytes == nil && maxValueBytes == nil && format == nil && databaseLimits.isEmpty
+    }
+
+    /// Explains why a node would ignore this change, or returns nil. A node of 0.2.0 may still come back later.
+    package func objection(to capacity: NodeCapacity) -> String? {
+        guard capacity.formats.upperBound == ClusterSettings.firstFormat,
+            databaseLimits.values.contains(where: { $0 > 0 })
+        else { return nil }
+        return "the program of \(capacity.node) knows no memory limits of databases: run a newer release there"
+    }
 
     /// Returns only the fields of this change that differ from `settings`.
     package func differing(from settings: ClusterSettings) -> SettingsChange {
@@ -194,6 +213,7 @@ extension ClusterSettings: RegistryValue {
         format = try fields.takeIfPresent("dataFormat") ?? Self.firstFormat
         nodes = try fields.take("nodes")
         lastBackupMilliseconds = try fields.takeIfPresent("lastBackupMilliseconds")
+        databaseLimits = try fields.takeIfPresent("databaseLimits") ?? [:]
         if let fault { throw RegistryValueError(fault) }
         guard max(storedLimits.maxKeyBytes, storedLimits.maxValueBytes) <= Limits.largestPayloadBytes else {
             throw RegistryValueError("a stored size exceeds the largest request")
@@ -209,6 +229,7 @@ extension ClusterSettings: RegistryValue {
         fields.put("dataFormat", format)
         fields.put("nodes", nodes)
         fields.put("lastBackupMilliseconds", lastBackupMilliseconds)
+        fields.put("databaseLimits", databaseLimits.isEmpty ? nil : databaseLimits)
     }
 }
 

@@ -117,7 +117,8 @@ package final class Node: Sendable {
         damage = DamageWatch(context)
         info = NodeInfo(serverVersion: serverVersion, registry: registry, startedAt: now)
         rebuilder = RegistryRebuilder(context, membership: membership, location: registry)
-        redis = RedisSupport(node: name, budget: context.budget, clocks: environment)
+        redis = RedisSupport(node: name, budget: context.budget, clocks: environment) { [context] in context.report($0)
+        }
         reporter = StatusReporter(
             context,
             info: info,

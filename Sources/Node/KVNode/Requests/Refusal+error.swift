@@ -72,6 +72,19 @@ extension Refusal {
                 "another replica of shard \(shard) has reached its memory limit: delete something, or raise --max-memory there",
                 reason: .memoryFull
             )
+        case .databaseFull(let database):
+            RPCError(
+                .resourceExhausted,
+                "database \(database) has reached its memory limit of "
+                    + "\(node.settings.limit(ofDatabase: database)) bytes: delete keys, or raise it with shardkv redis limit",
+                reason: .memoryFull
+            )
+        case .tooManyMessages(let database):
+            RPCError(
+                .resourceExhausted,
+                "the messages of database \(database) have used up their allowance of memory: publish less, and retry",
+                reason: .memoryFull
+            )
         case .noDisk(let shard):
             RPCError(.failedPrecondition, Self.noDisk(shard, node))
         case .diskFails(let shard):

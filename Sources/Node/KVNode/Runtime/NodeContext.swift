@@ -66,9 +66,7 @@ final class NodeContext: Sendable {
         pool.limitBytes == 0 ? 0 : Int(100 * Double(pool.allocatedBytes) / Double(pool.limitBytes))
     }
 
-    /// Whether the records are below their memory limit, with a margin for the writes in flight (rule R13 of
-    /// docs/replication.md).
-    var hasRoom: Bool { pool.limitBytes == 0 || pool.allocatedBytes < pool.limitBytes - pool.limitBytes / 64 }
+    var hasRoom: Bool { budget.hasRoomForRecords }
 
     /// A number for this process and purpose that clients cannot predict, although HELLO publishes `process`. It is
     /// derived from the cluster's secret instead of drawn, so that simulations are reproducible.

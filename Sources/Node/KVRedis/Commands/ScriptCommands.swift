@@ -1,15 +1,14 @@
 /// Keeps the sources of scripts as records, so that EVALSHA works at every node and after a failover.
 enum ScriptCommands {
-    /// How long EVAL keeps a script, in milliseconds. SCRIPT LOAD keeps it until SCRIPT FLUSH.
-    private static var retention: Int64 { 24 * 3_600_000 }
     private static let noScript = CommandError("NOSCRIPT No matching script. Please use EVAL.")
 
     static func evaluate(_ call: Call) throws {
         let keyCount = try keyCount(call)
         try call.budget.spend(call[1].count / 8)
         try call[1].sha1Hex.withUnsafeBytes { sha in
-            if call.info.writes, call.keyspace.storesScripts {
-                try keep(call[1], as: sha, until: call.keyspace.now + retention, call)
+            if call.keyspace.storesScripts {
+                if call.info.writes { try keep(call[1], as: sha, isPermanent: false, call) }
+                call.keyspace.noteUse(ofScript: sha)
             }
             try run(call[1], sha: sha, keyCount: keyCount, call)
         }
@@ -20,6 +19,7 @@ enum ScriptCommands {
         let keyCount = try keyCount(call)
         try withSource(named: call[1], call) { sha, source in
             guard let source else { throw noScript }
+            call.keyspace.noteUse(ofScript: sha)
             try run(source, sha: sha, keyCount: keyCount, call)
         }
     }
@@ -30,8 +30,10 @@ enum ScriptCommands {
         // database.
         case "load" where call.count == 3, "cache" where call.count == 3:
             let sha = call[2].sha1Hex
-            let deadline = call[1].spells("load") ? 0 : call.keyspace.now + retention
-            try sha.withUnsafeBytes { try keep(call[2], as: $0, until: deadline, call) }
+            try sha.withUnsafeBytes { sha in
+                try keep(call[2], as: sha, isPermanent: call[1].spells("load"), call)
+                call.keyspace.noteUse(ofScript: sha)
+            }
             call.reply.bulk(sha)
         case "exists" where call.count > 2:
             call.reply.array(call.count - 2)
@@ -39,8 +41,10 @@ enum ScriptCommands {
                 withSource(named: name, call) { _, source in call.reply.integer(source == nil ? 0 : 1) }
             }
         case "show" where call.count == 3:
-            try withSource(named: call[2], call) { _, source in
+            try withSource(named: call[2], call) { sha, source in
                 guard let source else { throw noScript }
+                // The Redis port sends this for an EVALSHA in a sharded database.
+                call.keyspace.noteUse(ofScript: sha)
                 call.reply.bulk(source)
             }
         case "load", "exists", "show":
@@ -75,19 +79,18 @@ enum ScriptCommands {
         }
     }
 
-    /// Stores a script if it compiles. If it is already stored, its expiry is extended at most once an hour, so most
-    /// calls write nothing.
-    private static func keep(_ source: Bytes, as sha: Bytes, until deadline: Int64, _ call: Call) throws {
+    /// Stores a script if it compiles, and is not stored yet.
+    /// - Parameter isPermanent: whether it must stay until SCRIPT FLUSH.
+    private static func keep(_ source: Bytes, as sha: Bytes, isPermanent: Bool, _ call: Call) throws {
         if let old = call.keyspace.find(sha, in: .script), old.value.equals(source) {
-            if old.expiresAt != 0, deadline == 0 || old.expiresAt < deadline - 3_600_000 {
-                call.keyspace.expire(sha, in: .script, at: deadline)
-            }
+            if isPermanent, old.expiresAt != 0 { call.keyspace.expire(sha, in: .script, at: 0) }
             return
         }
         guard source.count <= call.keyspace.maxValueBytes else {
             throw ExceededLimit(.value, call.keyspace.maxValueBytes)
         }
         if let error = try runner(call).compileError(of: source) { throw CommandError(error) }
+        let deadline = isPermanent ? 0 : call.keyspace.now + ScriptRetention.markMilliseconds
         call.keyspace.set(sha, in: .script, to: source, expiresAt: deadline)
     }
 
@@ -103,6 +106,10 @@ enum ScriptCommands {
         )
         // The script reads and writes records, so no page may stay in the cache.
         try call.interpreter.flushPages(to: call.keyspace)
-        try runner(call).run(script, in: call.keyspace, reply: call.reply)
+        let runner = try runner(call)
+        do { try runner.run(script, in: call.keyspace, reply: call.reply) } catch {
+            if case .limit(let limit) = error { call.keyspace.noteFailure(of: script, at: limit.kind) }
+            throw error
+        }
     }
 }

@@ -29,6 +29,7 @@ final class DraftKeyspace: Keyspace {
     private static var maxFoundBytes: Int { 64 << 10 }
 
     private let settings: ReplicaSettings
+    private let support: RedisSupport
     private let budget: WorkBudget
     /// For each database, the prefix that its keys have in ACLs.
     private let aclPrefixes = (0..<RedisPartition.databaseCount).map { RecordSpace.key.prefix(in: .init(whole: $0)) }
@@ -36,12 +37,15 @@ final class DraftKeyspace: Keyspace {
     @exclusivity(unchecked) private var memory = RunMemory()
     @exclusivity(unchecked) private var index = ItemIndex()
     @exclusivity(unchecked) private var deniedKey: [UInt8]?
+    /// The keys of the scripts whose use in this Run the other replicas must learn of.
+    @exclusivity(unchecked) private(set) var scriptsToRenew: [[UInt8]] = []
     /// The wall clock minus the monotonic clock, in milliseconds. It ignores the changes of one millisecond that
     /// rounding causes, so that PEXPIRETIME returns what PEXPIREAT has set.
     @exclusivity(unchecked) private var wallOffset: UInt64 = 0
 
-    init(_ settings: ReplicaSettings, budget: WorkBudget) {
+    init(_ settings: ReplicaSettings, _ support: RedisSupport, budget: WorkBudget) {
         self.settings = settings
+        self.support = support
         self.budget = budget
     }
 
@@ -56,6 +60,7 @@ final class DraftKeyspace: Keyspace {
         on draft: Draft
     ) {
         budget.reset()
+        if !scriptsToRenew.isEmpty { scriptsToRenew = [] }
         let offset = settings.clock.earliest(at: draft.now).milliseconds &- draft.now.milliseconds
         if Int64(bitPattern: offset &- wallOffset).magnitude > 1 { wallOffset = offset }
         let limits = settings.cluster.limits
@@ -139,6 +144,7 @@ final class DraftKeyspace: Keyspace {
         if memory.extraBytes > 0, memory.extraBytes > max(settings.maxEntryBytes, settings.budget.workingBytes / 4) {
             return fail(.redisLimit(ExceededLimit(.work)))
         }
+        if space == .message || space == .script { state.pointee.draft.mayUseAllowances = true }
         // The request outlives the draft, so a value that lies within it needs no copy.
         let isInRequest = state.pointee.request.commands.encloses(value)
         state.pointee.draft.set(
@@ -159,13 +165,56 @@ final class DraftKeyspace: Keyspace {
     func delete(_ name: Bytes, in space: RecordSpace) {
         guard let item = writableItem(name, in: space) else { return }
         state.pointee.writtenBytes += item.key.count
+        if space == .key { state.pointee.draft.mayUseAllowances = true }
         state.pointee.draft.delete(item)
+    }
+
+    // MARK: Scripts
+
+    /// The order of use matters only when a new script pushes an old one out. So the other replicas need to learn only
+    /// of a script's first use after each new one, and most calls write nothing.
+    func noteUse(ofScript sha: Bytes) {
+        guard let item = item(sha, in: .script), item.hasValue, item.deadline != 0, !item.isWritten else { return }
+        let key = Array(item.key)
+        if ScriptRetention.isMark(deadline: item.deadline) {
+            let newestInsertion = state.pointee.draft.store.withScripts(.kept(database: database)) { scripts in
+                scripts.noteRead(of: key)
+                return scripts.newestInsertion
+            }
+            if item.version >= newestInsertion { return }
+        }
+        if !scriptsToRenew.contains(key) { scriptsToRenew.append(key) }
+    }
+
+    func noteFailure(of script: ScriptCall, at limit: ExceededLimit.Kind) {
+        let key = mostReadCollection ?? largest(of: script.keys).map { aclPrefix + $0 }
+        support.note(FailedScript(database: database, sha: script.sha.text, limit: limit), key: key)
+    }
+
+    /// The key of the large collection of which the Run has read the most pages, unless those are few.
+    private var mostReadCollection: [UInt8]? {
+        var trees: [TreeID: (pages: Int, record: TreeRecordKey)] = [:]
+        for index in 0..<min(state.pointee.draft.count, 4096) {
+            guard let record = TreeRecordKey(state.pointee.draft.item(at: index).key) else { continue }
+            trees[record.id, default: (0, record)].pages += 1
+        }
+        guard let most = trees.values.max(by: { $0.pages < $1.pages }), most.pages > 16 else { return nil }
+        return state.pointee.draft.store.owner(of: most.record)
+    }
+
+    /// The key with the largest value among the first few, or the first of several equal ones.
+    private func largest(of keys: Arguments) -> Bytes? {
+        keys.prefix(16).map { key -> (key: Bytes, bytes: Int) in
+            let value = find(key, in: .key)?.value ?? .empty
+            return (key, TreeID(head: value) == nil ? value.count : .max)
+        }.max { $0.bytes < $1.bytes }?.key
     }
 
     // MARK: Items
 
     private var caller: Caller { state.pointee.caller }
-    private var aclPrefix: [UInt8] { aclPrefixes[state.pointee.partition.database] }
+    private var database: Int { state.pointee.partition.database }
+    private var aclPrefix: [UInt8] { aclPrefixes[database] }
     private var isReadOnly: Bool { state.pointee.request.readOnly }
 
     private func mayUseDatabase(writing: Bool) -> Bool { allows(caller, in: state.pointee.partition, writing: writing) }

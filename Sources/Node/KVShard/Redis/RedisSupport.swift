@@ -1,7 +1,15 @@
 import KVCore
+package import KVMembership
 package import KVRedis
 package import KVStatus
 import Synchronization
+
+/// A script that has exceeded a limit.
+struct FailedScript: Equatable {
+    let database: Int
+    let sha: String
+    let limit: ExceededLimit.Kind
+}
 
 /// The configuration that a server gives its node for Redis commands: their clocks, and a way to run Lua scripts. It
 /// also counts how often each limit is exceeded.
@@ -14,6 +22,14 @@ package final class RedisSupport: Sendable {
         var makeScriptRunner: ScriptRunnerFactory?
     }
 
+    private struct Report {
+        let script: FailedScript
+        var failedAt: MonotonicTime
+        var loggedAt: MonotonicTime
+    }
+
+    /// The most failed scripts of one database that are reported at a time.
+    private static var maxReports: Int { 4 }
     /// How long an exceeded limit stays among the node's problems.
     private static var reportMilliseconds: UInt64 { 600_000 }
 
@@ -22,8 +38,16 @@ package final class RedisSupport: Sendable {
     private let host: any HostClocks
     private let options = Mutex(Options())
     private let exceeded = Mutex<[ExceededLimit.Kind: (count: Int, reportsUntil: MonotonicTime)]>([:])
+    private let reports = Mutex<[Report]>([])
+    private let log: @Sendable (ReplicationEvent) -> Void
 
-    package init(node: String, budget: MemoryBudget, clocks: any HostClocks) {
+    package init(
+        node: String,
+        budget: MemoryBudget,
+        clocks: any HostClocks,
+        log: @escaping @Sendable (ReplicationEvent) -> Void
+    ) {
+        self.log = log
         self.node = node
         self.budget = budget
         host = clocks
@@ -51,10 +75,38 @@ package final class RedisSupport: Sendable {
         return ExceededLimit.Kind.allCases.map { ($0.rawValue, exceeded[$0]?.count ?? 0) }
     }
 
-    package var problem: Problem? {
+    /// Reports a failed script, and logs its key at most once a minute. The status has no key, because every token may
+    /// read it.
+    /// - Parameter key: the record that has most likely caused the failure.
+    func note(_ script: FailedScript, key: [UInt8]?) {
+        let now = host.now
+        let isLogged = reports.withLock { reports in
+            if let index = reports.firstIndex(where: { $0.script == script }) {
+                reports[index].failedAt = now
+                guard now >= reports[index].loggedAt + 60_000 else { return false }
+                reports[index].loggedAt = now
+                return true
+            }
+            // A client with ever new scripts must not hide those of the other databases, or flood the log.
+            let own = reports.indices.filter { reports[$0].script.database == script.database }
+            if own.count >= Self.maxReports, let oldest = own.min(by: { reports[$0].failedAt < reports[$1].failedAt }) {
+                guard now >= reports[oldest].loggedAt + 60_000 else { return false }
+                reports.remove(at: oldest)
+            }
+            reports.append(Report(script: script, failedAt: now, loggedAt: now))
+            return true
+        }
+        guard isLogged else { return }
+        let name = key.map { String(decoding: $0.prefix(256), as: UTF8.self) }
+        log(.scriptFailed(sha: script.sha, database: script.database, limit: script.limit.rawValue, key: name))
+    }
+
+    package var problems: [Problem] {
         let now = host.now
         let recent = exceeded.withLock { $0 }.filter { now < $0.value.reportsUntil }.map(\.key.rawValue)
-        return recent.isEmpty ? nil : .redisLimit(at: node, limits: recent.sorted())
+        let scripts = reports.withLock { $0 }.filter { now < $0.failedAt + Self.reportMilliseconds }.map(\.script)
+        return (recent.isEmpty ? [] : [.redisLimit(at: node, limits: recent.sorted())])
+            + scripts.map { .scriptFails(at: node, sha: $0.sha, database: $0.database, limit: $0.limit.rawValue) }
     }
 
     package var shape: TreeShape { options.withLock { $0.shape } }

@@ -55,7 +55,7 @@ package final class RunExecutor {
         scripts = support.makeScriptRunner()
         let clocks = support.clocks
         interpreter = Interpreter(scripts: scripts, shape: support.shape, clocks: clocks)
-        keyspace = DraftKeyspace(table.settings, budget: interpreter.budget)
+        keyspace = DraftKeyspace(table.settings, support, budget: interpreter.budget)
         wholeDatabases = (0..<RedisPartition.databaseCount).map { Location(RedisPartition(whole: $0), table.settings) }
         location = wholeDatabases[0]
         interpreter.onLimit = support.noteExceeded
@@ -82,6 +82,8 @@ package final class RunExecutor {
     // MARK: The current Run
 
     var request: RunRequest.Borrowed { current! }
+    var database: Int { location.partition.database }
+    var scriptsToRenew: [[UInt8]] { keyspace.scriptsToRenew }
     package var shard: Int { location.shard }
     /// The hash tag that all keys of the Run begin with.
     package var tag: Bytes { location.tag }

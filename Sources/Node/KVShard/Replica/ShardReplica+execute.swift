@@ -93,6 +93,7 @@ extension ShardReplica {
             do throws(Refusal) {
                 try mutation.run(in: &draft, response)
                 try append(draft, header, response, as: write, context, reply)
+                if case .run(let run) = mutation { tidyUp(after: run.executor.takeUnretainedValue(), draft, context) }
                 return .reply(after: dependency(on: last, .write, rule: .holdWrite))
             } catch {
                 if case .stepRefused(let byLimit) = error {
@@ -122,9 +123,12 @@ extension ShardReplica {
         _ reply: borrowing Reply
     ) throws(Refusal) {
         let renews = !hasJoiningReplica || !keeps(.wholeRecords)
-        let totals = draft.totals(response, renews: renews)
+        var totals = draft.totals(response, renews: renews)
         let isSingle = draft.count == 1
-        if let refusal = refusal(of: totals, isSingle: isSingle) {
+        if totals.growth > 0 || totals.resizesValue, draft.mayUseAllowances || settings.cluster.limitsDatabases {
+            try admitToDatabases(draft, &totals)
+        }
+        if let refusal = refusal(of: &totals) {
             // A change of deadline is normally replicated without the value (`renews`), but a joining replica may lack
             // the value and must be sent it. If the entry is too large only for that reason, report "not ready",
             // because a retry after the join will succeed.
@@ -150,7 +154,7 @@ extension ShardReplica {
         let entry = ReplicationEntry(start: start)
         tail.giveBack(totals.entryBytes - entry.bytes)
         let place = isSingle ? draft.items.pointee.place : nil
-        guard applyLast(entry, at: place, ignoresLimit: !isSingle, context) else {
+        guard applyLast(entry, at: place, ignoresLimit: !totals.leavesLimitToStore, context) else {
             precondition(isSingle, "the system has no memory for the rest of a transaction")
             throw .memoryFull
         }
@@ -273,18 +277,21 @@ extension ShardReplica {
         return write.hasRequestID ? .forgotten(idTime: write.call.began) : .tooOld(cutoff: calls.cutoff)
     }
 
-    /// Returns a refusal if the call's writes exceed a size or memory limit. The store checks a single record's memory
-    /// itself.
+    /// Returns a refusal if the call's writes exceed a size limit, or the memory limit of a node.
     @inline(__always)
-    private func refusal(of totals: Draft.Totals, isSingle: Bool) -> Refusal? {
+    private func refusal(of totals: inout Draft.Totals) -> Refusal? {
         if totals.entryBytes > settings.maxEntryBytes { return .longEntry(bytes: totals.entryBytes) }
         if totals.growth > 0, role.isFull { return .replicaFull(shard: shard) }
-        guard !isSingle, totals.growth > 0 || totals.resizesValue, case let limit = settings.pool.limitBytes, limit > 0
+        guard totals.growth > 0 ? !totals.leavesLimitToStore : totals.resizesValue,
+            case let limit = settings.pool.limitBytes, limit > 0,
+            settings.pool.allocatedBytes > limit - max(0, totals.growth)
         else { return nil }
-        // Allow a write that adds no data to exceed the limit slightly: even a smaller value needs a new block, and the
-        // old block's memory is returned only when its entire slab is free.
-        let room = totals.growth > 0 ? limit - totals.growth : limit + limit / 16
-        return settings.pool.allocatedBytes <= room ? nil : .memoryFull
+        if totals.growth <= 0, settings.databases.hasHeadroom(.resizing) {
+            totals.leavesLimitToStore = false
+            return nil
+        }
+        // The store may still have a free block.
+        return totals.leavesLimitToStore ? nil : .memoryFull
     }
 
     /// Whether there is memory for another unreplicated entry, and a version number for it in the current view.

@@ -109,7 +109,10 @@ extension ShardReplica {
         housekeeping.forgetPasses(now: context.now)
         if settings.clock.vote.hasMajority { calls.correctCutoff(at: settings.clock.latest(at: context.now)) }
         let earlier = exchange(&housekeeping.last, with: last)
+        published?.forgetExpired(now: context.now)
+        if published?.isEmpty == true { published = nil }
         guard role.isPrimary else { return }
+        adoptExpiringScripts(context)
         // Raise the cutoff, the start time up to which calls are forgotten. That is always safe: a late retry then gets
         // an unknown outcome, but never runs twice.
         if settings.budget.forgetsCallsEarly, earlier <= commit, mayAppend {

@@ -87,10 +87,12 @@ extension ShardReplica {
             do throws(Refusal) {
                 let newestRead = try runs.run(in: &draft, response)
                 let newest = runs.countsKeys ? last : newestRead
-                guard let version = try settle(draft, newest: newest, hasLease: hasLease, context) else {
-                    return .needsPrimary()
-                }
+                // Only the primary can record that a script is still in use.
+                guard role.isPrimary || runs.scriptsToRenew.isEmpty,
+                    let version = try settle(draft, newest: newest, hasLease: hasLease, context)
+                else { return .needsPrimary() }
                 reply.write(response, maxBytes: draft.maxBytes(of: response))
+                renewScripts(runs.scriptsToRenew, context)
                 return .reply(after: dependency(on: version, .read))
             } catch {
                 runs.note(error)

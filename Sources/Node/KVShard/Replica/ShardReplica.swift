@@ -65,6 +65,8 @@ package final class ReplicaSettings: Sendable {
     /// The size limit of a message between nodes. A message with a single entry may exceed it.
     package var messageBytes: Int { min(256 << 10, maxEntryBytes) }
 
+    package var databases: DatabaseBudget { DatabaseBudget(pool: pool, settings: cluster) }
+
     func shard(of key: UnsafeRawBufferPointer) -> Int { routing.shard(of: key) }
 
     /// Whether snapshots may save another record. The limit always leaves room for one record of the maximum size.
@@ -133,6 +135,8 @@ package struct ShardReplica: ~Copyable {
     private var blockedSince: MonotonicTime?
     /// Whether a replica is still copying the shard, and so may lack stored values.
     private(set) var hasJoiningReplica = false
+    /// The Redis messages that this replica has stored as the primary, or nil if it has none.
+    var published: PublishedMessages?
 
     var tail = Tail()
     /// The newest committed version that this replica knows (S3). After a recovery it is `.none` until the first
@@ -759,6 +763,7 @@ extension ShardReplica {
             settings.interests.note(record, version, hash: place.hash, shard: shard)
             if let removal { settings.interests.note(removal, of: record.key, version, shard: shard) }
             store.bookmarkIfRoot(record.key, kind: record.kind)
+            store.listIfScript(record.key, version: version, deadline: record.kind == .live ? record.deadline : 0)
             if logs, case .stored = outcome { log?.append(record, version) }
             return true
         }

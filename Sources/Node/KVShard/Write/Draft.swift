@@ -24,6 +24,8 @@ package struct Draft {
         fileprivate var storedBytes = 0
         /// Whether the call changes this key, so that the entry needs a record for it.
         fileprivate(set) var isWritten = false
+        /// Whether the key had a value before the call.
+        fileprivate var hadValue = false
 
         var hasValue: Bool { !version.isNone }
     }
@@ -39,6 +41,14 @@ package struct Draft {
         @inline(__always) var deadline: UInt64 { state.pointee.deadline }
         @inline(__always) var isWritten: Bool { state.pointee.isWritten }
         @inline(__always) var hasValue: Bool { state.pointee.hasValue }
+        @inline(__always) var hadValue: Bool { state.pointee.hadValue }
+        /// By how many bytes the key's record would grow if it were written.
+        @inline(__always) var growth: Int { Draft.recordOverhead + key.count + value.count - state.pointee.storedBytes }
+        /// The same for `MemoryPool.bytesOfRecord` of its live record.
+        var liveGrowth: Int {
+            let old = MemoryPool.bytesOfRecord(key: 0, value: state.pointee.storedBytes - Draft.recordOverhead)
+            return (hasValue ? MemoryPool.bytesOfRecord(key: key.count, value: value.count) : 0) - (hadValue ? old : 0)
+        }
     }
 
     typealias Response = MutationResponse.Builder
@@ -81,6 +91,9 @@ package struct Draft {
     private let scratchEnd: UnsafeMutableRawPointer
     /// Which result is being filled in: 0 for the response itself, or n for that of a transaction's nth operation.
     private var resultPlace = 0
+    /// Whether the call is a Run that has published a message, stored a script or deleted a key. A full node may then
+    /// have to admit it although it grows (see `DatabaseBudget`).
+    var mayUseAllowances = false
 
     @inline(__always)
     init(
@@ -164,6 +177,7 @@ package struct Draft {
                 item.deadline = record.expiresAt
                 item.version = record.version
                 item.storedVersion = record.version
+                item.hadValue = true
             } else {
                 item.isWritten = record.kind == .live
             }
@@ -235,6 +249,7 @@ package struct Draft {
         let old = item.state.pointee
         item.state.pointee = ItemState(key: old.key, place: old.place, storedBytes: old.storedBytes)
         item.state.pointee.isWritten = old.hasValue || old.isWritten
+        item.state.pointee.hadValue = old.hadValue
     }
 
     // MARK: The entry
@@ -248,6 +263,8 @@ package struct Draft {
         var growth = 0
         /// Whether some value changes its size, and so may need a new block of memory.
         var resizesValue = false
+        /// Whether the store is to check its memory limit itself, which it can do only for a single record.
+        var leavesLimitToStore = false
     }
 
     /// Measures the call's writes.
@@ -256,10 +273,13 @@ package struct Draft {
     ///   already have.
     @inline(__always)
     func totals(_ response: Response, renews: Bool) -> Totals {
-        var totals = Totals(entryBytes: ReplicationEntry.headerBytes + maxBytes(of: response))
+        var totals = Totals(
+            entryBytes: ReplicationEntry.headerBytes + maxBytes(of: response),
+            leavesLimitToStore: count == 1
+        )
         for index in 0..<count where items[index].isWritten {
             let item = items[index]
-            let growth = Self.recordOverhead + item.key.count + item.value.count - item.storedBytes
+            let growth = self.item(at: index).growth
             totals.recordCount += 1
             totals.entryBytes += record(of: item, renews: renews).bytes
             totals.growth += growth

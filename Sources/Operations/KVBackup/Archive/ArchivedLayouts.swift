@@ -8,7 +8,7 @@ struct ArchivedLayouts: Sendable {
     private var withOrdinaryKeys: Set<Int> = []
 
     mutating func note(key: Bytes, value: Bytes) {
-        if let database = RecordSpace.database(ofKey: key) {
+        if let group = RecordGroup(ofRecord: key), group.kind == .key, case let database = group.database {
             if key[database < 10 ? 4 : 5] == UInt8(ascii: "}") { withOrdinaryKeys.insert(database) }
         } else if value.elementsEqual(DatabaseLayout.sharded.rawValue.utf8),
             case .layout(let database) = RecordRole(ofRecord: key)

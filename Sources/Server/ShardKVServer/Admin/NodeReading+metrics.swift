@@ -34,6 +34,7 @@ extension NodeReading {
         addConnections(to: &text)
         addRequests(to: &text)
         addMemory(to: &text)
+        addDatabases(to: &text)
         addScripts(to: &text)
         addShards(to: &text)
         addReplication(to: &text)
@@ -159,6 +160,21 @@ extension NodeReading {
             "All that counts against --max-memory.",
             by: "part",
             status.memoryParts.map { ($0.name, Double($0.bytes)) }
+        )
+    }
+
+    private func addDatabases(to text: inout MetricsText) {
+        text.add(
+            "shardkv_database_memory_bytes",
+            "The data of a Redis database at this node.",
+            by: "database",
+            status.databases.map { ("\($0.database)", Double($0.bytes)) }
+        )
+        text.add(
+            "shardkv_database_memory_limit_bytes",
+            "The limit of a Redis database that has one.",
+            by: "database",
+            (status.settings?.databaseLimits ?? []).map { ("\($0.database)", Double($0.bytes)) }
         )
     }
 

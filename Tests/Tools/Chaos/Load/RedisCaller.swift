@@ -80,7 +80,8 @@ struct RedisCaller {
         return reply
     }
 
-    /// EVAL also stores its source for a day, which scans and watchers see. So that write goes into the history too.
+    /// EVAL also stores its source, and newer scripts may push it out. Scans and watchers see both, so both go into the
+    /// history too.
     /// Each call has a source of its own, because no two writes of a history may have the same value.
     private mutating func compareAndSet(_ key: String, from old: [UInt8], to value: [UInt8]) throws {
         let (source, begin) = (Array("--\(name).\(lastValue)\n\(Self.compareAndSet)".utf8), recorder.now)
@@ -89,12 +90,23 @@ struct RedisCaller {
             .write(value, .value(old)),
             by: words("EVAL") + [source] + words("1", key) + [old, value]
         )
+        let script = RecordSpace.script.prefix(in: RedisPartition(whole: 0)) + source.withUnsafeBytes(\.sha1Hex)
+        let removal = KVHistory.Operation.Action.write(nil, .none)
+        recorder.add(
+            .init(
+                client: "scripts after \(name)",
+                key: script,
+                action: removal,
+                outcome: .unknown,
+                span: Span(begin, Span.never)
+            )
+        )
         recorder.add(
             .init(
                 client: "script of \(name)",
-                key: RecordSpace.script.prefix(in: RedisPartition(whole: 0)) + source.withUnsafeBytes(\.sha1Hex),
+                key: script,
                 action: .write(source, .none),
-                ttlMilliseconds: 24 * 3_600_000,
+                ttlMilliseconds: .init(ScriptRetention.markMilliseconds),
                 outcome: reply == .inDoubt ? .unknown : reply == .refused ? .failed : .done,
                 span: Span(begin, reply == .inDoubt ? Span.never : recorder.now)
             )

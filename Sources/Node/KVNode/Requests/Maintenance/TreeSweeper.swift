@@ -33,7 +33,7 @@ final class TreeSweeper {
         /// - Parameters:
         ///   - newest: the shard's newest version.
         ///   - allocatedBytes: the memory of this node's records.
-        ///   - isShortOfMemory: whether a replica is full, or nearly so.
+        ///   - isShortOfMemory: whether a replica or a database is full, or nearly so.
         mutating func isOver(now: MonotonicTime, newest: Version, allocatedBytes: Int, isShortOfMemory: Bool) -> Bool {
             leastAllocatedBytes = min(leastAllocatedBytes, allocatedBytes)
             let needsMemory = isShortOfMemory || allocatedBytes - leastAllocatedBytes > allowedGrowth
@@ -80,7 +80,9 @@ final class TreeSweeper {
         let newest = replica.last
         let allocated = loop.pool.allocatedBytes
         let limit = loop.pool.limitBytes
-        let isShort = replica.role.isFull || limit > 0 && allocated > limit - limit / 4
+        let isShort =
+            replica.role.isFull || limit > 0 && allocated > limit - limit / 4
+            || replica.settings.databases.databases(fullTo: 75) != 0
         let isDue = pauses[shard]?.isOver(now: now, newest: newest, allocatedBytes: allocated, isShortOfMemory: isShort)
         if isDue ?? true { passes.append(Pass(shard: shard, start: newest, remaining: count)) }
     }

@@ -79,21 +79,29 @@ extension BulkLoader {
         switch entry {
         case .record(let record):
             if record.kind == .live { stores[index].bookmarkIfRoot(record.key, kind: .live) }
+            let expiresAt = deadline(record.deadline)
+            stores[index].listIfScript(
+                record.key,
+                version: record.version,
+                deadline: record.kind == .live ? expiresAt : 0
+            )
             add(
                 to: index,
                 key: record.key,
                 value: record.value,
                 version: record.version,
-                expiresAt: deadline(record.deadline),
+                expiresAt: expiresAt,
                 kind: record.kind
             )
         case .renewal(let renewal):
+            let expiresAt = deadline(renewal.deadline)
+            stores[index].listIfScript(renewal.key, version: renewal.version, deadline: expiresAt)
             renew(
                 in: index,
                 key: renewal.key,
                 from: renewal.previous,
                 to: renewal.version,
-                expiresAt: deadline(renewal.deadline)
+                expiresAt: expiresAt
             )
         case .shard(_, .purgeVersion(let version)): stores[index].raisePurgeVersion(to: version)
         case .shard: break

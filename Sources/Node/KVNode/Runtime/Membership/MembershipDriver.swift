@@ -222,6 +222,7 @@ final class MembershipDriver: Sendable {
         case .answerHeartbeat(var response):
             response.wallMilliseconds = node.environment.wall.milliseconds
             response.hasRoom = memory.hasRoom
+            response.fullDatabases = replicas.table.settings.databases.databases(fullTo: 100)
             response.callsCrowded = node.budget.hasCrowdedCalls
             response.flushMilliseconds = Int(clamping: node.log?.flushMilliseconds(now: node.environment.now) ?? 0)
             outcome.heartbeat = response

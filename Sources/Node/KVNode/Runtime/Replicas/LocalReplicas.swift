@@ -208,11 +208,11 @@ final class LocalReplicas: Sendable {
 
 extension ShardStore {
     /// Chooses enough lock stripes to make contention rare, but few enough to keep thousands of empty shards small.
-    /// The store counts the keys of each Redis database.
+    /// The store counts the keys and the memory of each Redis database.
     convenience init(pool: MemoryPool, shardCount: Int, bucketCount: Int) {
         var stripeCount = min(8, pool.shape.maxStripeCount)
         while stripeCount < pool.shape.maxStripeCount && stripeCount * shardCount < 512 { stripeCount *= 2 }
-        let databases = KeyGroups(count: RedisPartition.databaseCount, group: RecordSpace.database(ofKey:))
+        let databases = KeyGroups(counted: RedisPartition.databaseCount) { RecordGroup(ofRecord: $0)?.number }
         self.init(pool: pool, stripeCount: stripeCount, bucketCount: bucketCount, counting: databases)
     }
 

@@ -119,6 +119,7 @@ final class StatusReporter: Sendable {
         status.etcdMembers = statusInputs.etcdMembers
         status.settings = node.settings.report
         status.memoryParts = node.budget.parts
+        status.databases = replicas.table.settings.databases.usage
         status.memoryBudgetBytes = node.budget.totalBytes
         return status
     }
@@ -168,8 +169,8 @@ final class StatusReporter: Sendable {
     var problems: [Problem] {
         let inputs = inputs.withLock { $0 }
         var problems = inputs.problems.sorted { $0.key < $1.key }.flatMap(\.value)
-        problems +=
-            [disk.problem, memoryProblem, probe.problem, redis.problem].compactMap(\.self) + quarantine.problems
+        problems += [disk.problem, memoryProblem, probe.problem].compactMap(\.self) + quarantine.problems
+        problems += fullDatabases + redis.problems
         problems += [damage.problem, replicas.deadlines.problem].compactMap(\.self) + node.clock.problems
         if node.budget.hasLastingRefusals, let largest = node.budget.parts.dropFirst(2).max(by: { $0.bytes < $1.bytes })
         {
@@ -214,6 +215,15 @@ final class StatusReporter: Sendable {
                 let percent = 100 * bytes / node.pool.limitBytes
                 return percent >= 50 ? .databaseLarge(database, at: node.name, percent: percent) : nil
             }
+        }
+    }
+
+    /// The Redis databases that use 90 % of their own limits.
+    private var fullDatabases: [Problem] {
+        replicas.table.settings.databases.usage.compactMap { usage in
+            let limit = node.settings.limit(ofDatabase: usage.database)
+            guard limit > 0, case let percent = 100 * usage.bytes / limit, percent >= 90 else { return nil }
+            return .databaseFull(usage.database, at: node.name, percent: percent, limitBytes: limit)
         }
     }
 

@@ -66,6 +66,8 @@ final class RedisMessageCallers {
             for (number, reply) in zip(numbers, replies) {
                 messages[number].isAcknowledged = reply == .integer(0)
                 messages[number].isRefused = reply.isRefusal
+                // These few messages fit into their database's allowance, however full a node is.
+                if reply.words == ["-OOM"] { clients.fail("message \(number) is refused for lack of memory") }
             }
             done()
         }
