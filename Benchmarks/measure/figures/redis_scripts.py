@@ -33,7 +33,8 @@ PARTS = {
         for _ = 1, ARGV[1] do struct.unpack('Bc0I', entry) end""",
     "calls: INCRBY": "for step = 1, ARGV[1] do redis.call('incrby', KEYS[2], step) end",
     "calls: HINCRBY": "for step = 1, ARGV[1] do redis.call('hincrby', KEYS[3], step % 10, 1) end",
-    "calls: ZCOUNT of the limiter's entries": "for step = 1, ARGV[1] do redis.call('zcount', KEYS[1], 0, step) end",
+    "ZCOUNT of the limiter's entries, a third as many": """
+        for step = 1, ARGV[1] / 3 do redis.call('zcount', KEYS[1], 0, step) end""",
     "cmsgpack, a tenth as many tables": """
         for step = 1, ARGV[1] / 10 do cmsgpack.unpack(cmsgpack.pack({id = step, name = 'job', tags = {1, 2}})) end""",
     "cjson, a tenth as many tables": """

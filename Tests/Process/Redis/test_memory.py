@@ -161,3 +161,20 @@ def test_an_operator_learns_the_key_of_a_script_that_is_always_killed(small: Clu
         eventually("the log names the key", lambda: 'on the key "{db6}:permits"' in log.errors)
         client.zremrangebyscore("permits", "-inf", 5000)
         assert eventually("the limiter works again", acquire) == 1
+
+
+@pytest.mark.long
+def test_a_limiter_recovers_after_a_burst(client: redis.Redis) -> None:
+    """The clean-up must fit into a script's time, so this needs a release build and a machine that is not busy."""
+    script = """
+    local freed = 0
+    for _, entry in ipairs(redis.call('zrangebyscore', KEYS[1], '-inf', '+inf')) do
+      freed = freed + select(2, struct.unpack('Bc0I', entry))
+    end
+    redis.call('zremrangebyscore', KEYS[1], '-inf', '+inf')
+    return freed
+    """
+    for first in range(0, 30_000, 250):
+        client.zadd("used", {struct.pack("<B16sI", 16, b"%016d" % i, 1): i for i in range(first, first + 250)})
+    assert client.eval(script, 1, "used") == 30_000
+    assert not client.exists("used")
