@@ -1,16 +1,20 @@
-"""The cost of large Redis collections.
+"""The cost of large Redis collections, and of pipelined transactions.
 
-They are in the reference cluster, and their members are UUIDs. A request to a sliding window drops the oldest entry,
-counts the rest, adds one, and renews the expiry. Its CPU time is that of all three servers and their child processes,
-which share the machine's cores with the load. The logged bytes are all that one replica passes to the system's write
-calls, including checkpoints. Runs alternate, and a ratio is the median of all pairs, followed by their range. Memory is
-what one node allocates for records, beside Valkey's `used_memory`.
+Collections are in the reference cluster, and their members are UUIDs. A request to a sliding window drops the oldest
+entry, counts the rest, adds one, and renews the expiry. Its CPU time is that of all three servers and their child
+processes, which share the machine's cores with the load. The logged bytes are all that one replica passes to the
+system's write calls, including checkpoints. Runs alternate, and a ratio is the median of all pairs, followed by their
+range. Memory is what one node allocates for records, beside Valkey's `used_memory`.
+
+One connection pipelines 1,000 pairs of writes at a time, with MULTI around each pair and without. Valkey flushes
+before it replies, but has neither replicas nor TLS.
 """
 
 from __future__ import annotations
 
 import itertools
 import re
+import tempfile
 import time
 import uuid
 from argparse import Namespace
@@ -109,7 +113,31 @@ def memory(report: Report, cluster: ReferenceCluster, client: Any, options: Name
         report.row({f"memory, sorted set of {options.items:,}": when, **sizes, **ratio})
 
 
-PARTS = {"memory": memory, "window": window}
+def pipeline(report: Report, _: ReferenceCluster, client: Any, options: Namespace) -> None:
+    def run(server: Any, is_transaction: bool) -> Result:
+        link, commands = server.connection_pool.get_connection(), []
+        for number in range(1000):
+            pair = [("SET", f"session:{number}", "x" * 200, "EX", 60), ("INCR", f"quota:{number}")]
+            commands += [("MULTI",), *pair, ("EXEC",)] if is_transaction else pair
+        packed, batches = [b"".join(link.pack_commands(commands))], max(1, options.requests // 100)
+        start = time.perf_counter()
+        for _ in range(batches):
+            link.send_packed_command(packed)
+            for _ in commands:
+                link.read_response()
+        seconds = time.perf_counter() - start
+        server.connection_pool.release(link)
+        return {"pairs": 1000 * batches / seconds}
+
+    with tempfile.TemporaryDirectory() as folder:
+        durable = {"dir": folder, "appendonly": "yes", "appendfsync": "always"}
+        with single_valkey(durable) as peer, redis_py().Redis(port=peer.port) as valkey:
+            for name, server in (("ShardKV", client), ("Valkey", valkey)):
+                loads = {"MULTI": partial(run, server, True), "without": partial(run, server, False)}
+                report.row({"one connection": name, **compared(in_turns(options.rounds, loads), "pairs", "pairs/s")})
+
+
+PARTS = {"memory": memory, "window": window, "pipeline": pipeline}
 """Memory comes first, because it needs an empty cluster."""
 
 

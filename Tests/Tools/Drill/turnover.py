@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 import redis
 from access import LONG_TTL_SECONDS, connect_redis
 from drill import Drill
-from harness import HarnessError, Node
+from harness import HarnessError, Node, eventually
 from ledger import Kind, Violation
 from steps import MIB, Step
 
@@ -66,6 +66,9 @@ def restart_after_growth(drill: Drill) -> None:
     with connect_redis(drill.cluster, DATABASE) as client:
         for batch in range(count, drill.batch_count):
             client.delete(*_sessions("new", batch))
+        # A node that has copied the sessions has them in another order, so only compaction frees its memory.
+        nodes = drill.cluster.nodes.values()
+        eventually("the deletes have made room", lambda: max(map(_share, nodes)) < SHARE, drill.options.wait_seconds)
         for batch in range(count):
             _store(client, _sessions("new", batch, 109))
     drill.cluster.kill("n3")
